@@ -100,14 +100,14 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
     private OperationResult? GetEarlyRefusal(CancellationToken cancellationToken) =>
         _closed ? ClientClosedResult
         : cancellationToken.IsCancellationRequested
-            ? OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written.")
+            ? OperationResult.Refused(RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.")
         : null;
 
     private static OperationResult ClientClosedResult { get; } =
-        OperationResult.Refused(RefusalReason.NotReady, "The client or its ActorSystem was closed. Nothing was written.");
+        OperationResult.Refused(RefusalCode.NotReady, "The client or its ActorSystem was closed. Nothing was written.");
 
     private static OperationResult EmptyKeyResult { get; } =
-        OperationResult.Refused(RefusalReason.BadRequest, "The key is empty. A key must have at least one byte.");
+        OperationResult.Refused(RefusalCode.BadRequest, "The key is empty. A key must have at least one byte.");
 
     private int GetTimeoutMs(TimeSpan? timeout) =>
         (int)

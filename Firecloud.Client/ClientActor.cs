@@ -144,7 +144,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         FrameFastPath.For(Context.System).Unregister(Self);
         foreach (var (request, _) in _awaitingConnection)
         {
-            request.Complete(OperationResult.Refused(RefusalReason.NotReady, "The client was closed. Nothing was written."));
+            request.Complete(OperationResult.Refused(RefusalCode.NotReady, "The client was closed. Nothing was written."));
         }
         _gateway?.Close("The client was closed.");
     }
@@ -153,11 +153,11 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     {
         if (_sizeLimits?.Validate(request.Key.Span, request.Operation.Value?.Length ?? 0) is { } sizeError)
         {
-            request.Complete(OperationResult.Refused(RefusalReason.BadRequest, sizeError));
+            request.Complete(OperationResult.Refused(RefusalCode.BadRequest, sizeError));
         }
         else if (request.Operation.ValidationError is { } validationError)
         {
-            request.Complete(OperationResult.Refused(RefusalReason.BadRequest, $"{validationError} Nothing was written."));
+            request.Complete(OperationResult.Refused(RefusalCode.BadRequest, $"{validationError} Nothing was written."));
         }
         else if (_gateway is not null)
         {
@@ -169,7 +169,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         {
             request.Complete(
                 OperationResult.Refused(
-                    RefusalReason.Busy,
+                    RefusalCode.Busy,
                     $"{MaxWaiting} requests are already waiting for the client to connect to a node. Nothing was written. Try again later."
                 )
             );
@@ -186,7 +186,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         if (_awaitingConnection.RemoveAll(w => w.Request == request) > 0)
         {
             request.Complete(
-                OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written.")
+                OperationResult.Refused(RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.")
             );
         }
     }
@@ -404,7 +404,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private void RefuseTimedOut(PendingRequest request) =>
         request.Complete(
             OperationResult.Refused(
-                RefusalReason.TimedOut,
+                RefusalCode.TimedOut,
                 $"None of the nodes {string.Join(", ", _seeds)} responded within {request.TimeoutMs} ms. "
                     + "Nothing was written. Check the node addresses."
             )

@@ -28,7 +28,7 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
     public ResultKind Kind { get; private set; }
 
     /// <summary>Gets the refusal reason. The value is valid only if the call was refused.</summary>
-    public RefusalReason Reason { get; private set; }
+    public RefusalCode Reason { get; private set; }
 
     /// <summary>Completes the call. If the call is already complete, the new result is ignored.</summary>
     public sealed override void Complete(in OperationResult result)

@@ -23,7 +23,7 @@ internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : 
 
     public Membership Membership => Membership.From([node.Address, .. node.Configuration.Members], node.Limits);
 
-    public void RaiseFloors(EntryVersion floor) => node.RaiseFloors(floor);
+    public void RaiseFloors(RecordVersion floor) => node.RaiseFloors(floor);
 
     public Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken) => Task.CompletedTask;
 
@@ -33,7 +33,7 @@ internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : 
     {
         var error = node.Limits.Validate(request.Key.Span, request.Operation.Value?.Length ?? 0);
         if (error is not null)
-            request.Complete(OperationResult.Refused(RefusalReason.BadRequest, error));
+            request.Complete(OperationResult.Refused(RefusalCode.BadRequest, error));
         return error is null;
     }
 }
@@ -69,7 +69,7 @@ internal sealed class RemoteConnection : IClusterConnection
 
     public Membership Membership => _membership;
 
-    public void RaiseFloors(EntryVersion floor) => _actor.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
+    public void RaiseFloors(RecordVersion floor) => _actor.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
 
     public async Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken)
     {

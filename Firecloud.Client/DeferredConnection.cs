@@ -62,14 +62,14 @@ internal sealed class DeferredConnection : IClusterConnection
         {
             if (_waiting.RemoveAll(w => w.Request == request) > 0)
                 request.Complete(
-                    OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written.")
+                    OperationResult.Refused(RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.")
                 );
         }
         _connection?.Cancel(request);
     }
 
     // The connection is not null here, because callers first wait until the client is connected.
-    public void RaiseFloors(EntryVersion floor) => _connection!.RaiseFloors(floor);
+    public void RaiseFloors(RecordVersion floor) => _connection!.RaiseFloors(floor);
 
     public async Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken)
     {
@@ -113,13 +113,13 @@ internal sealed class DeferredConnection : IClusterConnection
             if (_connection is { } connection)
                 return connection;
             if (_connectionSource.Task.IsFaulted)
-                request.Complete(OperationResult.Refused(RefusalReason.NotReady, $"{_lastError!.Message} Nothing was written."));
+                request.Complete(OperationResult.Refused(RefusalCode.NotReady, $"{_lastError!.Message} Nothing was written."));
             else if (_waiting.Count < MaxWaiting)
                 _waiting.Add((request, _time.MonotonicMs() + request.TimeoutMs));
             else
                 request.Complete(
                     OperationResult.Refused(
-                        RefusalReason.Busy,
+                        RefusalCode.Busy,
                         $"{MaxWaiting} requests are already waiting for the client to connect to a node."
                     )
                 );
@@ -171,7 +171,7 @@ internal sealed class DeferredConnection : IClusterConnection
                     connection.Submit(request);
                 else
                     request.Complete(
-                        OperationResult.Refused(RefusalReason.NotReady, $"{_lastError!.Message} Nothing was written.")
+                        OperationResult.Refused(RefusalCode.NotReady, $"{_lastError!.Message} Nothing was written.")
                     );
             }
             _waiting.Clear();
@@ -185,7 +185,7 @@ internal sealed class DeferredConnection : IClusterConnection
         lock (_gate)
         {
             foreach (var (request, _) in _waiting.Where(w => w.DeadlineMs <= now))
-                request.Complete(OperationResult.Refused(RefusalReason.TimedOut, $"{_lastError!.Message} Nothing was written."));
+                request.Complete(OperationResult.Refused(RefusalCode.TimedOut, $"{_lastError!.Message} Nothing was written."));
             _waiting.RemoveAll(w => w.DeadlineMs <= now);
         }
     }

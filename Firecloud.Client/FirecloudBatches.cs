@@ -39,7 +39,7 @@ public static class FirecloudBatches
     /// <returns>
     /// One result per key, in the order of the input. A successful result contains the version of the new value.
     /// </returns>
-    public static Task<IReadOnlyList<FirecloudResult<EntryVersion>>> PutManyAsync(
+    public static Task<IReadOnlyList<FirecloudResult<RecordVersion>>> PutManyAsync(
         this FirecloudClient client,
         IEnumerable<KeyValuePair<StoreKey, StoreValue>> entries,
         Expiry expires = default,

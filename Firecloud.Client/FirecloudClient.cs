@@ -163,7 +163,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
     /// </param>
     /// <param name="cancellationToken">
-    /// A token that cancels the operation. A cancelled read returns Refused with <see cref="RefusalReason.Cancelled"/> instead of
+    /// A token that cancels the operation. A cancelled read returns Refused with <see cref="RefusalCode.Cancelled"/> instead of
     /// throwing.
     /// </param>
     /// <returns>A result that contains the value and its version, or null if the key does not exist.</returns>
@@ -190,7 +190,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         var result = await RunAsync(key, ClientOperations.Renew, timeout, cancellationToken).ConfigureAwait(false);
         // A renewal normally returns the value. Read the key separately if another write has replaced the value since the
         // renewal, or if the renewal was refused because the disks are full.
-        if (result is not ({ Kind: ResultKind.Done, ValueKnown: false } or { Reason: RefusalReason.DiskFull }))
+        if (result is not ({ Kind: ResultKind.Done, ValueKnown: false } or { Reason: RefusalCode.DiskFull }))
             return ResultConverter.ToEntry(result);
         var read = await GetAsync(key, timeout, cancellationToken).ConfigureAwait(false);
         return read is Refused<Entry?> refused && result is { Kind: ResultKind.Done, Outcome: Outcome.Applied }
@@ -211,7 +211,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
     /// </param>
     /// <returns>A result that contains the version of the new value.</returns>
-    public ValueTask<FirecloudResult<EntryVersion>> PutAsync(
+    public ValueTask<FirecloudResult<RecordVersion>> PutAsync(
         StoreKey key,
         StoreValue value,
         Expiry expires = default,
@@ -288,7 +288,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// <summary>Atomically sets or deletes a key if its current version equals the expected version.</summary>
     /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
     /// <param name="expected">
-    /// The version that the key must have, taken from an earlier result, or <see cref="EntryVersion.None"/> if the key must not
+    /// The version that the key must have, taken from an earlier result, or <see cref="RecordVersion.None"/> if the key must not
     /// exist.
     /// </param>
     /// <param name="value">The new value, or null to delete the key.</param>
@@ -301,7 +301,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// </param>
     public ValueTask<FirecloudResult<CompareAndSetResult>> CompareAndSetAsync(
         StoreKey key,
-        EntryVersion expected,
+        RecordVersion expected,
         StoreValue? value,
         Expiry expires = default,
         TimeSpan? timeout = null,
@@ -352,13 +352,13 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
             if (remaining < FirecloudClientOptions.MinTimeout)
             {
                 return new Refused<Entry?>(
-                    RefusalReason.TimedOut,
+                    RefusalCode.TimedOut,
                     $"The update timed out after {totalTimeout.TotalMilliseconds:0} ms, because other clients kept modifying the key. Nothing was written. Try again later.",
                     0,
                     0
                 );
             }
-            var expected = existing?.Version ?? EntryVersion.None;
+            var expected = existing?.Version ?? RecordVersion.None;
             switch (
                 await CompareAndSetAsync(key, expected, value, Expiry.Same, remaining, cancellationToken).ConfigureAwait(false)
             )
@@ -433,7 +433,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     public Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) => Nodes.StatusAsync(node, timeout);
 
     /// <summary>Ensures that all subsequent writes of this client get versions higher than <paramref name="floor"/>.</summary>
-    internal async Task RaiseFloorsAsync(EntryVersion floor, CancellationToken cancellationToken)
+    internal async Task RaiseFloorsAsync(RecordVersion floor, CancellationToken cancellationToken)
     {
         await _connection.WaitUntilConnectedAsync(_options.ConnectTimeout, cancellationToken).ConfigureAwait(false);
         _connection.RaiseFloors(floor);

@@ -8,7 +8,7 @@ namespace Firecloud.Client;
 /// <typeparam name="T">The type to which the JSON was deserialized.</typeparam>
 /// <param name="Value">The deserialized value.</param>
 /// <param name="Version">The version of the value, which increases with every write to the key.</param>
-public sealed record JsonEntry<T>(T Value, EntryVersion Version);
+public sealed record JsonEntry<T>(T Value, RecordVersion Version);
 
 /// <summary>
 /// Provides extension methods that store values as JSON. The methods use type metadata from a <c>JsonSerializerContext</c>
@@ -57,7 +57,7 @@ public static class FirecloudJson
     /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
     /// </param>
     /// <returns>A result that contains the version of the new value.</returns>
-    public static ValueTask<FirecloudResult<EntryVersion>> PutJsonAsync<T>(
+    public static ValueTask<FirecloudResult<RecordVersion>> PutJsonAsync<T>(
         this FirecloudClient client,
         StoreKey key,
         T value,

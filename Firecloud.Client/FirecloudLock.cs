@@ -71,7 +71,7 @@ public sealed class FirecloudLock : IAsyncDisposable
     /// <param name="version">The version of the write that acquired the lock, which becomes the fencing token.</param>
     /// <param name="sentAt">The monotonic clock timestamp taken just before the write that acquired the lock was sent.</param>
     /// <param name="time">The provider of the monotonic clock that measures the lease.</param>
-    internal FirecloudLock(FirecloudClient client, LockKey key, EntryVersion version, long sentAt, TimeProvider time)
+    internal FirecloudLock(FirecloudClient client, LockKey key, RecordVersion version, long sentAt, TimeProvider time)
     {
         (_client, _key, _time, FencingToken, Lost) = (client, key, time, version.ToToken(), _lost.Token);
         _expiryTimer = time.CreateTimer(_ => CheckExpiry(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);

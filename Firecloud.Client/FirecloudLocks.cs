@@ -99,9 +99,9 @@ public static class FirecloudLocks
     private static bool IsRetryable(FirecloudResult<FirecloudLock?> result) =>
         result is not Refused<FirecloudLock?> refused
         || refused.Reason
-            is RefusalReason.NoQuorum
-                or RefusalReason.Busy
-                or RefusalReason.TimedOut
-                or RefusalReason.NotReady
-                or RefusalReason.DiskFull;
+            is RefusalCode.NoQuorum
+                or RefusalCode.Busy
+                or RefusalCode.TimedOut
+                or RefusalCode.NotReady
+                or RefusalCode.DiskFull;
 }

@@ -50,7 +50,7 @@ public sealed record Done<T>(T Value) : FirecloudResult<T>;
 /// <param name="VotesNeeded">
 /// The number of votes that form a quorum, if the operation was refused because no quorum was available.
 /// </param>
-public sealed record Refused<T>(RefusalReason Reason, string Message, int VotesReachable, int VotesNeeded) : FirecloudResult<T>;
+public sealed record Refused<T>(RefusalCode Reason, string Message, int VotesReachable, int VotesNeeded) : FirecloudResult<T>;
 
 /// <summary>
 /// The result of an operation whose outcome is unknown. The operation may have taken effect or may still take effect, but at most
@@ -97,7 +97,7 @@ public sealed class FirecloudException : Exception
 /// <param name="Version">
 /// The version of the value. The version increases with every write to the key, even if the key is deleted and recreated.
 /// </param>
-public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
+public sealed record Entry(ReadOnlyMemory<byte> Value, RecordVersion Version)
 {
     /// <summary>
     /// Gets the time at which the value expires, or null if the value never expires. The time refers to the clock of the node
@@ -117,16 +117,16 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 /// True if the previous value is known. The value can be unknown after an internal retry, if the first attempt applied the write
 /// and the cluster has since discarded the previous value.
 /// </param>
-/// <param name="Version">The version of the new value, or <see cref="EntryVersion.None"/> after a delete.</param>
-public sealed record ReplaceResult(ReadOnlyMemory<byte>? PreviousValue, bool IsPreviousValueKnown, EntryVersion Version);
+/// <param name="Version">The version of the new value, or <see cref="RecordVersion.None"/> after a delete.</param>
+public sealed record ReplaceResult(ReadOnlyMemory<byte>? PreviousValue, bool IsPreviousValueKnown, RecordVersion Version);
 
 /// <summary>The result of a compare-and-set operation.</summary>
 /// <param name="Swapped">True if the condition was met and the write was applied.</param>
 /// <param name="Version">
-/// The version of the new value if the write was applied; otherwise <see cref="EntryVersion.None"/>.
+/// The version of the new value if the write was applied; otherwise <see cref="RecordVersion.None"/>.
 /// </param>
 /// <param name="Current">
 /// The entry that the key had when the comparison failed. Null if the write was applied, the key does not exist, or the cluster
 /// no longer retains that entry.
 /// </param>
-public sealed record CompareAndSetResult(bool Swapped, EntryVersion Version, Entry? Current);
+public sealed record CompareAndSetResult(bool Swapped, RecordVersion Version, Entry? Current);

@@ -278,7 +278,7 @@ public static class FirecloudWatches
                 var reads = remaining.Zip(results).ToArray();
                 done.AddRange(reads.Where(r => r.Second.Kind == ResultKind.Done));
                 var failed = Array.FindAll(reads, r =>
-                    r.Second is { Kind: not ResultKind.Done, Reason: not RefusalReason.BadRequest }
+                    r.Second is { Kind: not ResultKind.Done, Reason: not RefusalCode.BadRequest }
                 );
                 if (failed.Length == 0)
                     return done;

@@ -26,7 +26,7 @@ internal interface IClusterConnection : IAsyncDisposable
     Membership Membership { get; }
 
     /// <summary>Ensures that all writes submitted after this call get versions higher than the given version.</summary>
-    void RaiseFloors(EntryVersion floor);
+    void RaiseFloors(RecordVersion floor);
 
     /// <summary>Waits until operations can be sent, and throws if no node responds within the timeout.</summary>
     Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken);

@@ -8,7 +8,7 @@ internal static class ResultConverter
     // The delegates are cached in static fields so that operations do not allocate them.
     public static readonly Func<OperationResult, OperationResult> Identity = r => r;
     public static readonly Func<OperationResult, FirecloudResult<Entry?>> ToEntry = r => ToResult(r, CreateEntry);
-    public static readonly Func<OperationResult, FirecloudResult<EntryVersion>> ToVersion = r =>
+    public static readonly Func<OperationResult, FirecloudResult<RecordVersion>> ToVersion = r =>
         ToResult(r, done => done.Version);
     public static readonly Func<OperationResult, FirecloudResult<ReplaceResult>> ToReplaceResult = r =>
         ToResult(r, CreateReplaceResult);
@@ -20,7 +20,7 @@ internal static class ResultConverter
     public static readonly Func<OperationResult, FirecloudResult<long>> ToSum = r =>
         r is { Kind: ResultKind.Done, Outcome: Outcome.NotANumber }
             ? new Refused<long>(
-                RefusalReason.BadRequest,
+                RefusalCode.BadRequest,
                 "The stored value is not a 64-bit integer, or the increment would overflow. Nothing was written.",
                 0,
                 0
@@ -59,5 +59,5 @@ internal static class ResultConverter
     public static CompareAndSetResult CreateCompareAndSetResult(OperationResult result) =>
         result.Outcome == Outcome.Applied
             ? new CompareAndSetResult(true, result.Version, null)
-            : new CompareAndSetResult(false, EntryVersion.None, result.ValueKnown ? CreateEntry(result) : null);
+            : new CompareAndSetResult(false, RecordVersion.None, result.ValueKnown ? CreateEntry(result) : null);
 }

@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.IntegrationTests;
 

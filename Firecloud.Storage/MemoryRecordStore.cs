@@ -15,7 +15,7 @@ internal sealed class MemoryRecordStore : IOpenStore
     private readonly LeafIndex?[] _records;
     private readonly MerkleTree[] _trees;
     private readonly Ballot[] _promised;
-    private readonly EntryVersion[] _purgeWatermarks;
+    private readonly RecordVersion[] _purgeWatermarks;
     private readonly Dictionary<Key, int> _tombstones = []; // Maps the key of each tombstone to its shard.
     private readonly SortedSet<(long At, Key Key)> _expiring = new(Comparer<(long At, Key Key)>.Create(Compare));
 
@@ -29,7 +29,7 @@ internal sealed class MemoryRecordStore : IOpenStore
         for (var i = 0; i < shards; i++)
             _trees[i] = new MerkleTree();
         _promised = new Ballot[shards];
-        _purgeWatermarks = new EntryVersion[shards];
+        _purgeWatermarks = new RecordVersion[shards];
         CrashVector = new CrashVector(members);
     }
 
@@ -90,11 +90,11 @@ internal sealed class MemoryRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    public EntryVersion GetPurgeWatermark(int shard) => _purgeWatermarks[shard];
+    public RecordVersion GetPurgeWatermark(int shard) => _purgeWatermarks[shard];
 
     /// <inheritdoc/>
-    public void RaisePurgeWatermark(int shard, EntryVersion version) =>
-        _purgeWatermarks[shard] = EntryVersion.Max(_purgeWatermarks[shard], version);
+    public void RaisePurgeWatermark(int shard, RecordVersion version) =>
+        _purgeWatermarks[shard] = RecordVersion.Max(_purgeWatermarks[shard], version);
 
     /// <inheritdoc/>
     public IReadOnlyList<Key> GetKeys(int shard) =>
@@ -132,7 +132,7 @@ internal sealed class MemoryRecordStore : IOpenStore
     public ulong GetLeafHash(int shard, int leaf) => _trees[shard][leaf];
 
     /// <inheritdoc/>
-    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount) =>
+    public IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> GetTombstones(int maxCount) =>
         [.. _tombstones.Take(maxCount).Select(t => (t.Value, t.Key, Get(t.Value, t.Key).Record.Version))];
 
     /// <inheritdoc/>
@@ -164,7 +164,7 @@ internal sealed class MemoryRecordStore : IOpenStore
         Invariant.That(key.Shard(_promised.Length) == shard);
         var leaf = At(shard, key.Leaf) ??= new LeafIndex(_heap);
         var slot = leaf.Find(key);
-        Invariant.That(before.Version == (slot < 0 ? EntryVersion.None : _heap.VersionAt(leaf[slot])));
+        Invariant.That(before.Version == (slot < 0 ? RecordVersion.None : _heap.VersionAt(leaf[slot])));
         var metadata = RecordMetadata.From(key, after);
         Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);
         if (after.Record.Exists && slot < 0)

@@ -43,7 +43,7 @@ internal static class PackedRecord
     }
 
     /// <summary>Decodes only the version of a record. Both encodings start with a flags byte followed by the version.</summary>
-    public static EntryVersion ReadVersion(ref ByteReader reader)
+    public static RecordVersion ReadVersion(ref ByteReader reader)
     {
         reader.ReadByte();
         return reader.ReadVersion();

@@ -113,7 +113,7 @@ internal sealed class RecordHeap
     }
 
     /// <summary>Returns the version of the record at an address.</summary>
-    public EntryVersion VersionAt(long address)
+    public RecordVersion VersionAt(long address)
     {
         if (IsObject(address))
             return ObjectAt(address).Stored.Record.Version;

@@ -32,7 +32,7 @@ internal sealed class RocksChanges
 
     public Dictionary<int, Ballot> Promised { get; } = [];
 
-    public Dictionary<int, EntryVersion> PurgeWatermarks { get; } = [];
+    public Dictionary<int, RecordVersion> PurgeWatermarks { get; } = [];
 
     public CrashVector? CrashVector { get; set; }
 

@@ -228,7 +228,7 @@ internal static class RocksLayout
         return writer;
     }
 
-    public static ByteWriter Version(int members, EntryVersion version)
+    public static ByteWriter Version(int members, RecordVersion version)
     {
         var writer = new ByteWriter(members, 0, 48);
         writer.WriteVersion(version);

@@ -26,7 +26,7 @@ internal sealed class RocksRecordStore : IOpenStore
     private readonly MerkleTree[] _trees;
     private readonly int[] _keyCountByLeaf; // Holds the number of keys in each Merkle tree leaf of each shard.
     private readonly Ballot[] _promised;
-    private readonly EntryVersion[] _purgeWatermarks;
+    private readonly RecordVersion[] _purgeWatermarks;
     private readonly TombstoneCache _tombstones;
 
     // A lower bound on the expiration times of all stored records. Scans start at this time to skip the deleted rows of the
@@ -62,7 +62,7 @@ internal sealed class RocksRecordStore : IOpenStore
         _trees = [.. Enumerable.Range(0, _shards).Select(_ => new MerkleTree())];
         _keyCountByLeaf = new int[_shards * MerkleTree.LeafCount];
         _promised = new Ballot[_shards];
-        _purgeWatermarks = new EntryVersion[_shards];
+        _purgeWatermarks = new RecordVersion[_shards];
         _scrubBytesPerSecond = options.ScrubBytesPerSecond;
         _tombstones = new TombstoneCache(options.MaxCachedTombstones);
         _cache = new RecordCache(options.RecordCacheBytes);
@@ -196,10 +196,10 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    public EntryVersion GetPurgeWatermark(int shard) => EnsureUsable(_purgeWatermarks)[shard];
+    public RecordVersion GetPurgeWatermark(int shard) => EnsureUsable(_purgeWatermarks)[shard];
 
     /// <inheritdoc/>
-    public void RaisePurgeWatermark(int shard, EntryVersion version)
+    public void RaisePurgeWatermark(int shard, RecordVersion version)
     {
         if (version > EnsureUsable(_purgeWatermarks)[shard])
             _pending.PurgeWatermarks[shard] = _purgeWatermarks[shard] = version;
@@ -238,7 +238,7 @@ internal sealed class RocksRecordStore : IOpenStore
     public ulong GetLeafHash(int shard, int leaf) => EnsureUsable(_trees)[shard][leaf];
 
     /// <inheritdoc/>
-    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount)
+    public IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> GetTombstones(int maxCount)
     {
         var unsynced = EnsureUsable(_pending)
             .Records.Concat(_syncing.Records.Where(w => !_pending.Records.ContainsKey(w.Key)))
@@ -395,11 +395,11 @@ internal sealed class RocksRecordStore : IOpenStore
         }
     }
 
-    private static EntryVersion ReadVersion(ref ByteReader reader) => reader.ReadVersion();
+    private static RecordVersion ReadVersion(ref ByteReader reader) => reader.ReadVersion();
 
     private static int GetLeafIndex(int shard, int leaf) => shard * MerkleTree.LeafCount + leaf;
 
-    private IEnumerable<(byte[] RowKey, int Shard, Key Key, EntryVersion Version)> ScanTombstones(byte[] from)
+    private IEnumerable<(byte[] RowKey, int Shard, Key Key, RecordVersion Version)> ScanTombstones(byte[] from)
     {
         foreach (var (rowKey, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.Tombstone), from))
         {

@@ -10,7 +10,7 @@ namespace Firecloud.Storage;
 /// <param name="capacity">The maximum number of tombstones to keep in memory.</param>
 internal sealed class TombstoneCache(int capacity)
 {
-    private readonly Dictionary<Key, (int Shard, EntryVersion Version)> _cached = [];
+    private readonly Dictionary<Key, (int Shard, RecordVersion Version)> _cached = [];
     private byte[] _nextScanKey = RocksLayout.KeyOf(RocksTable.Tombstone); // The next disk scan starts at this row key.
     private bool _isComplete; // True if the cache contains every tombstone in the store.
 
@@ -21,7 +21,7 @@ internal sealed class TombstoneCache(int capacity)
     /// Adds a key's tombstone to the cache or updates its version. If the cache is full, a new tombstone is left for a later disk
     /// scan.
     /// </summary>
-    public void Put(int shard, Key key, EntryVersion version)
+    public void Put(int shard, Key key, RecordVersion version)
     {
         if (_cached.ContainsKey(key) || _cached.Count < capacity)
             _cached[key] = (shard, version);
@@ -40,10 +40,10 @@ internal sealed class TombstoneCache(int capacity)
     /// have since been removed.
     /// </param>
     /// <param name="isUnsynced">A function that returns true if the current state of a key has not been synced to disk.</param>
-    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> Take(
+    public IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> Take(
         int count,
-        IEnumerable<(int Shard, Key Key, EntryVersion Version)> unsynced,
-        Func<byte[], IEnumerable<(byte[] RowKey, int Shard, Key Key, EntryVersion Version)>> scan,
+        IEnumerable<(int Shard, Key Key, RecordVersion Version)> unsynced,
+        Func<byte[], IEnumerable<(byte[] RowKey, int Shard, Key Key, RecordVersion Version)>> scan,
         Func<Key, bool> isUnsynced
     )
     {
@@ -57,7 +57,7 @@ internal sealed class TombstoneCache(int capacity)
     }
 
     private void Refill(
-        Func<byte[], IEnumerable<(byte[] RowKey, int Shard, Key Key, EntryVersion Version)>> scan,
+        Func<byte[], IEnumerable<(byte[] RowKey, int Shard, Key Key, RecordVersion Version)>> scan,
         Func<Key, bool> isUnsynced
     )
     {

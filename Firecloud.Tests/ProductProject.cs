@@ -1,6 +1,6 @@
 using System.Reflection;
 using System.Xml.Linq;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Tests;
 

@@ -4,7 +4,7 @@ using System.Text.RegularExpressions;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.Tests;

@@ -101,7 +101,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     protected override void PostStop()
     {
         foreach (var pending in _startupRequests.TakeDue(hasQuorum: true, NowMs))
-            pending.Complete(OperationResult.Refused(RefusalReason.NotReady, "The node is shutting down. Nothing was written."));
+            pending.Complete(OperationResult.Refused(RefusalCode.NotReady, "The node is shutting down. Nothing was written."));
         _coordinator.Gateway.Close("The node is shutting down.");
     }
 
@@ -137,7 +137,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case CancelRequest cancel:
                 if (_startupRequests.Remove(cancel.Pending))
                     cancel.Pending.Complete(
-                        OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written.")
+                        OperationResult.Refused(RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.")
                     );
                 _coordinator.Gateway.Cancel(cancel.Pending);
                 break;
@@ -200,11 +200,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         pending.ReceivedTimestamp = Stopwatch.GetTimestamp();
         if (Validate(pending.Key, pending.Operation, allowReservedKeys: true) is { } sizeError)
         {
-            pending.Complete(OperationResult.Refused(RefusalReason.BadRequest, sizeError));
+            pending.Complete(OperationResult.Refused(RefusalCode.BadRequest, sizeError));
         }
         else if (pending.Operation.ValidationError is { } validationError)
         {
-            pending.Complete(OperationResult.Refused(RefusalReason.BadRequest, $"{validationError} Nothing was written."));
+            pending.Complete(OperationResult.Refused(RefusalCode.BadRequest, $"{validationError} Nothing was written."));
         }
         else if (HasQuorum || !_startupRequests.TryAdd(pending, NowMs))
         {
@@ -217,7 +217,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         if (!_coordinator.IsReady)
         {
             var reason = _membershipView?.NotVotingReason ?? "The node is starting.";
-            pending.Complete(OperationResult.Refused(RefusalReason.NotReady, $"{reason} Nothing was written. Try again later."));
+            pending.Complete(OperationResult.Refused(RefusalCode.NotReady, $"{reason} Nothing was written. Try again later."));
         }
         else
         {
@@ -427,5 +427,5 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 /// <param name="Shard">The shard index.</param>
 internal sealed record FloorQuery(int Shard)
 {
-    public TaskCompletionSource<EntryVersion> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    public TaskCompletionSource<RecordVersion> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 }

@@ -151,13 +151,13 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     public void Cancel(PendingRequest request) => _coordinator.Tell(new CancelRequest(request), ActorRefs.NoSender);
 
     /// <inheritdoc/>
-    public void RaiseFloors(EntryVersion floor) => _coordinator.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
+    public void RaiseFloors(RecordVersion floor) => _coordinator.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
 
     /// <summary>
     /// Returns the highest version in a key's shard that this node knows to be committed (the shard's floor).
     /// </summary>
     /// <param name="key">The key that identifies the shard.</param>
-    public Task<EntryVersion> FloorAsync(Key key)
+    public Task<RecordVersion> FloorAsync(Key key)
     {
         var query = new Coordinator.FloorQuery(key.Shard(Configuration.Shards));
         _coordinator.Tell(query, ActorRefs.NoSender);

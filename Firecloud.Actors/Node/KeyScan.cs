@@ -109,7 +109,7 @@ internal sealed class KeyScan(FirecloudNode node)
         {
             throw new KeyScanException(
                 OperationResult.Refused(
-                    RefusalReason.TimedOut,
+                    RefusalCode.TimedOut,
                     $"The node did not report its reachable members within {RequestTimeout.TotalSeconds:0} s. Nothing was changed. Try again."
                 )
             );
@@ -125,7 +125,7 @@ internal sealed class KeyScan(FirecloudNode node)
         var reachableVotes = votes.CountVotes(scan.Members);
         throw new KeyScanException(
             OperationResult.Refused(
-                RefusalReason.NoQuorum,
+                RefusalCode.NoQuorum,
                 $"The scan could read from members with only {reachableVotes} of the {votes.Quorum} required votes. Nothing was changed, and it is safe to try again."
             ) with
             {

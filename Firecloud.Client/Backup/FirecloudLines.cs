@@ -164,7 +164,7 @@ public static class FirecloudLines
                 throw new ImportLineException(lineNumber, "The line is not a JSON object.");
             byte[]? key = null,
                 value = null;
-            var (version, expiresAt, leaseMs) = (EntryVersion.None, 0L, 0L);
+            var (version, expiresAt, leaseMs) = (RecordVersion.None, 0L, 0L);
             foreach (var property in json.RootElement.EnumerateObject())
             {
                 switch (property.Name)
@@ -251,8 +251,8 @@ public static class FirecloudLines
 
     // Parse the raw JSON text instead of calling GetString, which throws on invalid Unicode. No unescaping is needed, because a
     // valid version contains no escape sequences.
-    private static EntryVersion ReadVersion(JsonElement value, long lineNumber) =>
-        EntryVersion.TryParse(Encoding.UTF8.GetString(JsonMarshal.GetRawUtf8Value(value).Trim((byte)'"')), out var version)
+    private static RecordVersion ReadVersion(JsonElement value, long lineNumber) =>
+        RecordVersion.TryParse(Encoding.UTF8.GetString(JsonMarshal.GetRawUtf8Value(value).Trim((byte)'"')), out var version)
             ? version
             : throw new ImportLineException(
                 lineNumber,

@@ -101,9 +101,9 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
     // has installed the epoch (see docs/internals/protocol.md).
     private async Task WaitForQuorumAsync(uint epoch, CancellationToken cancellationToken)
     {
-        var floor = new EntryVersion(new Ballot(epoch, 0, 0, 0), 0);
+        var floor = new RecordVersion(new Ballot(epoch, 0, 0, 0), 0);
         await client.RaiseFloorsAsync(floor, cancellationToken).ConfigureAwait(false);
-        var deleteIfAbsent = Operation.CompareAndSet(EntryVersion.None, value: null);
+        var deleteIfAbsent = Operation.CompareAndSet(RecordVersion.None, value: null);
         for (var clock = Stopwatch.StartNew(); ; )
         {
             // The random probe key is truncated to the key size limit, so it may match an existing key. A match is harmless,

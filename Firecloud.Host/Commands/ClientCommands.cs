@@ -159,7 +159,7 @@ internal static class ClientCommands
             };
             if (conditions.Count(c => c) != 1)
                 result.AddError("Specify exactly one of --expected VALUE, --version-is VERSION and --absent.");
-            if (result.GetValue(version) is { } text && !EntryVersion.TryParse(text, out _))
+            if (result.GetValue(version) is { } text && !RecordVersion.TryParse(text, out _))
                 result.AddError($"'{text}' is not a valid version. Use the version that 'firecloud get --json' prints.");
         });
         command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, async (client, timeout) =>
@@ -171,7 +171,7 @@ internal static class ClientCommands
                     var expectedValue = parseResult.GetValue(expected) is { } text
                         ? StoreValue.FromString(text)
                         : default(StoreValue?);
-                    var swapResult = EntryVersion.TryParse(parseResult.GetValue(version), out var expectedVersion)
+                    var swapResult = RecordVersion.TryParse(parseResult.GetValue(version), out var expectedVersion)
                         ? await client.CompareAndSetAsync(
                             name,
                             expectedVersion,

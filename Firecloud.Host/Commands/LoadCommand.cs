@@ -40,10 +40,10 @@ internal static class LoadCommand
                         : mayHaveWritten ? ExitCodes.Unknown
                         : ExitCodes.Refused;
 
-                    async ValueTask<FirecloudResult<EntryVersion>> PutAsync(StoreKey key)
+                    async ValueTask<FirecloudResult<RecordVersion>> PutAsync(StoreKey key)
                     {
                         var result = await client.PutAsync(key, value, expiry, cancellationToken: cancellationToken);
-                        if (result is not Refused<EntryVersion>)
+                        if (result is not Refused<RecordVersion>)
                             mayHaveWritten = true;
                         return result;
                     }

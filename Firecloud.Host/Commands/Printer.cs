@@ -65,7 +65,7 @@ internal static class Printer
             return PrintResult(json, ExitCodes.Success, seconds.ToString(CultureInfo.InvariantCulture), ("seconds", seconds));
         });
 
-    public static int PrintVersion(FirecloudResult<EntryVersion> outcome, bool json) =>
+    public static int PrintVersion(FirecloudResult<RecordVersion> outcome, bool json) =>
         Print(outcome, json, version => PrintResult(json, ExitCodes.Success, "done", ("version", $"{version}")));
 
     public static int PrintDone(FirecloudResult<bool> outcome, bool json) =>

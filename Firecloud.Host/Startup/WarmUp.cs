@@ -32,7 +32,7 @@ internal static class WarmUp
         ];
         foreach (var operation in operations)
         {
-            while (await SubmitAsync(node, key, operation) is { Reason: RefusalReason.NoQuorum or RefusalReason.NotReady })
+            while (await SubmitAsync(node, key, operation) is { Reason: RefusalCode.NoQuorum or RefusalCode.NotReady })
                 await Task.Delay(100);
         }
         node.IsWarmingUp = false;

@@ -1,7 +1,7 @@
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers;
 using Firecloud.Bench.Targets;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Bench;

@@ -3,9 +3,9 @@ using System.Globalization;
 using System.Net;
 using Firecloud.Actors.Settings;
 using Firecloud.IntegrationTests.Resp;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Data;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 using Xunit.Abstractions;
 

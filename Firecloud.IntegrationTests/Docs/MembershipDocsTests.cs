@@ -1,6 +1,6 @@
 using System.Text.RegularExpressions;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 using Xunit.Abstractions;
 

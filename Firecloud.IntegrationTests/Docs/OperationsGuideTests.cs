@@ -1,6 +1,6 @@
 using System.Text.RegularExpressions;
 using Firecloud.IntegrationTests.Lab;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -1,7 +1,7 @@
 using System.Text.Json.Nodes;
 using Firecloud.Server.Resp.Commands;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Doctor;

@@ -1,8 +1,8 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Security.Cryptography;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Doctor;

@@ -1,7 +1,7 @@
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Report;
 using Firecloud.Lab.Runs;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 using Xunit.Abstractions;
 

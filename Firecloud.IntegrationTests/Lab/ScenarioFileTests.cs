@@ -1,6 +1,6 @@
 using Firecloud.Lab;
 using Firecloud.Lab.Runs;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Lab;

@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Native;

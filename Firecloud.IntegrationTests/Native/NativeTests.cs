@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using Firecloud.IntegrationTests.Processes;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 using PipeSource = CliWrap.PipeSource;
 using PipeTarget = CliWrap.PipeTarget;

@@ -1,5 +1,5 @@
 using System.Text.Json.Nodes;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

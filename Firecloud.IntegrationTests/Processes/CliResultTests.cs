@@ -1,6 +1,6 @@
 using System.Text;
 using Firecloud.Client;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

@@ -1,7 +1,7 @@
 using System.Diagnostics;
 using System.Text;
 using Firecloud.Client;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

@@ -1,8 +1,8 @@
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
-using Firecloud.Testing.Data;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Data;
+using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Settings;
 using Xunit;
 

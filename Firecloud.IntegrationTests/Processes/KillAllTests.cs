@@ -1,6 +1,6 @@
 using System.Globalization;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -1,6 +1,6 @@
 using System.Diagnostics;
 using System.Globalization;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 

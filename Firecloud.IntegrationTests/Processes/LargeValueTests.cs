@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 

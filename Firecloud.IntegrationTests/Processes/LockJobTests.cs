@@ -1,4 +1,4 @@
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using Firecloud.Testing.Clients;
+using Firecloud.TestSupport.Clients;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

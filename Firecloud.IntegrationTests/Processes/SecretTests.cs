@@ -1,6 +1,6 @@
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Data;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Settings;
 using Xunit;
 

@@ -1,8 +1,8 @@
 using System.Text;
 using Firecloud.Client;
 using Firecloud.IntegrationTests.Docs;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
@@ -146,7 +146,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
             (3, "refused: The key is empty. A key must have at least one byte.\n"),
             (emptyKey.ExitCode, emptyKey.Errors)
         );
-        var longValue = Assert.IsType<Refused<Firecloud.Protocol.Model.EntryVersion>>(
+        var longValue = Assert.IsType<Refused<Firecloud.Protocol.Model.RecordVersion>>(
             await _cluster.Client.PutAsync("k", new byte[(1 << 20) + 1])
         );
         Assert.Contains("The value has 1048577 bytes, but the limit is 1048576", longValue.Message, StringComparison.Ordinal);

@@ -1,8 +1,8 @@
 using System.Net.Sockets;
 using System.Text;
 using Firecloud.IntegrationTests.Resp;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

@@ -1,4 +1,4 @@
-using Firecloud.Testing.Clients;
+using Firecloud.TestSupport.Clients;
 using Xunit;
 using Xunit.Abstractions;
 

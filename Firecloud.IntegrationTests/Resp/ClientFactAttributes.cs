@@ -1,6 +1,6 @@
 // Attributes for tests that need a non-.NET Redis client library. If the library is missing, the test is skipped with a message
 // that names the library.
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp;

@@ -1,8 +1,8 @@
 // Runs the steps in Clients/calls.json with redis-py, node-redis and StackExchange.Redis.
 using System.Globalization;
 using System.Text.Json;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using StackExchange.Redis;
 using Xunit;
 using Xunit.Abstractions;

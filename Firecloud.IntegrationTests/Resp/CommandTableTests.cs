@@ -2,7 +2,7 @@ using System.Text;
 using System.Text.RegularExpressions;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp;

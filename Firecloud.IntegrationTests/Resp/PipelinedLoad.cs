@@ -6,10 +6,10 @@
 using System.Globalization;
 using System.Net.Sockets;
 using System.Text;
-using Firecloud.Testing.Checker;
-using Firecloud.Testing.Clients;
+using Firecloud.TestSupport.Checker;
+using Firecloud.TestSupport.Clients;
 using Xunit;
-using EntryVersion = Firecloud.Protocol.Model.EntryVersion;
+using RecordVersion = Firecloud.Protocol.Model.RecordVersion;
 
 namespace Firecloud.IntegrationTests.Resp;
 
@@ -85,7 +85,7 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
 
     private async Task RunClientAsync(int clientId, Random random, CancellationToken stop)
     {
-        var lastRead = new Dictionary<string, (string? ParseValue, EntryVersion Version)>();
+        var lastRead = new Dictionary<string, (string? ParseValue, RecordVersion Version)>();
         for (var (node, batchNumber) = (clientId % nodes, 0); !stop.IsCancellationRequested; node = (node + 1) % nodes)
         {
             if (port(node) == 0)
@@ -111,7 +111,7 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
         int clientId,
         Random random,
         int batch,
-        Dictionary<string, (string?, EntryVersion)> lastRead
+        Dictionary<string, (string?, RecordVersion)> lastRead
     )
     {
         var calls = Enumerable
@@ -141,7 +141,7 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
         int clientId,
         Random random,
         string value,
-        Dictionary<string, (string? ParseValue, EntryVersion Version)> lastRead
+        Dictionary<string, (string? ParseValue, RecordVersion Version)> lastRead
     )
     {
         var key = string.Create(CultureInfo.InvariantCulture, $"k{random.Next(Keys)}");
@@ -183,7 +183,7 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
     }
 
     // Parses a FIRECLOUD.GET response of the form [value, "version"] and remembers both for later conditional writes.
-    private static Response ParseVersionedGet(string key, string response, Dictionary<string, (string?, EntryVersion)> lastRead)
+    private static Response ParseVersionedGet(string key, string response, Dictionary<string, (string?, RecordVersion)> lastRead)
     {
         var parts = response[1..^1].Split(", ");
         var (value, version) = (ParseValue(parts[0]), ParseVersion(parts[1][1..^1]));
@@ -193,10 +193,10 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
 
     private static string? ParseValue(string response) => response == "nil" ? null : response[1..^1];
 
-    private static EntryVersion ParseVersion(string text) =>
-        EntryVersion.TryParse(text, out var version) ? version : throw new FormatException(text);
+    private static RecordVersion ParseVersion(string text) =>
+        RecordVersion.TryParse(text, out var version) ? version : throw new FormatException(text);
 
-    private static HistoryVersion? ToHistory(EntryVersion version) =>
+    private static HistoryVersion? ToHistory(RecordVersion version) =>
         version.IsNone
             ? null
             : new HistoryVersion(

@@ -1,8 +1,8 @@
 using System.Diagnostics;
 using System.Net.Sockets;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.IntegrationTests.Resp;
 

@@ -1,6 +1,6 @@
 // Runs popular .NET Redis packages, unmodified, against both Firecloud and a real redis-server. Each package must behave as
 // documented on both servers. docs/reference/redis-commands.md lists the packages.
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Medallion.Threading.Redis;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.StackExchangeRedis;

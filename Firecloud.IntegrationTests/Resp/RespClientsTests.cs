@@ -1,7 +1,7 @@
 // Tests Firecloud with the standard Redis clients redis-cli, redis-benchmark and StackExchange.Redis.
 using System.Globalization;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using StackExchange.Redis;
 using Xunit;
 

@@ -1,6 +1,6 @@
 // Kills nodes while Redis clients send pipelined commands. Every response must be correct or must report an unknown outcome.
 using Firecloud.IntegrationTests.Processes;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 

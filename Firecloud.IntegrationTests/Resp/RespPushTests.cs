@@ -2,8 +2,8 @@
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Watch;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Time.Testing;
 using StackExchange.Redis;
 using Xunit;

@@ -14,8 +14,8 @@ using System.Globalization;
 using System.Text;
 using System.Text.RegularExpressions;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp;

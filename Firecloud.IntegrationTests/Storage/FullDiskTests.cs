@@ -1,5 +1,5 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Storage;
@@ -43,7 +43,7 @@ public class FullDiskTests
         for (var node = 0; node < 4; node++)
         {
             var refused = await cluster.PutAsync(node, $"new-{node}", "value");
-            Assert.Equal((ResultKind.Refused, RefusalReason.DiskFull), (refused.Kind, refused.Reason));
+            Assert.Equal((ResultKind.Refused, RefusalCode.DiskFull), (refused.Kind, refused.Reason));
             Assert.Contains("Disks are full", refused.Message, StringComparison.Ordinal);
         }
         for (var i = 0; i < 100; i++)

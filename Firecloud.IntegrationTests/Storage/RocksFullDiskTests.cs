@@ -2,7 +2,7 @@
 // freed, the store must resume normal operation without a restart.
 using System.Diagnostics;
 using Firecloud.Storage;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Storage;

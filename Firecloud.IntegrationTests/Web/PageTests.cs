@@ -2,8 +2,8 @@
 using Deque.AxeCore.Playwright;
 using Firecloud.IntegrationTests.Resp;
 using Firecloud.Server.Web;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Microsoft.Playwright;
 using Xunit;
 

@@ -1,6 +1,6 @@
 using System.Net;
 using System.Text.Json.Nodes;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Web;

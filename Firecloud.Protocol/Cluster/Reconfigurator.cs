@@ -149,7 +149,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         return true;
     }
 
-    private void ExecuteNextStep(ConfigurationRecord newest, EntryVersion version)
+    private void ExecuteNextStep(ConfigurationRecord newest, RecordVersion version)
     {
         var step = ConfigurationPlan.PlanNextStep(newest, _activeMembers, _rules);
         if (step.RequiresReReplication && _reReplication is null)
@@ -181,7 +181,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     // Reads the configuration record from the cluster. The locally installed record is used instead in two cases: no record is
     // stored yet (before the first membership change), or the stored record is older than the installed one (after a forced
     // recovery).
-    private void ReadConfiguration(Action<ConfigurationRecord?, EntryVersion> onCompleted) =>
+    private void ReadConfiguration(Action<ConfigurationRecord?, RecordVersion> onCompleted) =>
         SubmitRequest(Operation.Get, default, result =>
         {
             if (result.Kind != ResultKind.Done)
@@ -197,14 +197,14 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
 
     private void CommitRecord(
         ConfigurationRecord current,
-        EntryVersion version,
+        RecordVersion version,
         ConfigurationRecord next,
         Action<bool?> onCompleted
     )
     {
         // The write must use a ballot of the current epoch or later. Otherwise, a quorum that has not installed the current epoch
         // could keep choosing values in an earlier one.
-        var minVersion = new EntryVersion(new Ballot(current.Configuration.Epoch, 0, 0, 0), 0);
+        var minVersion = new RecordVersion(new Ballot(current.Configuration.Epoch, 0, 0, 0), 0);
         SubmitRequest(Operation.CompareAndSet(version, ConfigurationCodec.Encode(next)), minVersion, result =>
         {
             var isCommitted = result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
@@ -218,7 +218,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         });
     }
 
-    private void SubmitRequest(Operation operation, EntryVersion minVersion, Action<OperationResult> onCompleted) =>
+    private void SubmitRequest(Operation operation, RecordVersion minVersion, Action<OperationResult> onCompleted) =>
         Requests.Add(new ConfigurationKeyRequest(operation, onCompleted) { MinFloor = minVersion });
 
     private sealed class ConfigurationKeyRequest(Operation operation, Action<OperationResult> onCompleted)

@@ -23,7 +23,7 @@ namespace Firecloud.Protocol.Cluster;
 /// <param name="IsDecided">
 /// True if a quorum has accepted this version. If false, the caller must read the key separately to learn its current value.
 /// </param>
-internal readonly record struct ScannedKey(Key Key, EntryVersion Version, long ExpiresAt, byte[]? Value, bool IsDecided)
+internal readonly record struct ScannedKey(Key Key, RecordVersion Version, long ExpiresAt, byte[]? Value, bool IsDecided)
 {
     /// <summary>The duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
     public long LeaseMs { get; init; }

@@ -6,7 +6,7 @@ namespace Firecloud.Protocol.Gateways;
 internal static class FailureResults
 {
     /// <summary>Returns an unknown outcome if an earlier attempt may have been applied, and a refusal otherwise.</summary>
-    public static OperationResult Create(PendingRequest pending, RefusalReason reason, string message) =>
+    public static OperationResult Create(PendingRequest pending, RefusalCode reason, string message) =>
         pending.MayHaveRun
             ? OperationResult.Unknown(
                 $"{message} An earlier attempt may have been applied or may still be applied. Read the key before retrying."
@@ -14,7 +14,7 @@ internal static class FailureResults
             : OperationResult.Refused(reason, $"{message} Nothing was written, so it is safe to retry.");
 
     public static OperationResult Busy(string reason) =>
-        OperationResult.Refused(RefusalReason.Busy, $"{reason} Nothing was written. Retry with fewer concurrent requests.");
+        OperationResult.Refused(RefusalCode.Busy, $"{reason} Nothing was written. Retry with fewer concurrent requests.");
 
     public static OperationResult AlreadyInProgress() =>
         OperationResult.Unknown(
@@ -30,7 +30,7 @@ internal static class FailureResults
     public static OperationResult NoQuorum(PendingRequest pending, string coordinator, int votes, int requiredVotes)
     {
         var message = $"No quorum: {coordinator} can reach only {votes} of the {requiredVotes} required votes.";
-        return Create(pending, RefusalReason.NoQuorum, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
+        return Create(pending, RefusalCode.NoQuorum, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
     }
 
     public static OperationResult DiskFull(PendingRequest pending, int votes, int requiredVotes)
@@ -38,6 +38,6 @@ internal static class FailureResults
         var message =
             $"Disks are full: the members with free space have only {votes} of the {requiredVotes} required votes. "
             + "Gets and deletes still work. Run 'firecloud status' to find the full disks, and free some space.";
-        return Create(pending, RefusalReason.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
+        return Create(pending, RefusalCode.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
     }
 }

@@ -130,7 +130,7 @@ internal sealed class Gateway
     }
 
     /// <summary>Returns the floor of a shard, which is the highest version that the gateway knows to be chosen.</summary>
-    public EntryVersion GetFloor(int shard) => _shards.GetFloor(shard);
+    public RecordVersion GetFloor(int shard) => _shards.GetFloor(shard);
 
     /// <summary>
     /// Sets a minimum version for all shards. Writes that are submitted later receive versions above <paramref name="floor"/>.
@@ -139,7 +139,7 @@ internal sealed class Gateway
     /// The exclusive lower bound for new versions. The nodes must already know the epoch of this version, and its ballot must not
     /// be in use by any coordinator.
     /// </param>
-    public void RaiseFloors(EntryVersion floor) => _shards.RaiseFloors(floor);
+    public void RaiseFloors(RecordVersion floor) => _shards.RaiseFloors(floor);
 
     public void Submit(PendingRequest pending)
     {
@@ -153,7 +153,7 @@ internal sealed class Gateway
         pending.Id = pending.RetryOf?.Id ?? new RequestId(_gatewayId, ++_lastNumber);
         pending.Shard = pending.Key.Shard(_configuration.Shards);
         pending.Attempt = pending.RetryOf is null ? 1 : 2;
-        pending.Floor = pending.RetryOf?.Floor ?? EntryVersion.None;
+        pending.Floor = pending.RetryOf?.Floor ?? RecordVersion.None;
         pending.DeadlineMs = _nowMs + pending.TimeoutMs - pending.QueuedMs;
         if (!_pending.TryAdd(pending.Id, pending))
         {
@@ -168,7 +168,7 @@ internal sealed class Gateway
     public void Cancel(PendingRequest pending)
     {
         if (_pending.TryGetValue(pending.Id, out var current) && current == pending)
-            Abandon(pending, RefusalReason.Cancelled, "The request was cancelled.");
+            Abandon(pending, RefusalCode.Cancelled, "The request was cancelled.");
     }
 
     /// <summary>Completes all pending requests as refused or unknown. No requests may be submitted afterwards.</summary>
@@ -176,7 +176,7 @@ internal sealed class Gateway
     public void Close(string reason)
     {
         foreach (var pending in _pending.Values.ToArray())
-            Abandon(pending, RefusalReason.NotReady, reason);
+            Abandon(pending, RefusalCode.NotReady, reason);
     }
 
     public void OnReply(int from, Reply reply)
@@ -205,7 +205,7 @@ internal sealed class Gateway
                 // The owner lost the shard after it assigned a version to the first attempt, and no retry can receive a lower
                 // version. Raise the request's lower bound (Floor), so that duplicate detection can ignore all older writes.
                 if (pending.Attempt == 1 && !reply.AssignedVersion.IsNone)
-                    pending.Floor = EntryVersion.Max(pending.Floor, reply.AssignedVersion.Predecessor);
+                    pending.Floor = RecordVersion.Max(pending.Floor, reply.AssignedVersion.Predecessor);
                 StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
                 break;
             case ReplyStatus.NoQuorum:
@@ -217,7 +217,7 @@ internal sealed class Gateway
             case ReplyStatus.Invalid:
                 Finish(
                     pending,
-                    FailureResults.Create(pending, RefusalReason.BadRequest, $"{GetMemberName(from)}: {reply.Reason}")
+                    FailureResults.Create(pending, RefusalCode.BadRequest, $"{GetMemberName(from)}: {reply.Reason}")
                 );
                 break;
             case ReplyStatus.Unknown:
@@ -272,7 +272,7 @@ internal sealed class Gateway
         foreach (var pending in _pending.Values.ToArray())
         {
             if (pending.DeadlineMs <= nowMs)
-                Abandon(pending, RefusalReason.TimedOut, $"No response arrived within {pending.TimeoutMs} ms.");
+                Abandon(pending, RefusalCode.TimedOut, $"No response arrived within {pending.TimeoutMs} ms.");
             else if (pending.RetryAtMs > nowMs)
                 continue;
             else if (pending.Target < 0)
@@ -316,7 +316,7 @@ internal sealed class Gateway
             // This is the first attempt, so the request cannot have executed yet. Any version that it writes will therefore be
             // higher than the latest chosen version, which is recorded as a lower bound.
             pending.FirstAttemptBallot = _shards.GetBallot(to, pending.Shard);
-            pending.Floor = EntryVersion.Max(_shards.GetFloor(pending.Shard), pending.MinFloor);
+            pending.Floor = RecordVersion.Max(_shards.GetFloor(pending.Shard), pending.MinFloor);
         }
         pending.Target = to;
         // Double the timeout after each attempt without a reply. Otherwise, a slow coordinator's reply would always arrive after
@@ -445,7 +445,7 @@ internal sealed class Gateway
         pending.RetryAtMs = _nowMs + _limits.BackoffMs + _jitter.Next(_limits.BackoffMs);
     }
 
-    private void Abandon(PendingRequest pending, RefusalReason reason, string message)
+    private void Abandon(PendingRequest pending, RefusalCode reason, string message)
     {
         pending.MayHaveRun |= pending.Target >= 0 && !pending.Operation.IsGet;
         Finish(pending, FailureResults.Create(pending, reason, message));

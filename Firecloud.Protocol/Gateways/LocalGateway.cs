@@ -31,7 +31,7 @@ internal interface ILocalGateway
 
     /// <summary>Sets a minimum version, so that all later writes receive versions above <paramref name="floor"/>.</summary>
     /// <param name="floor">The exclusive lower bound for new versions.</param>
-    void RaiseFloors(EntryVersion floor);
+    void RaiseFloors(RecordVersion floor);
 }
 
 /// <summary>

@@ -17,8 +17,8 @@ namespace Firecloud.Protocol.Gateways;
 public abstract class PendingRequest(Key key, Operation operation, int timeoutMs)
 {
     // The next two fields are large structs that few requests use, so they are boxed to keep each request small.
-    private readonly StrongBox<(RequestId, EntryVersion)>? _retryOf;
-    private readonly StrongBox<EntryVersion>? _minFloor;
+    private readonly StrongBox<(RequestId, RecordVersion)>? _retryOf;
+    private readonly StrongBox<RecordVersion>? _minFloor;
 
     /// <summary>Gets the key to operate on.</summary>
     public Key Key { get; } = key;
@@ -33,7 +33,7 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     /// Gets the ID of the original request and the version that the write must exceed, or null if this request is not a retry.
     /// Another gateway may have sent the original request, so the write may have been applied even if the retry is refused.
     /// </summary>
-    public (RequestId Id, EntryVersion Floor)? RetryOf
+    public (RequestId Id, RecordVersion Floor)? RetryOf
     {
         get => _retryOf?.Value;
         init => _retryOf = value is { } known ? new(known) : null;
@@ -46,9 +46,9 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     /// Gets the lower bound (exclusive) for the version that this request writes. The request runs only in the configuration
     /// epoch of that version or in a later epoch.
     /// </summary>
-    internal EntryVersion MinFloor
+    internal RecordVersion MinFloor
     {
-        get => _minFloor?.Value ?? EntryVersion.None;
+        get => _minFloor?.Value ?? RecordVersion.None;
         init => _minFloor = new(value);
     }
 
@@ -60,7 +60,7 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
 
     internal Ballot FirstAttemptBallot { get; set; }
 
-    internal EntryVersion Floor { get; set; }
+    internal RecordVersion Floor { get; set; }
 
     internal RequestMode Mode { get; set; }
 

@@ -9,12 +9,12 @@ namespace Firecloud.Protocol.Gateways;
 /// </summary>
 internal sealed class ShardKnowledge(int shards)
 {
-    private readonly EntryVersion[] _floors = new EntryVersion[shards];
+    private readonly RecordVersion[] _floors = new RecordVersion[shards];
     private readonly Ballot[,] _ballots = new Ballot[Votes.MaxMembers, shards];
     private readonly int[] _owners = [.. Enumerable.Repeat(-1, shards)];
 
     /// <summary>Returns the highest version of a shard that the gateway knows to be chosen.</summary>
-    public EntryVersion GetFloor(int shard) => _floors[shard];
+    public RecordVersion GetFloor(int shard) => _floors[shard];
 
     /// <summary>Returns the ballot that a coordinator is believed to hold for a shard.</summary>
     public Ballot GetBallot(int coordinator, int shard) => _ballots[coordinator, shard];
@@ -47,13 +47,13 @@ internal sealed class ShardKnowledge(int shards)
     }
 
     /// <summary>Raises the highest known chosen version of every shard to at least the given version.</summary>
-    public void RaiseFloors(EntryVersion floor)
+    public void RaiseFloors(RecordVersion floor)
     {
         for (var shard = 0; shard < _floors.Length; shard++)
             RaiseFloor(shard, floor);
     }
 
-    private void RaiseFloor(int shard, EntryVersion chosen)
+    private void RaiseFloor(int shard, RecordVersion chosen)
     {
         if (_floors[shard] < chosen)
             _floors[shard] = chosen;

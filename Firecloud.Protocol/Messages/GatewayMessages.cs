@@ -27,7 +27,7 @@ internal sealed record Request(
     Operation Operation,
     int Attempt,
     Ballot FirstAttemptBallot,
-    EntryVersion Floor,
+    RecordVersion Floor,
     RequestMode Mode
 )
 {
@@ -144,7 +144,7 @@ internal sealed record Reply
     /// The bound is the version of the record that produced the result, or else the latest committed version that is known. With
     /// status <see cref="ReplyStatus.BallotMismatch"/>, the bound may be a version that no write has used.
     /// </summary>
-    public EntryVersion Chosen { get; init; }
+    public RecordVersion Chosen { get; init; }
 
     /// <summary>Gets the outcome of the operation. Set only if the status is <see cref="ReplyStatus.Done"/>.</summary>
     public Outcome Outcome { get; init; }
@@ -153,7 +153,7 @@ internal sealed record Reply
     /// Gets the client-visible version of the value that was returned or written. Set only if the status is
     /// <see cref="ReplyStatus.Done"/>.
     /// </summary>
-    public EntryVersion VisibleVersion { get; init; }
+    public RecordVersion VisibleVersion { get; init; }
 
     /// <summary>Gets the value that a completed operation returns, or null if there is none.</summary>
     public byte[]? Value { get; init; }
@@ -189,9 +189,9 @@ internal sealed record Reply
     /// Gets the version that the coordinator assigned to this attempt before losing its ballot, or none if no such version is
     /// known. Set only if the status is <see cref="ReplyStatus.Deposed"/>.
     /// </summary>
-    public EntryVersion AssignedVersion
+    public RecordVersion AssignedVersion
     {
-        get => (EntryVersion?)_assignedVersion ?? EntryVersion.None;
+        get => (RecordVersion?)_assignedVersion ?? RecordVersion.None;
         init => _assignedVersion = value.IsNone ? null : value;
     }
 
@@ -223,7 +223,7 @@ internal sealed record Reply
 /// <param name="Shard">The shard index.</param>
 /// <param name="Ballot">The owner's ballot.</param>
 /// <param name="Chosen">The latest version that was chosen under the owner's ballot.</param>
-internal readonly record struct Announcement(int Shard, Ballot Ballot, EntryVersion Chosen);
+internal readonly record struct Announcement(int Shard, Ballot Ballot, RecordVersion Chosen);
 
 /// <summary>A batch of requests from one gateway to one coordinator.</summary>
 /// <param name="Gateway">The random ID of the gateway.</param>

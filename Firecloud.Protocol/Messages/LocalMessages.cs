@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Messages;
 /// given version.
 /// </summary>
 /// <param name="Floor">The exclusive lower bound for new versions.</param>
-internal sealed record RaiseFloors(EntryVersion Floor);
+internal sealed record RaiseFloors(RecordVersion Floor);
 
 /// <summary>A message that an actor sends to itself to flush its buffered output after processing a batch of messages.</summary>
 internal sealed class Flush

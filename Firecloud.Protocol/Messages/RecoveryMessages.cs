@@ -74,5 +74,5 @@ internal sealed record StateChunk(
     int Position,
     int Next,
     IReadOnlyList<KeyedRecord> Records,
-    EntryVersion PurgeWatermark
+    RecordVersion PurgeWatermark
 );

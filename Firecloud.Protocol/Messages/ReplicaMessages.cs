@@ -99,18 +99,18 @@ internal readonly record struct ReplicaResponseItem(ReplicaStatus Status, ulong 
     /// Gets the highest version of a tombstone that the replica has purged in the shard. Set only if the status is
     /// <see cref="ReplicaStatus.RecordReturned"/>.
     /// </summary>
-    public EntryVersion PurgeWatermark => _payload?.PurgeWatermark ?? default;
+    public RecordVersion PurgeWatermark => _payload?.PurgeWatermark ?? default;
 
     public static ReplicaResponseItem Refused(ulong callId, Ballot promised) =>
         new(ReplicaStatus.Refused, callId, new Payload(promised, StoredRecord.None, default));
 
-    public static ReplicaResponseItem WithRecord(ulong callId, in StoredRecord stored, EntryVersion purgeWatermark) =>
+    public static ReplicaResponseItem WithRecord(ulong callId, in StoredRecord stored, RecordVersion purgeWatermark) =>
         new(ReplicaStatus.RecordReturned, callId, new Payload(default, stored, purgeWatermark));
 
     private ReplicaResponseItem(ReplicaStatus status, ulong callId, Payload payload)
         : this(status, callId) => _payload = payload;
 
-    private sealed record Payload(Ballot Promised, StoredRecord Stored, EntryVersion PurgeWatermark);
+    private sealed record Payload(Ballot Promised, StoredRecord Stored, RecordVersion PurgeWatermark);
 }
 
 /// <summary>A replica's response to one or more requests from the same coordinator.</summary>

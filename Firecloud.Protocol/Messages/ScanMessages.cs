@@ -98,8 +98,8 @@ internal sealed record ScanResponse(
 /// <param name="Value">The value, or null if the record is a tombstone or values were not requested.</param>
 internal readonly record struct ScanEntry(
     Key Key,
-    EntryVersion Version,
-    EntryVersion Modified,
+    RecordVersion Version,
+    RecordVersion Modified,
     bool IsUnaccepted,
     bool IsTombstone,
     long ExpiresAt,

@@ -43,7 +43,7 @@ internal sealed record ChangesResponse(
 /// <summary>A change log entry for a write that one member has stored. The write has not necessarily been chosen.</summary>
 /// <param name="Key">The key that was written.</param>
 /// <param name="Version">The record's version.</param>
-internal readonly record struct Change(Key Key, EntryVersion Version);
+internal readonly record struct Change(Key Key, RecordVersion Version);
 
 /// <summary>
 /// A long-poll request for changes to the keys with a prefix. The node responds when a key has changed, or after two seconds. The
@@ -91,7 +91,7 @@ internal sealed record WatchResponse(
 /// <param name="Exists">True if the key has a value.</param>
 /// <param name="Value">The value, or null if the key has no value or the value is too large and must be read separately.</param>
 /// <param name="ExpiresAt">The expiration time of the value in Unix milliseconds, or 0 if the value never expires.</param>
-internal readonly record struct WatchedState(Key Key, EntryVersion Version, bool Exists, byte[]? Value, long ExpiresAt)
+internal readonly record struct WatchedState(Key Key, RecordVersion Version, bool Exists, byte[]? Value, long ExpiresAt)
 {
     /// <summary>
     /// The maximum size of a value that is included in a notification, in bytes. The client must read larger values separately.

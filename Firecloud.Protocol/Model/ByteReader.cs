@@ -195,10 +195,10 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
             : throw new MalformedBytesException($"Ballot round {round} exceeds the maximum of {Ballot.MaxRound}.");
     }
 
-    public EntryVersion ReadVersion()
+    public RecordVersion ReadVersion()
     {
         var ballot = ReadBallot();
-        return ballot.IsNone ? EntryVersion.None : new EntryVersion(ballot, ReadVarint());
+        return ballot.IsNone ? RecordVersion.None : new RecordVersion(ballot, ReadVarint());
     }
 
     /// <summary>
@@ -206,15 +206,15 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     /// continue.
     /// </summary>
     /// <param name="version">
-    /// The version that was read, or <see cref="EntryVersion.Unmatchable"/> if any component is out of range.
+    /// The version that was read, or <see cref="RecordVersion.Unmatchable"/> if any component is out of range.
     /// </param>
     /// <returns>True if the version is in range.</returns>
-    public bool TryReadVersion(out EntryVersion version)
+    public bool TryReadVersion(out RecordVersion version)
     {
         var isInRange = TryReadBallot(out var ballot);
-        version = isInRange && ballot.IsNone ? EntryVersion.None : new EntryVersion(ballot, ReadVarint());
+        version = isInRange && ballot.IsNone ? RecordVersion.None : new RecordVersion(ballot, ReadVarint());
         if (!isInRange)
-            version = EntryVersion.Unmatchable;
+            version = RecordVersion.Unmatchable;
         return isInRange;
     }
 

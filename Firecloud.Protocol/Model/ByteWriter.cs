@@ -148,7 +148,7 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
         WriteVarint(value);
     }
 
-    public void WriteVersion(EntryVersion value)
+    public void WriteVersion(RecordVersion value)
     {
         WriteBallot(value.Ballot);
         if (!value.IsNone)

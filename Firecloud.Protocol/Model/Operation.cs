@@ -52,10 +52,10 @@ public sealed record Operation
     internal long SizeInBytes => 500 + (Value?.Length ?? 0) + (Expected?.Length ?? 0);
 
     /// <summary>
-    /// Gets the version that a version-based compare-and-set or update expects. <see cref="EntryVersion.None"/> requires the key
+    /// Gets the version that a version-based compare-and-set or update expects. <see cref="RecordVersion.None"/> requires the key
     /// to be absent.
     /// </summary>
-    public EntryVersion ExpectedVersion { get; init; }
+    public RecordVersion ExpectedVersion { get; init; }
 
     /// <summary>Gets the amount that an increment adds.</summary>
     public long Delta { get; init; }
@@ -171,7 +171,7 @@ public sealed record Operation
     /// Creates an operation that sets the value if the key's version equals <paramref name="expected"/>. A null value deletes the
     /// key.
     /// </summary>
-    public static Operation CompareAndSet(EntryVersion expected, byte[]? value) =>
+    public static Operation CompareAndSet(RecordVersion expected, byte[]? value) =>
         new()
         {
             Kind = OperationKind.CompareVersionAndSet,

@@ -14,7 +14,7 @@ public enum ResultKind : byte
 }
 
 /// <summary>Specifies why a request was refused.</summary>
-public enum RefusalReason : byte
+public enum RefusalCode : byte
 {
     /// <summary>The request was not refused.</summary>
     None = 0,
@@ -58,13 +58,13 @@ public readonly record struct OperationResult(ResultKind Kind)
     public bool ValueKnown { get; init; }
 
     /// <summary>Gets the version of the value that a completed operation returned or wrote.</summary>
-    public EntryVersion Version { get; init; }
+    public RecordVersion Version { get; init; }
 
     /// <summary>
     /// Gets the version of the record that produced the result, even if that record is a tombstone. The version is empty if the
     /// key has no record.
     /// </summary>
-    internal EntryVersion Chosen { get; init; }
+    internal RecordVersion Chosen { get; init; }
 
     /// <summary>
     /// Gets the numeric result of a completed operation, such as the sum of an increment or the value's length after an update.
@@ -84,7 +84,7 @@ public readonly record struct OperationResult(ResultKind Kind)
     internal long LeaseMs { get; init; }
 
     /// <summary>Gets the reason for the refusal. Set only if the kind is <see cref="ResultKind.Refused"/>.</summary>
-    public RefusalReason Reason { get; init; }
+    public RefusalCode Reason { get; init; }
 
     /// <summary>
     /// Gets a human-readable error message if the request was refused or its outcome is unknown, or null otherwise.
@@ -98,7 +98,7 @@ public readonly record struct OperationResult(ResultKind Kind)
     public int VotesNeeded { get; init; }
 
     /// <summary>Creates a result for a request that was not applied.</summary>
-    public static OperationResult Refused(RefusalReason reason, string message) =>
+    public static OperationResult Refused(RefusalCode reason, string message) =>
         new(ResultKind.Refused) { Reason = reason, Message = message };
 
     /// <summary>Creates a result for a request that may or may not take effect.</summary>

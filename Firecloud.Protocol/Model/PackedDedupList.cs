@@ -33,7 +33,7 @@ internal readonly struct PackedDedupList
     /// <summary>
     /// Gets the deduplication watermark, which is the highest version whose request ID was evicted from the list.
     /// </summary>
-    public EntryVersion DedupWatermark => Reader.ReadVersion();
+    public RecordVersion DedupWatermark => Reader.ReadVersion();
 
     private static ReadOnlySpan<byte> EmptyEncoding => [0, 0];
 
@@ -47,7 +47,7 @@ internal readonly struct PackedDedupList
     /// <param name="entries">
     /// The deduplication entries, oldest first. At most <see cref="Record.MaxRecentRequests"/> entries are allowed.
     /// </param>
-    public static PackedDedupList Pack(Ballot ballot, EntryVersion dedupWatermark, ReadOnlySpan<DedupEntry> entries)
+    public static PackedDedupList Pack(Ballot ballot, RecordVersion dedupWatermark, ReadOnlySpan<DedupEntry> entries)
     {
         Invariant.That(entries.Length <= Record.MaxRecentRequests);
         var (bytes, highest) = (_scratch ??= new ByteWriter(Votes.MaxMembers, 0), dedupWatermark.Ballot.Node);
@@ -124,7 +124,7 @@ internal readonly struct PackedDedupList
         if (outcome is < Outcome.Applied or > Outcome.TooLarge)
             throw new MalformedBytesException($"A deduplication entry has the unknown outcome {(byte)outcome}.");
         var id = reader.ReadRequestId();
-        var version = (header & UsesRecordBallot) != 0 ? new EntryVersion(ballot, reader.ReadVarint()) : reader.ReadVersion();
+        var version = (header & UsesRecordBallot) != 0 ? new RecordVersion(ballot, reader.ReadVarint()) : reader.ReadVersion();
         return new DedupEntry(id, version, outcome, reader.ReadSigned());
     }
 }

@@ -43,7 +43,7 @@ public enum Outcome : byte
 /// <param name="Number">
 /// The numeric result, such as the sum of an increment or the value's length after an update, or 0 if there is none.
 /// </param>
-public readonly record struct DedupEntry(RequestId Id, EntryVersion Version, Outcome Outcome, long Number);
+public readonly record struct DedupEntry(RequestId Id, RecordVersion Version, Outcome Outcome, long Number);
 
 /// <summary>
 /// The immutable stored state of a key, including its version, value, expiration and deduplication list. <see cref="None"/>
@@ -62,13 +62,13 @@ public sealed class Record
     /// <summary>
     /// Gets the version of the record. Object initializers must set this property first, because other setters depend on it.
     /// </summary>
-    public EntryVersion Version { get; init; }
+    public RecordVersion Version { get; init; }
 
     /// <summary>
     /// Gets the version at which the value last changed. An internal rewrite of the same value does not change this version.
     /// Defaults to <see cref="Version"/>.
     /// </summary>
-    public EntryVersion Modified
+    public RecordVersion Modified
     {
         get => _optional?.Modified ?? Version;
         init
@@ -122,7 +122,7 @@ public sealed class Record
     /// Gets the deduplication watermark, which is the highest version whose request may have been evicted from
     /// <see cref="RecentRequests"/>.
     /// </summary>
-    public EntryVersion DedupWatermark
+    public RecordVersion DedupWatermark
     {
         get => PackedDedupList.DedupWatermark;
         init => PackedDedupList = PackedDedupList.Pack(Version.Ballot, value, [.. RecentRequests]);
@@ -167,8 +167,8 @@ public sealed class Record
     /// <summary>Gets the expiration time in Unix milliseconds, or 0 if there is no value or the value never expires.</summary>
     public long EffectiveExpiresAt => Value is null ? 0 : ExpiresAt;
 
-    /// <summary>Gets the version that clients see, which is <see cref="EntryVersion.None"/> if the key has no value.</summary>
-    public EntryVersion VisibleVersion => Value is null ? EntryVersion.None : Modified;
+    /// <summary>Gets the version that clients see, which is <see cref="RecordVersion.None"/> if the key has no value.</summary>
+    public RecordVersion VisibleVersion => Value is null ? RecordVersion.None : Modified;
 
     /// <summary>Gets the approximate memory usage of the record, in bytes.</summary>
     internal long SizeInBytes => 130 + PackedDedupList.Length + (_optional?.SizeInBytes ?? 0) + (Value?.Length ?? 0);
@@ -185,7 +185,7 @@ public sealed class Record
     /// IDs, so the record marks the request history up to version <paramref name="purgeWatermark"/> as unknown.
     /// </summary>
     /// <param name="purgeWatermark">The highest version of a purged tombstone that any replica reported for the shard.</param>
-    public static Record Absent(EntryVersion purgeWatermark) =>
+    public static Record Absent(RecordVersion purgeWatermark) =>
         purgeWatermark.IsNone ? None : new Record { DedupWatermark = purgeWatermark };
 
     /// <summary>
@@ -194,7 +194,7 @@ public sealed class Record
     /// </summary>
     /// <param name="version">The new version, assigned under the owner's ballot.</param>
     /// <param name="expiresAt">The new expiration time, or null to keep the current one.</param>
-    public Record WithVersion(EntryVersion version, long? expiresAt = null) =>
+    public Record WithVersion(RecordVersion version, long? expiresAt = null) =>
         new()
         {
             Version = version,
@@ -223,7 +223,7 @@ public sealed class Record
     /// Creates the tombstone that the shard owner writes when the value has expired. The tombstone adds no deduplication entry.
     /// </summary>
     /// <param name="version">The version of the tombstone, assigned under the owner's ballot.</param>
-    public Record CreateExpiryTombstone(EntryVersion version) =>
+    public Record CreateExpiryTombstone(RecordVersion version) =>
         new()
         {
             Version = version,
@@ -258,7 +258,7 @@ public sealed class Record
     /// <param name="version">The version of the new record.</param>
     /// <param name="request">The ID of the request.</param>
     /// <param name="decision">The result of evaluating the request's operation.</param>
-    public Record Apply(EntryVersion version, RequestId request, in Decision decision)
+    public Record Apply(RecordVersion version, RequestId request, in Decision decision)
     {
         Span<DedupEntry> entries = stackalloc DedupEntry[MaxRecentRequests + 1];
         entries = entries[..(PackedDedupList.Unpack(Version.Ballot, entries).Length + 1)];
@@ -266,7 +266,7 @@ public sealed class Record
         var dedupWatermark = DedupWatermark;
         if (entries.Length > MaxRecentRequests)
         {
-            dedupWatermark = EntryVersion.Max(dedupWatermark, entries[0].Version);
+            dedupWatermark = RecordVersion.Max(dedupWatermark, entries[0].Version);
             entries = entries[1..];
         }
         return new Record
@@ -289,7 +289,7 @@ public sealed class Record
     /// <param name="version">The version of the new record.</param>
     /// <param name="request">The ID of the request.</param>
     /// <param name="decision">The result of evaluating the request's operation.</param>
-    public static Record ForBlindWrite(EntryVersion version, RequestId request, in Decision decision) =>
+    public static Record ForBlindWrite(RecordVersion version, RequestId request, in Decision decision) =>
         new()
         {
             Version = version,
@@ -308,7 +308,7 @@ public sealed class Record
     /// <param name="version">The version of the new record.</param>
     /// <param name="request">The ID of the request.</param>
     /// <param name="value">The value to store.</param>
-    internal static Record ForBlindPut(EntryVersion version, RequestId request, byte[] value) =>
+    internal static Record ForBlindPut(RecordVersion version, RequestId request, byte[] value) =>
         ForBlindWrite(version, request, Decision.Write(value, expiresAt: 0, keepsPrevious: false));
 
     /// <summary>
@@ -334,7 +334,7 @@ public sealed class Record
     /// <summary>Holds the fields that a plain put does not use, so that most records stay small.</summary>
     private sealed class OptionalFields
     {
-        public EntryVersion? Modified { get; set; }
+        public RecordVersion? Modified { get; set; }
         public long ExpiresAt { get; set; }
         public long LeaseMs { get; set; }
         public bool KeepsPrevious { get; set; }

@@ -26,7 +26,7 @@ public enum UpdateCondition : byte
 
     /// <summary>
     /// The key's version must equal <see cref="Operation.ExpectedVersion"/>. The version of an absent key is
-    /// <see cref="EntryVersion.None"/>.
+    /// <see cref="RecordVersion.None"/>.
     /// </summary>
     VersionEquals = 5,
 

@@ -359,7 +359,7 @@ internal sealed class Coordinator
         // Clear the ballot and the minimum version before forwarding a get, which needs neither. This node has not validated
         // these fields, and the shard owner would trust them.
         if (request.Operation.IsGet)
-            request = request with { FirstAttemptBallot = Ballot.None, Floor = EntryVersion.None };
+            request = request with { FirstAttemptBallot = Ballot.None, Floor = RecordVersion.None };
         if (owner == _self)
         {
             Proposer.Submit(request, forwardable.Gateway);

@@ -29,7 +29,7 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// <summary>
     /// Gets or sets the key's latest chosen (committed) version. Earlier versions with the current ballot also count as chosen.
     /// </summary>
-    public EntryVersion ChosenUpTo { get; set; }
+    public RecordVersion ChosenUpTo { get; set; }
 
     // Allocated lazily, because the cache can hold 100,000 keys and few of them have waiting requests.
     private List<PendingOperation>? _waiting;

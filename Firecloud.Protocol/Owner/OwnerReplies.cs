@@ -63,8 +63,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             isOutcomeRecorded: true,
             // If a conditional write failed, return the version that the key had at that time. That version is unknown if the
             // record has changed since then.
-            visibleVersion: isConditionFailed ? (isLatest ? record.VisibleVersion : EntryVersion.None)
-                : request.Operation.DeletesKey ? EntryVersion.None
+            visibleVersion: isConditionFailed ? (isLatest ? record.VisibleVersion : RecordVersion.None)
+                : request.Operation.DeletesKey ? RecordVersion.None
                 : entry.Version,
             value: !isLatest ? null
                 : returnsCurrentValue ? record.Value
@@ -90,10 +90,10 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
 
     private Reply CreateDoneReply(
         Request request,
-        EntryVersion chosen,
+        RecordVersion chosen,
         Outcome outcome,
         bool isOutcomeRecorded,
-        EntryVersion visibleVersion,
+        RecordVersion visibleVersion,
         byte[]? value,
         bool valueKnown,
         long number,

@@ -358,7 +358,7 @@ internal sealed class Proposer
             Status = status,
             Shard = shard,
             Ballot = _shards[shard]?.HighestSeen ?? Ballot.None,
-            Chosen = _shards[shard]?.NewestChosen ?? EntryVersion.None,
+            Chosen = _shards[shard]?.NewestChosen ?? RecordVersion.None,
             VotesReachable = status == ReplyStatus.DiskFull ? Reachability.VotesWithDiskSpace : Reachability.Votes,
         };
 }

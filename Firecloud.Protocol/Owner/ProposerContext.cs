@@ -67,5 +67,5 @@ internal sealed class ProposerContext
     /// Assigns a new version whose sequence number is higher than any that this coordinator has assigned in any shard.
     /// </summary>
     /// <param name="ballot">The current ballot of the shard.</param>
-    public EntryVersion NextVersion(Ballot ballot) => new(ballot, ++LastSequence);
+    public RecordVersion NextVersion(Ballot ballot) => new(ballot, ++LastSequence);
 }

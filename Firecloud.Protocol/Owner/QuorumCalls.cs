@@ -113,7 +113,7 @@ internal sealed class ConfirmCall(ulong id, ShardOwner owner, Ballot ballot, lon
 internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot ballot, Key key, int memberCount, long startedMs)
     : QuorumCall(id, shard, owner, startedMs)
 {
-    private readonly (StoredRecord Stored, EntryVersion PurgeWatermark)[] _responses = new (StoredRecord, EntryVersion)[
+    private readonly (StoredRecord Stored, RecordVersion PurgeWatermark)[] _responses = new (StoredRecord, RecordVersion)[
         memberCount
     ];
 
@@ -162,12 +162,12 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     /// Returns the highest version at which any responding member has purged a tombstone. A response is ignored if its sender has
     /// since lost its state.
     /// </summary>
-    public EntryVersion PurgeWatermark(Votes votes, Rules rules)
+    public RecordVersion PurgeWatermark(Votes votes, Rules rules)
     {
-        var watermark = EntryVersion.None;
+        var watermark = RecordVersion.None;
         var usableMembers = rules.Quorums.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
         foreach (var i in usableMembers)
-            watermark = EntryVersion.Max(watermark, _responses[i].PurgeWatermark);
+            watermark = RecordVersion.Max(watermark, _responses[i].PurgeWatermark);
         return watermark;
     }
 
@@ -190,7 +190,7 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
         };
 
     /// <summary>Returns the members that responded with a version older than <paramref name="newest"/>.</summary>
-    public IEnumerable<int> GetStaleMembers(EntryVersion newest)
+    public IEnumerable<int> GetStaleMembers(RecordVersion newest)
     {
         foreach (var i in Tally.Responded)
         {
@@ -203,7 +203,7 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     /// Returns true if a quorum has accepted the given version, which proves that the version is chosen. A member does not count
     /// if it only copied the record through recovery or repair, or if it has lost its state since it responded.
     /// </summary>
-    public bool IsAcceptedByQuorum(Votes votes, EntryVersion version, Rules rules)
+    public bool IsAcceptedByQuorum(Votes votes, RecordVersion version, Rules rules)
     {
         var acceptors = MemberSet.Empty;
         foreach (var i in Tally.Responded)

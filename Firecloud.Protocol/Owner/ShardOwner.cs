@@ -43,7 +43,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public bool ServesGets => IsOwner && _reclaimCall is not { IsDone: false };
 
     /// <summary>Gets the latest version of the shard that is known to be chosen.</summary>
-    public EntryVersion NewestChosen { get; private set; }
+    public RecordVersion NewestChosen { get; private set; }
 
     public int CachedKeyCount => _keys.Count;
 
@@ -156,7 +156,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         var state = call.State;
         var version = call.Record.Version;
         UpdateNewestChosen(version);
-        state.ChosenUpTo = EntryVersion.Max(state.ChosenUpTo, version);
+        state.ChosenUpTo = RecordVersion.Max(state.ChosenUpTo, version);
         var decided = 0;
         while (decided < state.InFlight.Count && state.InFlight[decided].Record.Version <= version)
         {
@@ -250,7 +250,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// True if the value is large. A large value resets the count of consecutive reads, because an owner would have to fetch the
     /// value from every member of a quorum.
     /// </param>
-    public void OnRead(EntryVersion version, bool isLarge)
+    public void OnRead(RecordVersion version, bool isLarge)
     {
         if (IsOwner || context.Limits.ReclaimAfterGets == 0)
             return;
@@ -478,9 +478,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <inheritdoc cref="ProposerContext.NextVersion"/>
-    public EntryVersion NextVersion() => context.NextVersion(Ballot);
+    public RecordVersion NextVersion() => context.NextVersion(Ballot);
 
-    private void UpdateNewestChosen(EntryVersion version)
+    private void UpdateNewestChosen(RecordVersion version)
     {
         if (NewestChosen >= version)
             return;

@@ -31,7 +31,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     internal Func<Key, Record, bool>? StoreUnaccepted { get; init; }
 
     /// <summary>Gets the callback that is invoked for each newly accepted record. See <see cref="ChangeLog.Add"/>.</summary>
-    internal Action<Key, EntryVersion>? OnAccepted { get; init; }
+    internal Action<Key, RecordVersion>? OnAccepted { get; init; }
 
     /// <summary>
     /// Splits a batch into the operations that can complete now and those that must wait for the store's next sync.

@@ -57,7 +57,7 @@ internal sealed class AntiEntropy(
     /// Gets the callback that is invoked for each record that anti-entropy or read repair stores. See
     /// <see cref="ChangeLog.Add"/>.
     /// </summary>
-    public Action<Key, EntryVersion>? OnCopied { get; init; }
+    public Action<Key, RecordVersion>? OnCopied { get; init; }
 
     /// <summary>Gets the messages to send to the other members' replicas.</summary>
     public List<(int Member, object Message)> Outbox { get; } = [];
@@ -273,7 +273,7 @@ internal sealed class AntiEntropy(
         return hash;
     }
 
-    private bool CanStoreUnaccepted(in RecordMetadata local, EntryVersion version, Key key) =>
+    private bool CanStoreUnaccepted(in RecordMetadata local, RecordVersion version, Key key) =>
         !_rules.Purging.IsTooOldToCopy(local.Version, version, store.GetPurgeWatermark(key.Shard(configuration.Shards)));
 
     private void StartComparison(int member)

@@ -61,7 +61,7 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
     public bool HasDueResponses { get; private set; }
 
     /// <summary>Logs a version that the replica has accepted or has copied from another member.</summary>
-    public void Add(Key key, EntryVersion version)
+    public void Add(Key key, RecordVersion version)
     {
         _changes.Add(new Change(key, version));
         var max = _nowMs - _lastPolledMs < FullRetentionAfterPollMs ? limits.MaxEntries : limits.LookBack;

@@ -80,12 +80,12 @@ internal interface IRecordStore
 
     /// <summary>Returns the shard's purge watermark, which is the highest version of any tombstone that was purged.</summary>
     /// <param name="shard">The shard index.</param>
-    EntryVersion GetPurgeWatermark(int shard);
+    RecordVersion GetPurgeWatermark(int shard);
 
     /// <summary>Raises the highest version at which the shard has purged a tombstone. A lower version has no effect.</summary>
     /// <param name="shard">The shard index.</param>
     /// <param name="version">The version of a purged tombstone.</param>
-    void RaisePurgeWatermark(int shard, EntryVersion version);
+    void RaisePurgeWatermark(int shard, RecordVersion version);
 
     /// <summary>
     /// Removes a key's record, even if it holds a value. This is allowed only while the store is being filled by a recovery.
@@ -123,7 +123,7 @@ internal interface IRecordStore
 
     /// <summary>Returns a sample of the stored tombstones as candidates for purging. See <c>Proposer.Refresh</c>.</summary>
     /// <param name="maxCount">The maximum number of tombstones to return.</param>
-    IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount);
+    IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> GetTombstones(int maxCount);
 
     /// <summary>Returns a sample of the keys whose values have expired by the given time. See <c>Proposer.Expire</c>.</summary>
     /// <param name="untilMs">The cutoff time, in milliseconds since the Unix epoch.</param>

@@ -7,7 +7,7 @@ namespace Firecloud.Protocol.Replicas;
 /// </summary>
 /// <param name="Version">The record's version.</param>
 /// <param name="Digest">The record's contribution to the hash of its Merkle tree leaf.</param>
-internal readonly record struct RecordMetadata(EntryVersion Version, ulong Digest)
+internal readonly record struct RecordMetadata(RecordVersion Version, ulong Digest)
 {
     /// <summary>Gets the expiration time in milliseconds since the Unix epoch, or 0 if the value never expires.</summary>
     public long Expires { get; init; }

@@ -24,7 +24,7 @@ internal sealed class TombstoneScanner
 
     private readonly IRecordStore _store;
     private readonly int _initialBatchSize;
-    private Dictionary<Key, EntryVersion> _previousScan = [];
+    private Dictionary<Key, RecordVersion> _previousScan = [];
     private HashSet<Key> _lastReported = [];
     private int _batchSize;
     private long _nextScanMs;
@@ -63,11 +63,11 @@ internal sealed class TombstoneScanner
         return unchanged;
     }
 
-    private static Dictionary<Key, EntryVersion> ToSizeLimitedMap(
-        IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> tombstones
+    private static Dictionary<Key, RecordVersion> ToSizeLimitedMap(
+        IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> tombstones
     )
     {
-        var versions = new Dictionary<Key, EntryVersion>();
+        var versions = new Dictionary<Key, RecordVersion>();
         var bytes = 0;
         foreach (var (_, key, version) in tombstones)
         {

@@ -64,7 +64,7 @@ internal class AtMostOnceRules
     /// Creates the record for a blind write, which does not read the previous record. The new record starts a new deduplication
     /// list, and marks the entries of all previous versions as possibly missing.
     /// </summary>
-    public virtual Record CreateBlindWriteRecord(EntryVersion version, RequestId request, in Decision decision) =>
+    public virtual Record CreateBlindWriteRecord(RecordVersion version, RequestId request, in Decision decision) =>
         Record.ForBlindWrite(version, request, decision);
 
     /// <summary>

@@ -30,12 +30,12 @@ internal class BallotRules
     /// Returns true if a record was written under a higher ballot than this node's. The node has then lost the shard, even if a
     /// quorum has promised the node's ballot. Mutation tests cover this rule with the mutant UnacceptedRecordAbovePromise.
     /// </summary>
-    public virtual bool HasLostOwnership(EntryVersion newest, Ballot currentBallot) => newest.Ballot > currentBallot;
+    public virtual bool HasLostOwnership(RecordVersion newest, Ballot currentBallot) => newest.Ballot > currentBallot;
 
     /// <summary>
     /// Returns true if an Accept must be rejected because its ballot is lower than that of the stored record. The replica would
     /// otherwise acknowledge a record that it does not store. Mutation tests cover this rule with the mutant
     /// UnacceptedRecordAbovePromise.
     /// </summary>
-    public virtual bool IsBelowStoredBallot(Ballot ballot, EntryVersion stored) => ballot < stored.Ballot;
+    public virtual bool IsBelowStoredBallot(Ballot ballot, RecordVersion stored) => ballot < stored.Ballot;
 }

@@ -10,7 +10,7 @@ internal class PurgingRules
     /// no record for the key, and the version is at or below the highest version that the replica has purged. Mutation tests
     /// cover this rule with the mutant IgnorePurgeWatermark.
     /// </summary>
-    public virtual bool IsTooOld(EntryVersion stored, EntryVersion version, EntryVersion purgeWatermark) =>
+    public virtual bool IsTooOld(RecordVersion stored, RecordVersion version, RecordVersion purgeWatermark) =>
         stored.IsNone && version <= purgeWatermark;
 
     /// <summary>
@@ -18,7 +18,7 @@ internal class PurgingRules
     /// case if the replica has no record for the key, and the version is at or below the highest version that the replica has
     /// purged. Mutation tests cover this rule with the mutant RepairIgnoresPurgeWatermark.
     /// </summary>
-    public virtual bool IsTooOldToCopy(EntryVersion stored, EntryVersion version, EntryVersion purgeWatermark) =>
+    public virtual bool IsTooOldToCopy(RecordVersion stored, RecordVersion version, RecordVersion purgeWatermark) =>
         stored.IsNone && version <= purgeWatermark;
 
     /// <summary>
@@ -41,5 +41,5 @@ internal class PurgingRules
     /// in a purge. The record therefore states that its list is incomplete up to the highest purged version. Mutation tests cover
     /// this rule with the mutant AbsentKeyOmitsDedupWatermark.
     /// </summary>
-    public virtual Record CreateAbsentRecord(EntryVersion purgeWatermark) => Record.Absent(purgeWatermark);
+    public virtual Record CreateAbsentRecord(RecordVersion purgeWatermark) => Record.Absent(purgeWatermark);
 }

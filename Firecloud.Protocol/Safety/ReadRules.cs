@@ -22,7 +22,7 @@ internal class ReadRules
     /// Returns true if a record is chosen and may therefore be returned by a get. A record that is still in flight may be lost.
     /// Mutation tests cover this rule with the mutant GetReturnsUnchosenWrite.
     /// </summary>
-    public virtual bool IsChosen(Record record, EntryVersion chosenUpTo) => record.Version <= chosenUpTo;
+    public virtual bool IsChosen(Record record, RecordVersion chosenUpTo) => record.Version <= chosenUpTo;
 
     /// <summary>
     /// Gets a value indicating whether a quorum must have accepted the latest version before a Prepare call treats it as chosen.

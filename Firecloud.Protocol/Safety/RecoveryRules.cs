@@ -24,5 +24,5 @@ internal class RecoveryRules
     /// this version after it reads the records. Otherwise, a delayed message could restore a deleted value. Mutation tests cover
     /// this rule with the mutant RecoverStalePurgeWatermark.
     /// </summary>
-    public virtual EntryVersion GetPurgeWatermark(StateChunk chunk) => chunk.PurgeWatermark;
+    public virtual RecordVersion GetPurgeWatermark(StateChunk chunk) => chunk.PurgeWatermark;
 }

@@ -10,7 +10,7 @@ internal class WatchRules
     /// accepted, or a newer one. Until then, the reported write may still be chosen. Mutation tests cover this rule with the
     /// mutant SettleLogEntryAfterAnyRead.
     /// </summary>
-    public virtual bool IsSettled(EntryVersion chosen, EntryVersion accepted) => chosen >= accepted;
+    public virtual bool IsSettled(RecordVersion chosen, RecordVersion accepted) => chosen >= accepted;
 
     /// <summary>
     /// Returns true if a watch is guaranteed to have missed no change. This requires the node to follow the complete change logs
@@ -36,7 +36,7 @@ internal class WatchRules
     /// chosen. A write with a higher version can still be chosen, even after the node has stopped polling for it. Mutation tests
     /// cover this rule with the mutant IgnoreLateFirstWrite.
     /// </summary>
-    public virtual EntryVersion ReportedUpTo(EntryVersion chosen, EntryVersion abandoned) => chosen;
+    public virtual RecordVersion ReportedUpTo(RecordVersion chosen, RecordVersion abandoned) => chosen;
 
     /// <summary>
     /// Returns true if a log position refers to the current change log. A member starts a new log at every restart, which
@@ -61,7 +61,7 @@ internal class WatchRules
     /// Returns the state that is reported to watchers. This is the result of a linearizable read, because a version that one
     /// member has accepted may never be chosen. Mutation tests cover this rule with the mutant WatchReportsUnchosenWrite.
     /// </summary>
-    public virtual OperationResult GetReportedState(in OperationResult read, EntryVersion accepted) => read;
+    public virtual OperationResult GetReportedState(in OperationResult read, RecordVersion accepted) => read;
 
     /// <summary>
     /// Returns true if a new watcher must read all watched keys after the node has confirmed that the watch is active. An earlier

@@ -13,7 +13,7 @@ internal sealed class PendingKey(Key key)
     /// Gets or sets the newest version of the key in any member's change log. The key is read repeatedly until a read returns
     /// this version or a newer one.
     /// </summary>
-    public EntryVersion NewestVersion { get; set; }
+    public RecordVersion NewestVersion { get; set; }
 
     /// <summary>
     /// Gets or sets the time at which the latest log entry for the key arrived from any member, in milliseconds.

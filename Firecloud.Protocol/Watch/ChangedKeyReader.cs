@@ -42,9 +42,9 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
 
     /// <summary>
     /// Returns the version of a write that appeared in a change log but was abandoned, because reads found no record of the key.
-    /// Returns <see cref="EntryVersion.None"/> if the key has no such write.
+    /// Returns <see cref="RecordVersion.None"/> if the key has no such write.
     /// </summary>
-    public EntryVersion GetAbandonedVersion(Key key) => _published.GetValueOrDefault(key).Abandoned;
+    public RecordVersion GetAbandonedVersion(Key key) => _published.GetValueOrDefault(key).Abandoned;
 
     /// <summary>Schedules a read of the key that a log entry names.</summary>
     /// <returns>The pending key, or null if the logged version has already been reported.</returns>
@@ -195,5 +195,5 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// </param>
     /// <param name="Version">The version of the value, or of the write that deleted the value.</param>
     /// <param name="Exists">True if the key had a value.</param>
-    private readonly record struct PublishedState(EntryVersion Chosen, EntryVersion Abandoned, EntryVersion Version, bool Exists);
+    private readonly record struct PublishedState(RecordVersion Chosen, RecordVersion Abandoned, RecordVersion Version, bool Exists);
 }

@@ -20,7 +20,7 @@ internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = nu
     // an upper bound on the duration of the reads from which the node produces its notifications.
     private const long RaceWindowMs = 5000;
 
-    private readonly Dictionary<Key, (EntryVersion Version, long AtMs)> _recentReads = [];
+    private readonly Dictionary<Key, (RecordVersion Version, long AtMs)> _recentReads = [];
     private long? _listedMs;
 
     /// <summary>Gets the next request, which the caller sends after it has read all keys required by the last response.</summary>
@@ -78,5 +78,5 @@ internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = nu
     /// <param name="key">The key that was read.</param>
     /// <param name="version">The version of the value, or of the write that deleted the value.</param>
     /// <param name="nowMs">The time of the read on a monotonic clock, in milliseconds.</param>
-    public void OnRead(Key key, EntryVersion version, long nowMs) => _recentReads[key] = (version, nowMs);
+    public void OnRead(Key key, RecordVersion version, long nowMs) => _recentReads[key] = (version, nowMs);
 }

@@ -183,7 +183,7 @@ internal static class GatewayCodec
     {
         var condition = (UpdateCondition)reader.ReadEnum((byte)UpdateCondition.DigestDiffers);
         var expected = Update.ConditionUsesExpectedValue(condition) ? reader.ReadBytes() : null;
-        var version = condition == UpdateCondition.VersionEquals ? ReadExpectedVersion(ref reader) : EntryVersion.None;
+        var version = condition == UpdateCondition.VersionEquals ? ReadExpectedVersion(ref reader) : RecordVersion.None;
         var change = (UpdateChange)reader.ReadEnum((byte)UpdateChange.HashAddDecimal);
         var offset = HasOffset(change) ? reader.ReadInt32() : 0;
         var rule = (ExpiryRule)reader.ReadEnum((byte)ExpiryRule.Renew);
@@ -215,7 +215,7 @@ internal static class GatewayCodec
 
     // Reads the expected version of a conditional write. An out-of-range version fails the condition instead of throwing, so
     // that the other requests in the frame are still processed.
-    private static EntryVersion ReadExpectedVersion(ref ByteReader reader)
+    private static RecordVersion ReadExpectedVersion(ref ByteReader reader)
     {
         reader.TryReadVersion(out var version);
         return version;
@@ -252,7 +252,7 @@ internal static class GatewayCodec
             IsLease = (flags & IsLease) != 0 && kind == OperationKind.Put,
             ExpiresAt = kind == OperationKind.Put ? reader.ReadSigned() : 0,
             Expected = kind == OperationKind.CompareAndSet ? reader.ReadOptionalBytes() : null,
-            ExpectedVersion = kind == OperationKind.CompareVersionAndSet ? ReadExpectedVersion(ref reader) : EntryVersion.None,
+            ExpectedVersion = kind == OperationKind.CompareVersionAndSet ? ReadExpectedVersion(ref reader) : RecordVersion.None,
             Delta = kind == OperationKind.Increment ? reader.ReadSigned() : 0,
         };
         validationError =
@@ -314,12 +314,12 @@ internal static class GatewayCodec
             VotesReachable = status is ReplyStatus.NoQuorum or ReplyStatus.DiskFull
                 ? (int)Math.Min(reader.ReadVarint(), int.MaxValue)
                 : 0,
-            AssignedVersion = status == ReplyStatus.Deposed ? reader.ReadVersion() : EntryVersion.None,
+            AssignedVersion = status == ReplyStatus.Deposed ? reader.ReadVersion() : RecordVersion.None,
             Reason = status == ReplyStatus.Invalid ? reader.ReadString() : "",
             Outcome = outcome,
             ValueKnown = (flags & ValueKnown) != 0,
             IsOutcomeRecorded = (flags & IsOutcomeRecorded) != 0,
-            VisibleVersion = isDone ? reader.ReadVersion() : EntryVersion.None,
+            VisibleVersion = isDone ? reader.ReadVersion() : RecordVersion.None,
             Value = (flags & HasValue) != 0 ? reader.ReadBytes() : null,
             Number = isDone ? reader.ReadSigned() : 0,
             ExpiresAt = (flags & HasExpiry) != 0 ? reader.ReadExpiry(out leaseMs) : 0,

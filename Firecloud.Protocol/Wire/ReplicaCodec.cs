@@ -130,7 +130,7 @@ internal static class ReplicaCodec
             var dedupWatermark = reader.ReadVersion();
             return new StoredRecord(dedupWatermark.IsNone ? Record.None : Record.Absent(dedupWatermark), false);
         }
-        var version = knownBallot.IsNone ? reader.ReadVersion() : new EntryVersion(knownBallot, reader.ReadVarint());
+        var version = knownBallot.IsNone ? reader.ReadVersion() : new RecordVersion(knownBallot, reader.ReadVarint());
         if (version.IsNone)
             throw new MalformedBytesException("A record is marked as existing but has no version.");
         if (isWithheld)

@@ -91,7 +91,7 @@ internal sealed class Kv739Server : IAsyncDisposable
                     ? _node.Settings.Limits.Validate(request.Key, request.Value.Length)
                     : "Clients of the kv739 protocol do not have permission to perform this operation on this key.";
             var result =
-                error is not null ? OperationResult.Refused(RefusalReason.BadRequest, error)
+                error is not null ? OperationResult.Refused(RefusalCode.BadRequest, error)
                 : request.IsPut ? await PutAsync(request, reply.From)
                 : await RunAsync(request.Key, Operation.Get);
             var hasResult = result is { Kind: ResultKind.Done, ValueKnown: true } && Kv739Request.CanEncodeValue(result.Value);
@@ -110,7 +110,7 @@ internal sealed class Kv739Server : IAsyncDisposable
     {
         if (_claims.Count >= _node.Settings.Kv739MaxIds)
             return OperationResult.Refused(
-                RefusalReason.Busy,
+                RefusalCode.Busy,
                 $"The node has reached its limit of {_node.Settings.Kv739MaxIds} tracked kv739 request IDs. Retry later."
             );
         var claim = ReservedKeys.Create($"kv739 {client} {request.Id}");
@@ -126,7 +126,7 @@ internal sealed class Kv739Server : IAsyncDisposable
         {
             _claims.Enqueue(_time.MonotonicMs());
         }
-        else if (!claimResult.ValueKnown || !EntryVersion.TryParse(Encoding.ASCII.GetString(claimResult.Value ?? []), out floor))
+        else if (!claimResult.ValueKnown || !RecordVersion.TryParse(Encoding.ASCII.GetString(claimResult.Value ?? []), out floor))
         {
             return OperationResult.Unknown("The PUT may already have been applied, because its request ID was used before.");
         }
@@ -134,7 +134,7 @@ internal sealed class Kv739Server : IAsyncDisposable
         return await RunAsync(request.Key, Operation.Put(request.Value, returnsOld: true), (id, floor));
     }
 
-    private Task<OperationResult> RunAsync(byte[] key, Operation operation, (RequestId, EntryVersion)? retry = null)
+    private Task<OperationResult> RunAsync(byte[] key, Operation operation, (RequestId, RecordVersion)? retry = null)
     {
         var call = new PendingCall(new Key(key), operation, TimeoutMs) { RetryOf = retry };
         _node.Submit(call);

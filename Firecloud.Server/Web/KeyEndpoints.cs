@@ -181,7 +181,7 @@ internal sealed class KeyEndpoints
         {
             var put = await _client.PutAsync(key, value.ToArray(), expiry);
             await (
-                put is Done<EntryVersion>(var version) ? WriteVersionAsync(context, version) : WriteFailureAsync(context, put)
+                put is Done<RecordVersion>(var version) ? WriteVersionAsync(context, version) : WriteFailureAsync(context, put)
             );
         }
         else
@@ -200,7 +200,7 @@ internal sealed class KeyEndpoints
         if (expected is null)
         {
             var result = await _client.DeleteAsync(key);
-            await (result.IsDone ? WriteVersionAsync(context, EntryVersion.None) : WriteFailureAsync(context, result));
+            await (result.IsDone ? WriteVersionAsync(context, RecordVersion.None) : WriteFailureAsync(context, result));
         }
         else
         {
@@ -210,12 +210,12 @@ internal sealed class KeyEndpoints
 
     // Parses the expected version from the If-Match header. The version is null if the header is absent. If the header is
     // invalid, this method sends an error response and returns false.
-    private static async Task<(bool, EntryVersion?)> ParseExpectedVersionAsync(HttpContext context)
+    private static async Task<(bool, RecordVersion?)> ParseExpectedVersionAsync(HttpContext context)
     {
         var text = context.Request.Headers.IfMatch.ToString();
         if (text.Length == 0)
             return (true, null);
-        if (EntryVersion.TryParse(text.Trim('"'), out var version))
+        if (RecordVersion.TryParse(text.Trim('"'), out var version))
             return (true, version);
         await JsonResponses.WriteErrorAsync(
             context,
@@ -234,13 +234,13 @@ internal sealed class KeyEndpoints
             "The key was modified and no longer has the expected version. Read the key again and retry."
         );
 
-    private static Task WriteVersionAsync(HttpContext context, EntryVersion version) =>
+    private static Task WriteVersionAsync(HttpContext context, RecordVersion version) =>
         JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json => json.WriteString("version", version.ToString()));
 
     private static Task WriteFailureAsync<T>(HttpContext context, FirecloudResult<T> result) =>
         result switch
         {
-            Refused<T> { Reason: RefusalReason.BadRequest } refused => JsonResponses.WriteErrorAsync(
+            Refused<T> { Reason: RefusalCode.BadRequest } refused => JsonResponses.WriteErrorAsync(
                 context,
                 StatusCodes.Status400BadRequest,
                 refused.Message

@@ -3,7 +3,7 @@ using Firecloud.Actors.Coordinator;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Xunit.Abstractions;
 using Record = Firecloud.Protocol.Model.Record;
@@ -14,8 +14,8 @@ namespace Firecloud.Tests.Actors;
 public sealed class CoordinatorConversationTests(ITestOutputHelper output) : ConversationTestKit(output)
 {
     private static readonly Ballot MasterBallot = Make.Ballot(round: 5, node: Master);
-    private static readonly Record OldRecord = Make.BlindWriteRecord(new EntryVersion(MasterBallot, 1), "old");
-    private static readonly Record NewRecord = Make.BlindWriteRecord(new EntryVersion(MasterBallot, 2), "new");
+    private static readonly Record OldRecord = Make.BlindWriteRecord(new RecordVersion(MasterBallot, 1), "old");
+    private static readonly Record NewRecord = Make.BlindWriteRecord(new RecordVersion(MasterBallot, 2), "new");
 
     [Fact]
     public void Write_completes_when_the_master_and_one_other_member_have_accepted()
@@ -164,7 +164,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
 
         // Build the record that the master writes for the increment. In this scenario, only member 2 stores the record before the
         // master fails.
-        var incremented = Record.None.Apply(new EntryVersion(MasterBallot, 1), request.Id, request.Operation.Decide(Record.None));
+        var incremented = Record.None.Apply(new RecordVersion(MasterBallot, 1), request.Id, request.Operation.Decide(Record.None));
         SetReachable(1, 2, 3);
         var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [1, 2, 3]);
         RespondWith(Record.None, prepare, from: [1, 3]);
@@ -289,7 +289,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         Client.ExpectNoMsg();
 
         Advance(milliseconds: 1);
-        Assert.Equal(RefusalReason.TimedOut, ExpectResult(ResultKind.Refused).Reason);
+        Assert.Equal(RefusalCode.TimedOut, ExpectResult(ResultKind.Refused).Reason);
         ExpectNoMsgAt([.. Replicas, .. Coordinators]);
     }
 
@@ -301,7 +301,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         ExpectRequest(ReplicaOperation.Read, at: [Master, 1]);
 
         Advance(milliseconds: 200);
-        Assert.Equal(RefusalReason.TimedOut, ExpectResult(ResultKind.Refused).Reason);
+        Assert.Equal(RefusalCode.TimedOut, ExpectResult(ResultKind.Refused).Reason);
     }
 
     [Fact]
@@ -316,7 +316,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
 
         Advance(milliseconds: 1);
         var result = ExpectResult(ResultKind.Refused);
-        Assert.Equal((RefusalReason.NoQuorum, 2, 3), (result.Reason, result.VotesReachable, result.VotesNeeded));
+        Assert.Equal((RefusalCode.NoQuorum, 2, 3), (result.Reason, result.VotesReachable, result.VotesNeeded));
         ExpectNoMsgAt([.. Replicas, .. Coordinators]);
     }
 
@@ -348,7 +348,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         SendLocal(new ClientRequest(operation, timeoutMs, Client.Ref));
 
     private void AnnounceMasterAsOwner() =>
-        SendRemote(new AnnouncementBatch(Master, [new Announcement(0, MasterBallot, EntryVersion.None)]), Coordinators[Master]);
+        SendRemote(new AnnouncementBatch(Master, [new Announcement(0, MasterBallot, RecordVersion.None)]), Coordinators[Master]);
 
     // Asserts that each listed replica received the same single request, and that the other replicas received none.
     private ReplicaItem ExpectRequest(ReplicaOperation kind, int[] at)

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -24,7 +24,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
 
     // The value and version of the key that stores the membership. The key does not exist before the first membership change.
     private byte[]? _storedValue;
-    private EntryVersion _storedVersion;
+    private RecordVersion _storedVersion;
 
     [Fact]
     public void Configuration_request_returns_the_members_and_their_votes()
@@ -101,7 +101,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         StartMasterActor(Master);
         SendLocal(ReplaceMember3, from: Client);
 
-        ExpectRequest(OperationKind.Get).Complete(OperationResult.Refused(RefusalReason.NoQuorum, "No quorum is reachable."));
+        ExpectRequest(OperationKind.Get).Complete(OperationResult.Refused(RefusalCode.NoQuorum, "No quorum is reachable."));
 
         Assert.True(Client.ExpectMsg<AdminReply>() is { Done: false, IsRetryable: true });
         Coordinators[LocalMember].ExpectNoMsg();

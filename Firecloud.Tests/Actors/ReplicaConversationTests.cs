@@ -6,7 +6,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Timing;
 using Xunit;
 using Xunit.Abstractions;
@@ -74,7 +74,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
 
         Send(Read(), from: 3);
         var record = ExpectResponse(ReplicaStatus.RecordReturned, at: 3).Stored.Record;
-        Assert.Equal(("v", new EntryVersion(MasterBallot, 1)), (Make.Text(record.Value), record.Version));
+        Assert.Equal(("v", new RecordVersion(MasterBallot, 1)), (Make.Text(record.Value), record.Version));
 
         Send(Confirm(MasterBallot), from: Master);
         ExpectResponse(ReplicaStatus.Ok, at: Master);
@@ -133,7 +133,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     {
         var record = new Record
         {
-            Version = new EntryVersion(MasterBallot, 1),
+            Version = new RecordVersion(MasterBallot, 1),
             Value = Make.Bytes("v"),
             ExpiresAt = Time.UnixMs() + 2000,
         };
@@ -180,7 +180,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     }
 
     private static ReplicaItem Accept(Ballot ballot, ulong sequence, string value) =>
-        Item(ReplicaOperation.Accept, ballot, Make.BlindWriteRecord(new EntryVersion(ballot, sequence), value));
+        Item(ReplicaOperation.Accept, ballot, Make.BlindWriteRecord(new RecordVersion(ballot, sequence), value));
 
     private static ReplicaItem Prepare(Ballot ballot) => Item(ReplicaOperation.Prepare, ballot);
 

@@ -4,7 +4,7 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -91,7 +91,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     public async Task Restore_into_a_new_cluster_succeeds_when_the_source_cluster_was_reconfigured()
     {
         BackupSummary summary;
-        EntryVersion highest;
+        RecordVersion highest;
         await using (var cluster = await InProcessCluster.StartAsync())
         {
             await cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.MoveMaster, cluster.GetEndpoint(1), ""));

@@ -214,8 +214,8 @@ public sealed class BackupFileTests : IDisposable
 
     private static BackupRecord[] GoldenRecords(long leaseMs) =>
         [
-            new([0x61], [0x31], new EntryVersion(HighestBallot, 5), 0),
-            new([0x62], [], new EntryVersion(HighestBallot, 6), 4_102_444_800_123) { LeaseMs = leaseMs },
+            new([0x61], [0x31], new RecordVersion(HighestBallot, 5), 0),
+            new([0x62], [], new RecordVersion(HighestBallot, 6), 4_102_444_800_123) { LeaseMs = leaseMs },
         ];
 
     private static BackupRecord CreateRandomRecord(Random random)
@@ -232,7 +232,7 @@ public sealed class BackupFileTests : IDisposable
         return new BackupRecord(
             key,
             value,
-            new EntryVersion(ballot, (ulong)random.NextInt64()),
+            new RecordVersion(ballot, (ulong)random.NextInt64()),
             random.Next(2) * random.NextInt64()
         );
     }

@@ -3,7 +3,7 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Backup;

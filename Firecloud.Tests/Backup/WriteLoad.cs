@@ -2,9 +2,9 @@ using System.Globalization;
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 using Xunit;
-using EntryVersion = Firecloud.Protocol.Model.EntryVersion;
+using RecordVersion = Firecloud.Protocol.Model.RecordVersion;
 
 namespace Firecloud.Tests.Backup;
 
@@ -112,6 +112,6 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
             _ => Testing.Checker.Response.Unknown,
         };
 
-    private static HistoryVersion ToHistoryVersion(EntryVersion version) =>
+    private static HistoryVersion ToHistoryVersion(RecordVersion version) =>
         new(version.Ballot.Epoch, version.Ballot.Round, (ulong)version.Ballot.Node, version.Ballot.Boot, version.Sequence);
 }

@@ -3,7 +3,7 @@
 //
 // Versions are modelled as integers. The store may raise its version at any time, and the search follows every possible version.
 // The versions that appear in the history are spaced apart, so that enough unobserved versions fit between any two of them.
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 using Xunit;
 
 namespace Firecloud.Tests.Checker;

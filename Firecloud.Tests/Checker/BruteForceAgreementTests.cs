@@ -1,6 +1,6 @@
 // Tests that the linearizability checker and a brute-force search agree on small random histories. Up to three results in each
 // history are altered, and the tests verify that both linearizable and non-linearizable histories occur often.
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 using Xunit;
 using Xunit.Abstractions;
 

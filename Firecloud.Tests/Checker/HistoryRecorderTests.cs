@@ -1,5 +1,5 @@
 // Tests that the history recorder assigns unique, ordered timestamps under concurrency and accepts only one result per call.
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 using Xunit;
 
 namespace Firecloud.Tests.Checker;

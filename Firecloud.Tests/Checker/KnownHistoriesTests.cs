@@ -1,5 +1,5 @@
 // Tests the linearizability checker on small hand-written histories. The brute-force checker confirms each expected verdict.
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 using Xunit;
 
 namespace Firecloud.Tests.Checker;

@@ -1,5 +1,5 @@
 // Tests the linearizability checker's step and time limits, and its ability to check histories with many unknown outcomes.
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -3,7 +3,7 @@
 // Simulated clients operate on one atomic map in random order. Each operation takes effect at one instant between its call and
 // its return, so the history is linearizable. An operation with an unknown outcome takes effect immediately, later or never. The
 // seed determines all random choices.
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Tests.Checker;
 

@@ -1,5 +1,5 @@
 // Tests that the linearizability checker accepts correct histories of realistic size quickly and detects every injected bug.
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 using Xunit;
 using Xunit.Abstractions;
 

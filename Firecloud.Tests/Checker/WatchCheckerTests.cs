@@ -1,4 +1,4 @@
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 using Xunit;
 
 namespace Firecloud.Tests.Checker;

@@ -6,7 +6,7 @@ using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -66,7 +66,7 @@ public sealed class ClientLifecycleTests
         Assert.Equal(originalConfig, system.Settings.Config.ToString());
         await system.Terminate();
         var stopwatch = Stopwatch.StartNew();
-        while (await client.PutAsync("k", "v") is not Refused<EntryVersion> { Reason: RefusalReason.NotReady })
+        while (await client.PutAsync("k", "v") is not Refused<RecordVersion> { Reason: RefusalCode.NotReady })
             Assert.True(
                 stopwatch.Elapsed < TimeSpan.FromSeconds(10),
                 "The client still accepts operations after its ActorSystem terminated."
@@ -84,7 +84,7 @@ public sealed class ClientLifecycleTests
         var unresolvedResult = await unresolvableClient.PutAsync("early", "v", timeout: TimeSpan.FromMilliseconds(300));
         Assert.Contains(
             "no-such-host.invalid",
-            Assert.IsType<Refused<EntryVersion>>(unresolvedResult).Message,
+            Assert.IsType<Refused<RecordVersion>>(unresolvedResult).Message,
             StringComparison.Ordinal
         );
         cluster.StartNode(0);
@@ -102,22 +102,22 @@ public sealed class ClientLifecycleTests
         {
             var client = FirecloudClient.For(system, address);
             var stopwatch = Stopwatch.StartNew();
-            var timedOut = Assert.IsType<Refused<EntryVersion>>(
+            var timedOut = Assert.IsType<Refused<RecordVersion>>(
                 await client.PutAsync("k", "v", timeout: TimeSpan.FromMilliseconds(300))
             );
-            Assert.Equal(RefusalReason.TimedOut, timedOut.Reason);
+            Assert.Equal(RefusalCode.TimedOut, timedOut.Reason);
             Assert.Contains($"None of the nodes {address} responded within 300 ms", timedOut.Message, StringComparison.Ordinal);
             Assert.InRange(stopwatch.ElapsedMilliseconds, 280, 3000);
 
             using var cancellation = new CancellationTokenSource();
             var cancelled = client.PutAsync("k", "v", cancellationToken: cancellation.Token).AsTask();
             await cancellation.CancelAsync();
-            Assert.Equal(RefusalReason.Cancelled, Assert.IsType<Refused<EntryVersion>>(await cancelled).Reason);
+            Assert.Equal(RefusalCode.Cancelled, Assert.IsType<Refused<RecordVersion>>(await cancelled).Reason);
 
             var closed = client.PutAsync("k", "v").AsTask();
             await client.DisposeAsync();
-            Assert.Equal(RefusalReason.NotReady, Assert.IsType<Refused<EntryVersion>>(await closed).Reason);
-            Assert.Equal(RefusalReason.NotReady, Assert.IsType<Refused<EntryVersion>>(await client.PutAsync("k", "v")).Reason);
+            Assert.Equal(RefusalCode.NotReady, Assert.IsType<Refused<RecordVersion>>(await closed).Reason);
+            Assert.Equal(RefusalCode.NotReady, Assert.IsType<Refused<RecordVersion>>(await client.PutAsync("k", "v")).Reason);
         }
         finally
         {
@@ -148,12 +148,12 @@ public sealed class ClientLifecycleTests
         for (var node = 0; node < 4; node++)
             await cluster.UntilAsync(node, s => !s.Serving);
         var stopwatch = Stopwatch.StartNew();
-        var refused = Assert.IsType<Refused<EntryVersion>>(await client.PutAsync("k", "w", timeout: TimeSpan.FromSeconds(30)));
+        var refused = Assert.IsType<Refused<RecordVersion>>(await client.PutAsync("k", "w", timeout: TimeSpan.FromSeconds(30)));
         Assert.True(
             stopwatch.ElapsedMilliseconds < 3000,
             $"The write was refused only after {stopwatch.ElapsedMilliseconds} ms."
         );
-        Assert.Equal((RefusalReason.NoQuorum, 3), (refused.Reason, refused.VotesNeeded));
+        Assert.Equal((RefusalCode.NoQuorum, 3), (refused.Reason, refused.VotesNeeded));
         await cluster.PartitionAsync([0], [1, 2, 3], heal: true);
         await cluster.PartitionAsync([1], [2, 3], heal: true);
         for (var node = 0; node < 4; node++)
@@ -200,6 +200,6 @@ public sealed class ClientLifecycleTests
         await cluster.CrashAsync(2);
         var results = await Task.WhenAll(calls).WaitAsync(TimeSpan.FromSeconds(5));
         Assert.All(results, a => Assert.False(a.IsDone));
-        Assert.IsType<Refused<EntryVersion>>(await client.PutAsync("k", "v").AsTask().WaitAsync(TimeSpan.FromSeconds(5)));
+        Assert.IsType<Refused<RecordVersion>>(await client.PutAsync("k", "v").AsTask().WaitAsync(TimeSpan.FromSeconds(5)));
     }
 }

@@ -3,7 +3,7 @@ using System.Globalization;
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -87,7 +87,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
         Assert.True(second.Version > first.Version);
         var deleted = (await client.GetAndDeleteAsync(_key)).Result;
         Assert.Equal("b", Encoding.UTF8.GetString(deleted.PreviousValue!.Value.Span));
-        Assert.Equal(EntryVersion.None, deleted.Version);
+        Assert.Equal(RecordVersion.None, deleted.Version);
         var secondDelete = (await client.GetAndDeleteAsync(_key)).Result;
         Assert.Null(secondDelete.PreviousValue);
         Assert.True((await client.DeleteAsync(_key)).Result);
@@ -100,9 +100,9 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     public async Task CompareAndSet_by_version_succeeds_only_once_per_expected_version(bool remote)
     {
         var client = GetClient(remote);
-        var created = (await client.CompareAndSetAsync(_key, EntryVersion.None, "a")).Result;
+        var created = (await client.CompareAndSetAsync(_key, RecordVersion.None, "a")).Result;
         Assert.True(created.Swapped);
-        var duplicate = (await client.CompareAndSetAsync(_key, EntryVersion.None, "b")).Result;
+        var duplicate = (await client.CompareAndSetAsync(_key, RecordVersion.None, "b")).Result;
         Assert.Equal((false, "a", created.Version), (duplicate.Swapped, duplicate.Current!.Text, duplicate.Current.Version));
         var swapped = (await client.CompareAndSetAsync(_key, created.Version, "c")).Result;
         Assert.True(swapped.Swapped && swapped.Version > created.Version);
@@ -135,7 +135,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
         Assert.Equal(3, (await fixture.Local.IncrementAsync(_key, -2)).Result);
         await fixture.Local.PutAsync(_key, "x");
         var refused = Assert.IsType<Refused<long>>(await fixture.Remote.IncrementAsync(_key));
-        Assert.Equal(RefusalReason.BadRequest, refused.Reason);
+        Assert.Equal(RefusalCode.BadRequest, refused.Reason);
         Assert.Contains("not a 64-bit integer", refused.Message, StringComparison.Ordinal);
         await fixture.Local.PutAsync(_key, long.MaxValue.ToString(CultureInfo.InvariantCulture));
         Assert.IsType<Refused<long>>(await fixture.Remote.IncrementAsync(_key));
@@ -151,17 +151,17 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
         new Random(5).NextBytes(value);
         Assert.True((await GetClient(remote).PutAsync(_key, value)).IsDone);
         Assert.Equal(value, (await GetClient(!remote).GetAsync(_key)).Result!.Value.ToArray());
-        var refused = Assert.IsType<Refused<EntryVersion>>(await GetClient(remote).PutAsync(_key, new byte[(1 << 20) + 1]));
-        Assert.Equal(RefusalReason.BadRequest, refused.Reason);
+        var refused = Assert.IsType<Refused<RecordVersion>>(await GetClient(remote).PutAsync(_key, new byte[(1 << 20) + 1]));
+        Assert.Equal(RefusalCode.BadRequest, refused.Reason);
         Assert.Contains(
             "1048577 bytes, but the limit is 1048576 (firecloud.limits.value)",
             refused.Message,
             StringComparison.Ordinal
         );
         var swap = Assert.IsType<Refused<CompareAndSetResult>>(
-            await GetClient(remote).CompareAndSetAsync(_key, EntryVersion.None, new byte[(1 << 20) + 1])
+            await GetClient(remote).CompareAndSetAsync(_key, RecordVersion.None, new byte[(1 << 20) + 1])
         );
-        Assert.Equal(RefusalReason.BadRequest, swap.Reason);
+        Assert.Equal(RefusalCode.BadRequest, swap.Reason);
     }
 
     [Theory]
@@ -176,8 +176,8 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
 
         async Task AssertRefusedAsync(string key, string message)
         {
-            var refused = Assert.IsType<Refused<EntryVersion>>(await GetClient(remote).PutAsync(key, "v"));
-            Assert.Equal(RefusalReason.BadRequest, refused.Reason);
+            var refused = Assert.IsType<Refused<RecordVersion>>(await GetClient(remote).PutAsync(key, "v"));
+            Assert.Equal(RefusalCode.BadRequest, refused.Reason);
             Assert.Contains(message, refused.Message, StringComparison.Ordinal);
             Assert.IsType<Refused<Entry?>>(await GetClient(remote).GetAsync(key));
         }
@@ -235,7 +235,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     [Fact]
     public void Result_property_throws_when_the_outcome_is_Refused_or_Unknown()
     {
-        FirecloudResult<int> refused = new Refused<int>(RefusalReason.Busy, "The node is overloaded.", 0, 0);
+        FirecloudResult<int> refused = new Refused<int>(RefusalCode.Busy, "The node is overloaded.", 0, 0);
         FirecloudResult<int> unknown = new Unknown<int>("No response.");
         Assert.Equal((7, true, false, false), (new Done<int>(7).Result, new Done<int>(7).IsDone, refused.IsDone, unknown.IsDone));
         Assert.False(Assert.Throws<FirecloudException>(() => refused.Result).IsOutcomeUnknown);

@@ -1,7 +1,7 @@
 // Tests the distributed locks of the client: mutual exclusion, increasing fencing tokens, and timely notification of a lost lock.
 using System.Diagnostics;
 using Firecloud.Client;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Client;

@@ -4,7 +4,7 @@ using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Messages;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;

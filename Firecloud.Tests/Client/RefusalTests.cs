@@ -31,10 +31,10 @@ public sealed class RefusalTests : IAsyncLifetime
 
         await _node.System.Terminate();
 
-        Assert.IsType<Refused<EntryVersion>>(await queuedPut);
+        Assert.IsType<Refused<RecordVersion>>(await queuedPut);
         _bench.Gateway.Submit(await _node.NextAsync());
         Assert.Empty(_bench.TakeAllRequests());
-        Assert.IsType<Unknown<EntryVersion>>(await sentPut);
+        Assert.IsType<Unknown<RecordVersion>>(await sentPut);
         Assert.IsType<Refused<Entry?>>(await sentGet);
     }
 
@@ -48,7 +48,7 @@ public sealed class RefusalTests : IAsyncLifetime
         Assert.IsType<Refused<Entry?>>(Assert.Single(await _node.Client.GetManyAsync(["other"])));
 
         _bench.ReplyDone(_bench.TakeSingleRequest());
-        Assert.IsType<Done<EntryVersion>>(await put);
+        Assert.IsType<Done<RecordVersion>>(await put);
     }
 
     [Fact]
@@ -57,13 +57,13 @@ public sealed class RefusalTests : IAsyncLifetime
         var rejected = _node.Client.PutAsync("k", "v").AsTask();
         _bench.Gateway.Submit(await _node.NextAsync());
         _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.DiskFull);
-        Assert.Equal(RefusalReason.DiskFull, Assert.IsType<Refused<EntryVersion>>(await rejected).Reason);
+        Assert.Equal(RefusalCode.DiskFull, Assert.IsType<Refused<RecordVersion>>(await rejected).Reason);
 
         var inFlight = _node.Client.PutAsync("k", "v").AsTask();
         var request = await _node.NextAsync();
         _bench.Gateway.Submit(request);
         request.Complete(ScriptedNode.NoQuorum);
-        Assert.IsType<Unknown<EntryVersion>>(await inFlight);
+        Assert.IsType<Unknown<RecordVersion>>(await inFlight);
     }
 
     [Fact]
@@ -74,8 +74,8 @@ public sealed class RefusalTests : IAsyncLifetime
         var batch = _node.Client.DeleteManyAsync(["k"], cancellationToken: cancelled);
 
         Assert.Equal(0, _node.QueuedRequestCount);
-        Assert.Equal(RefusalReason.Cancelled, Assert.IsType<Refused<EntryVersion>>(await single).Reason);
-        Assert.Equal(RefusalReason.Cancelled, Assert.IsType<Refused<bool>>(Assert.Single(await batch)).Reason);
+        Assert.Equal(RefusalCode.Cancelled, Assert.IsType<Refused<RecordVersion>>(await single).Reason);
+        Assert.Equal(RefusalCode.Cancelled, Assert.IsType<Refused<bool>>(Assert.Single(await batch)).Reason);
     }
 
     [Fact]

@@ -13,7 +13,7 @@ public class ResultFormattingTests
         Assert.Equal("Done { Value = 3 }", new Done<int>(3).ToString());
         Assert.Equal(
             "Refused { Reason = Busy, Message = Retry later., VotesReachable = 0, VotesNeeded = 0 }",
-            new Refused<int>(RefusalReason.Busy, "Retry later.", 0, 0).ToString()
+            new Refused<int>(RefusalCode.Busy, "Retry later.", 0, 0).ToString()
         );
         Assert.Equal("Unknown { Message = No response. }", new Unknown<int>("No response.").ToString());
     }

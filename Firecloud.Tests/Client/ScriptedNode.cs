@@ -5,7 +5,7 @@ using Firecloud.Client;
 using Firecloud.Hosting;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Firecloud.Tests.Client;
@@ -28,7 +28,7 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
         Client.Time = Time;
     }
 
-    public static OperationResult NoQuorum { get; } = OperationResult.Refused(RefusalReason.NoQuorum, "No quorum.");
+    public static OperationResult NoQuorum { get; } = OperationResult.Refused(RefusalCode.NoQuorum, "No quorum.");
 
     public static OperationResult Unknown { get; } = OperationResult.Unknown("No response.");
 
@@ -84,7 +84,7 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
 
     public void Cancel(PendingRequest request) { }
 
-    public void RaiseFloors(EntryVersion floor) { }
+    public void RaiseFloors(RecordVersion floor) { }
 
     public async ValueTask DisposeAsync() => await System.Terminate();
 }

@@ -1,7 +1,7 @@
 // Tests watches through the client. Even if nodes fail, a watcher must receive every change or be notified that it missed some.
 using System.Collections.Concurrent;
 using Firecloud.Client;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -105,7 +105,7 @@ public sealed class WatchTests
                     for (var i = 0; i < 100; i++)
                     {
                         var (key, value) = ($"n/{writer}/{i % 10}", $"{round}.{i}");
-                        if (await clients[writer % 4].PutAsync(key, value) is Done<Firecloud.Protocol.Model.EntryVersion>)
+                        if (await clients[writer % 4].PutAsync(key, value) is Done<Firecloud.Protocol.Model.RecordVersion>)
                             written[key] = value;
                     }
                 })

@@ -3,7 +3,7 @@
 using System.Globalization;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -2,7 +2,7 @@
 using System.Text;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Cluster;
@@ -55,6 +55,6 @@ public sealed class ExpiryTests
         var sums = await Task.WhenAll(Enumerable.Range(0, 40).Select(i => cluster.RunAsync(i % 4, "sum", add)));
         Assert.Contains("4", sums.Select(r => Encoding.ASCII.GetString(r.Value!)));
         var invalid = await cluster.RunAsync(0, "text", Operation.FromUpdate(new Update { Change = UpdateChange.Set }));
-        Assert.Equal((ResultKind.Refused, RefusalReason.BadRequest), (invalid.Kind, invalid.Reason));
+        Assert.Equal((ResultKind.Refused, RefusalCode.BadRequest), (invalid.Kind, invalid.Reason));
     }
 }

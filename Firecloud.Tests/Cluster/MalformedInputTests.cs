@@ -7,7 +7,7 @@ using Firecloud.Client;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Tests.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;

@@ -1,9 +1,9 @@
 using Akka.Actor;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.Tests.Transport;
 using Firecloud.Tests.Transport.Sealing;
 using Firecloud.Transport;

@@ -8,9 +8,9 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Server.Kv739;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.Tests.Transport;
 using Firecloud.Transport.Remoting;
 using Xunit;
@@ -25,7 +25,7 @@ public sealed class RequestAttackTests
         $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]\n"
         + $"akka.remote.firecloud-udp.client-secrets = [\"{TestSecrets.Clients}\"]\nfirecloud.coordinator.max-gateways = 16\n";
 
-    private static readonly EntryVersion MaxRoundVersion = new(new Ballot(1, Ballot.MaxRound, 0, 1), 1);
+    private static readonly RecordVersion MaxRoundVersion = new(new Ballot(1, Ballot.MaxRound, 0, 1), 1);
 
     // Regression test: a client could raise a shard's ballot round to the maximum with a forged get. Every node then treated its
     // store as corrupt on the next start.
@@ -79,7 +79,7 @@ public sealed class RequestAttackTests
                     Operation.Get,
                     1,
                     Ballot.None,
-                    EntryVersion.None,
+                    RecordVersion.None,
                     RequestMode.MustOwn
                 );
                 Assert.Single(await SendBatchAsync(attacker, cluster, node, new RequestBatch(boot, ulong.MaxValue, [request])));
@@ -93,7 +93,7 @@ public sealed class RequestAttackTests
     public async Task Invalid_request_does_not_affect_the_rest_of_its_batch()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
-        var invalidVersion = new EntryVersion(new Ballot(1, 1, 9, 1), 1);
+        var invalidVersion = new RecordVersion(new Ballot(1, 1, 9, 1), 1);
         for (var node = 0; node < 4; node++)
         {
             var calls = Enumerable
@@ -146,7 +146,7 @@ public sealed class RequestAttackTests
                 Operation.Put(new byte[length]),
                 1,
                 Ballot.None,
-                EntryVersion.None,
+                RecordVersion.None,
                 RequestMode.MustOwn
             );
     }
@@ -165,7 +165,7 @@ public sealed class RequestAttackTests
                 Operation.Get,
                 1,
                 Ballot.None,
-                EntryVersion.None,
+                RecordVersion.None,
                 RequestMode.Any
             );
             await SendBatchAsync(attacker, cluster, 0, new RequestBatch(i, 1, [request]));
@@ -198,7 +198,7 @@ public sealed class RequestAttackTests
                     Operation.Get,
                     1,
                     Ballot.None,
-                    EntryVersion.None,
+                    RecordVersion.None,
                     RequestMode.Any
                 );
             }

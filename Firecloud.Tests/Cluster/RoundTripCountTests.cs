@@ -1,5 +1,5 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Cluster;

@@ -1,7 +1,7 @@
 using Firecloud.Client;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Sealing;
 using Xunit;
@@ -24,7 +24,7 @@ public sealed class SecretRotationTests(ITestOutputHelper output)
         await RunUnderLoadAsync(cluster, newClients, () => RestartAllAsync(cluster, Secrets(NewSecret)));
         string[] nodes = [.. cluster.Ports.Select(p => $"127.0.0.1:{p}")];
         await using (var client = await ConnectAsync(nodes, newClients))
-            Assert.IsType<Done<Firecloud.Protocol.Model.EntryVersion>>(await client.PutAsync("k", "v"));
+            Assert.IsType<Done<Firecloud.Protocol.Model.RecordVersion>>(await client.PutAsync("k", "v"));
         foreach (var secret in new[] { oldClients, OldSecret })
         {
             await Assert.ThrowsAsync<FirecloudException>(() => ConnectAsync(nodes, secret, 1_000));

@@ -6,8 +6,8 @@ using Firecloud.Client.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.Tests.Transport;
 using Firecloud.Tests.Wire;
 using Firecloud.Transport;
@@ -36,7 +36,7 @@ public sealed class TrustTests
         var node = $"127.0.0.1:{cluster.Ports[1]}";
         await using (var client = await ConnectAsync(node, ClientSecret))
         {
-            Assert.IsType<Done<EntryVersion>>(await client.PutAsync("k", "v"));
+            Assert.IsType<Done<RecordVersion>>(await client.PutAsync("k", "v"));
             Assert.Equal("v", Assert.IsType<Done<Entry?>>(await client.GetAsync("k")).Value!.Text);
             Assert.Equal(1, (await client.StatusAsync(node, TimeSpan.FromSeconds(5))).Node);
             var refused = await Assert.ThrowsAsync<FirecloudException>(() =>
@@ -106,7 +106,7 @@ public sealed class TrustTests
             $"akka.remote.firecloud-udp {{ secrets = [\"{MemberSecret}\"], derived-client-secret = on }}"
         );
         await using var client = await ConnectAsync($"127.0.0.1:{cluster.Ports[0]}", Secrets.DeriveClientSecret(MemberSecret));
-        Assert.IsType<Done<EntryVersion>>(await client.PutAsync("k", "v"));
+        Assert.IsType<Done<RecordVersion>>(await client.PutAsync("k", "v"));
         var refused = await Assert.ThrowsAsync<FirecloudException>(() =>
             client.Nodes.ExecuteCommandAsync($"127.0.0.1:{cluster.Ports[0]}", AdminCommand.Bootstrap, TimeSpan.FromSeconds(1))
         );
@@ -191,7 +191,7 @@ public sealed class TrustTests
             "deployed"
         );
         await using var client = await ConnectAsync($"127.0.0.1:{cluster.Ports[1]}", null);
-        Assert.IsType<Done<EntryVersion>>(await client.PutAsync("k", "v"));
+        Assert.IsType<Done<RecordVersion>>(await client.PutAsync("k", "v"));
         foreach (var name in Actors)
             await cluster.System(1).ActorSelection($"/user/firecloud/{name}").ResolveOne(TimeSpan.FromSeconds(5));
         await AssertAllNodesServeAsync(cluster);
@@ -256,8 +256,8 @@ public sealed class TrustTests
         var ballot = new Ballot(epoch, 1_000_000, 2, 7);
         var record = new Firecloud.Protocol.Model.Record
         {
-            Version = new EntryVersion(ballot, 1),
-            Modified = new EntryVersion(ballot, 1),
+            Version = new RecordVersion(ballot, 1),
+            Modified = new RecordVersion(ballot, 1),
             Value = "x"u8.ToArray(),
         };
         return new ReplicaRequest(2, epoch, 7, [new ReplicaItem(ReplicaOperation.Accept, 1, shard, ballot, key, record)]);

@@ -1,6 +1,6 @@
 using Akka.Configuration;
 using Firecloud.Host.Settings;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Commands;

@@ -1,6 +1,6 @@
 using System.Text.RegularExpressions;
 using Firecloud.Actors.Settings;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Docs;

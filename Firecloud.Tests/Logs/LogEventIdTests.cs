@@ -1,5 +1,5 @@
 using System.Text.RegularExpressions;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Logs;

@@ -2,7 +2,7 @@ using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Clients;
+using Firecloud.TestSupport.Clients;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -1,5 +1,5 @@
 using System.Globalization;
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -10,8 +10,8 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Xunit;
@@ -307,7 +307,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         var clock = Stopwatch.StartNew();
         var result = await send();
         while (
-            result is { Kind: ResultKind.Refused, Reason: RefusalReason.NoQuorum } && clock.ElapsedMilliseconds < RequestTimeoutMs
+            result is { Kind: ResultKind.Refused, Reason: RefusalCode.NoQuorum } && clock.ElapsedMilliseconds < RequestTimeoutMs
         )
         {
             await Task.Delay(PollInterval);
@@ -325,7 +325,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         {
             var attempt = Stopwatch.StartNew();
             var result = await SendAsync(node, "refused", operation);
-            Assert.Equal((ResultKind.Refused, RefusalReason.NoQuorum, 3), (result.Kind, result.Reason, result.VotesNeeded));
+            Assert.Equal((ResultKind.Refused, RefusalCode.NoQuorum, 3), (result.Kind, result.Reason, result.VotesNeeded));
             Assert.Contains($"{result.VotesReachable} of the 3 required votes", result.Message, StringComparison.Ordinal);
             if (result.VotesReachable == votesReachable && attempt.ElapsedMilliseconds < 1000)
                 return;

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
 
@@ -198,7 +198,7 @@ public class AcceptorTests
 
     private ReplicaResponseItem Send(ReplicaOperation operation, Ballot ballot)
     {
-        var record = operation == ReplicaOperation.Accept ? Make.BlindWriteRecord(new EntryVersion(ballot, 1), "v") : null;
+        var record = operation == ReplicaOperation.Accept ? Make.BlindWriteRecord(new RecordVersion(ballot, 1), "v") : null;
         return Handle(new ReplicaItem(operation, 1, 0, ballot, Make.Key, record));
     }
 
@@ -207,6 +207,6 @@ public class AcceptorTests
 
     private ReplicaResponseItem Handle(ReplicaItem item) => _acceptor.Handle(new ReplicaRequest(0, 1, 1, [item]))!.Items.Single();
 
-    private void StoreUnaccepted(EntryVersion version) =>
+    private void StoreUnaccepted(RecordVersion version) =>
         _store.StoreRecord(0, Make.Key, new StoredRecord(Make.BlindWriteRecord(version, "v"), IsUnaccepted: true));
 }

@@ -5,7 +5,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Wire;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Firecloud.Tests.Wire;
 using Xunit;
 
@@ -36,7 +36,7 @@ public class AdmissionTests
     {
         var node = CreateNode();
         var ballot = GetOwnedBallot(node);
-        var farVersion = new EntryVersion(new Ballot(1, round, 3, 5), 1);
+        var farVersion = new RecordVersion(new Ballot(1, round, 3, 5), 1);
         SendRequests(
             node,
             Client,
@@ -90,7 +90,7 @@ public class AdmissionTests
             node.Proposer.OnResponse(acceptor.Handle(replicaRequest)!);
         var (to, batch) = Assert.Single(node.Flush().ToCoordinator);
         var request = Assert.Single(batch.Requests);
-        Assert.Equal((0, Ballot.None, EntryVersion.None), (to, request.FirstAttemptBallot, request.Floor));
+        Assert.Equal((0, Ballot.None, RecordVersion.None), (to, request.FirstAttemptBallot, request.Floor));
     }
 
     // A client may have learned a ballot from another shard owner. If that ballot is only slightly above the coordinator's own,
@@ -135,14 +135,14 @@ public class AdmissionTests
             node,
             Member,
             2,
-            Make.Request(1, Make.Put("a"), floor: new EntryVersion(ballot with { Round = 1 << 24 }, 0))
+            Make.Request(1, Make.Put("a"), floor: new RecordVersion(ballot with { Round = 1 << 24 }, 0))
         );
         Assert.Equal((1ul << 24) + 1, Assert.Single(RunUntilIdle(node)).Ballot.Round);
         SendRequests(
             node,
             Member,
             3,
-            Make.Request(2, Make.Put("a"), floor: new EntryVersion(ballot with { Round = Ballot.MaxRound / 2 + 1 }, 0))
+            Make.Request(2, Make.Put("a"), floor: new RecordVersion(ballot with { Round = Ballot.MaxRound / 2 + 1 }, 0))
         );
         Assert.Equal(ReplyStatus.Invalid, Assert.Single(RunUntilIdle(node)).Status);
     }
@@ -240,7 +240,7 @@ public class AdmissionTests
         var ballot = GetOwnedBallot(node);
         node.Submit(new PendingCall(Make.Key, Make.Put("v"), 5000));
         RunUntilIdle(node);
-        var floor = new EntryVersion(ballot with { Round = 1 << 20 }, 0);
+        var floor = new RecordVersion(ballot with { Round = 1 << 20 }, 0);
         SendRequests(node, Member, 5, Make.Request(1, Make.Put("a"), ballot, floor: floor));
         var reply = Assert.Single(RunUntilIdle(node));
         Assert.Equal((ReplyStatus.BallotMismatch, true), (reply.Status, reply.Ballot > floor.Ballot));

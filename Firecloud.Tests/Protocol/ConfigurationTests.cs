@@ -1,7 +1,7 @@
 // Tests the validation of a configuration and the order in which members are preferred as shard owners (see
 // docs/internals/protocol.md).
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

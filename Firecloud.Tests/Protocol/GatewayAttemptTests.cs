@@ -3,7 +3,7 @@
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -42,9 +42,9 @@ public class GatewayAttemptTests
     [Fact]
     public void Gateway_learns_the_ballot_and_the_highest_chosen_version_from_announcements()
     {
-        var chosen = new EntryVersion(OwnerBallot, 9);
+        var chosen = new RecordVersion(OwnerBallot, 9);
         _bench.Gateway.OnAnnouncement(0, new Announcement(0, OwnerBallot, chosen));
-        _bench.Gateway.OnAnnouncement(0, new Announcement(0, OwnerBallot, new EntryVersion(OwnerBallot, 8)));
+        _bench.Gateway.OnAnnouncement(0, new Announcement(0, OwnerBallot, new RecordVersion(OwnerBallot, 8)));
         _bench.Submit(Make.Put("v"));
         var request = _bench.TakeSingleRequest().Request;
         Assert.Equal((OwnerBallot, chosen, chosen), (request.FirstAttemptBallot, request.Floor, _bench.Gateway.GetFloor(0)));
@@ -54,15 +54,15 @@ public class GatewayAttemptTests
     public void Gateway_includes_the_last_committed_version_that_it_learned_in_its_next_request()
     {
         _bench.Submit(Make.Put("v"));
-        _bench.ReplyDone(_bench.TakeSingleRequest(), chosen: new EntryVersion(OwnerBallot, 3));
+        _bench.ReplyDone(_bench.TakeSingleRequest(), chosen: new RecordVersion(OwnerBallot, 3));
         _bench.Submit(Make.Put("v"));
-        Assert.Equal(new EntryVersion(OwnerBallot, 3), _bench.TakeSingleRequest().Request.Floor);
+        Assert.Equal(new RecordVersion(OwnerBallot, 3), _bench.TakeSingleRequest().Request.Floor);
     }
 
     [Fact]
     public void Retry_keeps_the_request_ID_ballot_and_minimum_version_of_the_first_attempt()
     {
-        _bench.Gateway.OnAnnouncement(0, new Announcement(0, OwnerBallot, new EntryVersion(OwnerBallot, 1)));
+        _bench.Gateway.OnAnnouncement(0, new Announcement(0, OwnerBallot, new RecordVersion(OwnerBallot, 1)));
         _bench.Submit(Make.Put("v"));
         var first = _bench.TakeSingleRequest().Request;
         _bench.Gateway.OnAnnouncement(0, new Announcement(0, Make.Ballot(9), Make.Version(9, 5)));

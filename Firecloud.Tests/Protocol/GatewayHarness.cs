@@ -2,7 +2,7 @@
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -67,7 +67,7 @@ internal sealed class GatewayHarness
             }
         );
 
-    public void ReplyDeposed((int To, Request Request) sent, EntryVersion assignedVersion) =>
+    public void ReplyDeposed((int To, Request Request) sent, RecordVersion assignedVersion) =>
         Gateway.OnReply(
             sent.To,
             new Reply
@@ -83,7 +83,7 @@ internal sealed class GatewayHarness
         (int To, Request Request) sent,
         Outcome outcome = Outcome.Applied,
         bool isOutcomeRecorded = true,
-        EntryVersion chosen = default
+        RecordVersion chosen = default
     ) =>
         Gateway.OnReply(
             sent.To,
@@ -106,7 +106,7 @@ internal sealed class GatewayHarness
         return call.Task.GetAwaiter().GetResult();
     }
 
-    public static void AssertRefused(PendingCall call, RefusalReason reason)
+    public static void AssertRefused(PendingCall call, RefusalCode reason)
     {
         var result = GetResult(call);
         Assert.Equal((ResultKind.Refused, reason), (result.Kind, result.Reason));

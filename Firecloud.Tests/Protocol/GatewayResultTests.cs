@@ -2,7 +2,7 @@
 // docs/internals/protocol.md.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -107,8 +107,8 @@ public class GatewayResultTests
             _bench.Reply(resent, ReplyStatus.Busy);
         _bench.AdvanceTime(1);
         GatewayHarness.AssertUnknown(sent);
-        GatewayHarness.AssertRefused(rejected, RefusalReason.TimedOut);
-        GatewayHarness.AssertRefused(get, RefusalReason.TimedOut);
+        GatewayHarness.AssertRefused(rejected, RefusalCode.TimedOut);
+        GatewayHarness.AssertRefused(get, RefusalCode.TimedOut);
         Assert.Contains("within 400 ms", GatewayHarness.GetResult(get).Message, StringComparison.Ordinal);
     }
 
@@ -120,7 +120,7 @@ public class GatewayResultTests
         _bench.Gateway.Cancel(put);
         _bench.Gateway.Cancel(get);
         GatewayHarness.AssertUnknown(put);
-        GatewayHarness.AssertRefused(get, RefusalReason.Cancelled);
+        GatewayHarness.AssertRefused(get, RefusalCode.Cancelled);
         Assert.Equal(0, _bench.Gateway.PendingCount);
         // Cancelling a completed call does not affect an identical pending call.
         var other = _bench.Submit(Make.Put("v"));
@@ -135,7 +135,7 @@ public class GatewayResultTests
         var get = _bench.Submit(Operation.Get);
         _bench.Gateway.Close("The client was closed.");
         GatewayHarness.AssertUnknown(put);
-        GatewayHarness.AssertRefused(get, RefusalReason.NotReady);
+        GatewayHarness.AssertRefused(get, RefusalCode.NotReady);
     }
 
     [Fact]
@@ -145,7 +145,7 @@ public class GatewayResultTests
         bench.Submit(Make.Put("v"));
         bench.Submit(Make.Put("v"));
         var third = bench.Submit(Make.Put("v"));
-        GatewayHarness.AssertRefused(third, RefusalReason.Busy);
+        GatewayHarness.AssertRefused(third, RefusalCode.Busy);
         Assert.Contains("firecloud.gateway.max-pending", GatewayHarness.GetResult(third).Message, StringComparison.Ordinal);
         Assert.Equal(2, bench.TakeAllRequests().Count);
     }
@@ -158,7 +158,7 @@ public class GatewayResultTests
         bench.AdvanceTime(1000);
         var call = bench.Submit(Make.Put("v"));
         bench.Reply(bench.TakeSingleRequest(), ReplyStatus.NoQuorum, votes: 2);
-        GatewayHarness.AssertRefused(call, RefusalReason.NoQuorum);
+        GatewayHarness.AssertRefused(call, RefusalCode.NoQuorum);
         Assert.Equal((2, 3), (GatewayHarness.GetResult(call).VotesReachable, GatewayHarness.GetResult(call).VotesNeeded));
         Assert.Contains("only 2 of the 3 required votes", GatewayHarness.GetResult(call).Message, StringComparison.Ordinal);
     }
@@ -196,7 +196,7 @@ public class GatewayResultTests
         var bench = new GatewayHarness(self: 0);
         var call = bench.Submit(Make.Put("v"));
         bench.Reply(bench.TakeSingleRequest(), ReplyStatus.DiskFull, votes: 2);
-        GatewayHarness.AssertRefused(call, RefusalReason.DiskFull);
+        GatewayHarness.AssertRefused(call, RefusalCode.DiskFull);
         Assert.Equal((2, 3), (GatewayHarness.GetResult(call).VotesReachable, GatewayHarness.GetResult(call).VotesNeeded));
         Assert.Contains(
             "Disks are full: the members with free space have only 2 of the 3",
@@ -247,7 +247,7 @@ public class GatewayResultTests
         }
         foreach (var sent in bench.TakeAllRequests())
             bench.Reply(sent, ReplyStatus.NoQuorum, votes: 2);
-        GatewayHarness.AssertRefused(call, RefusalReason.NoQuorum);
+        GatewayHarness.AssertRefused(call, RefusalCode.NoQuorum);
     }
 
     [Fact]
@@ -278,7 +278,7 @@ public class GatewayResultTests
             _bench.Reply(sent, ReplyStatus.NoQuorum, votes: 2);
         }
         Assert.Equal([0, 1, 2, 3], contacted.Order());
-        GatewayHarness.AssertRefused(call, RefusalReason.NoQuorum);
+        GatewayHarness.AssertRefused(call, RefusalCode.NoQuorum);
     }
 
     [Fact]
@@ -292,7 +292,7 @@ public class GatewayResultTests
         _bench.AdvanceTime(50);
         for (var i = 0; i < 4; i++)
             _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.NoQuorum, votes: 2);
-        GatewayHarness.AssertRefused(call, RefusalReason.NoQuorum);
+        GatewayHarness.AssertRefused(call, RefusalCode.NoQuorum);
     }
 
     [Fact]
@@ -306,7 +306,7 @@ public class GatewayResultTests
                 _bench.Reply(sent, ReplyStatus.NoQuorum, votes: 2);
             _bench.AdvanceTime(50);
         }
-        GatewayHarness.AssertRefused(call, RefusalReason.NoQuorum);
+        GatewayHarness.AssertRefused(call, RefusalCode.NoQuorum);
     }
 
     [Fact]
@@ -329,7 +329,7 @@ public class GatewayResultTests
                 _bench.Reply(sent, ReplyStatus.NoQuorum, votes: 2);
             _bench.AdvanceTime(50);
         }
-        GatewayHarness.AssertRefused(call, RefusalReason.NoQuorum);
+        GatewayHarness.AssertRefused(call, RefusalCode.NoQuorum);
     }
 
     [Fact]
@@ -360,6 +360,6 @@ public class GatewayResultTests
         other.Gateway.SetReachable([]);
         var unsentCall = other.Submit(Make.Put("v"), timeoutMs: 1000);
         other.AdvanceTime(1000);
-        GatewayHarness.AssertRefused(unsentCall, RefusalReason.TimedOut);
+        GatewayHarness.AssertRefused(unsentCall, RefusalCode.TimedOut);
     }
 }

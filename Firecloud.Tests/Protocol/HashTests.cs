@@ -1,6 +1,6 @@
 // Tests Redis-style hash values and their field updates, as well as bit updates and value digests.
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
 

@@ -1,7 +1,7 @@
 // Tests that the memory use of a coordinator is bounded in bytes, regardless of value sizes.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -115,7 +115,7 @@ public class MemoryBoundsTests
         var bench = new GatewayHarness(limits: GatewayHarness.Limits with { MaxPendingBytes = 5 * ValueLength });
         var calls = Enumerable.Range(0, 10).Select(_ => bench.Submit(Make.Put(Value))).ToArray();
         Assert.Equal(5, calls.Count(c => !c.Task.IsCompleted));
-        GatewayHarness.AssertRefused(calls[^1], RefusalReason.Busy);
+        GatewayHarness.AssertRefused(calls[^1], RefusalCode.Busy);
         Assert.Contains("firecloud.gateway.memory", GatewayHarness.GetResult(calls[^1]).Message, StringComparison.Ordinal);
         foreach (var sent in bench.TakeAllRequests())
             bench.ReplyDone(sent);

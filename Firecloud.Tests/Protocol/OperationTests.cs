@@ -1,6 +1,6 @@
 // Tests the effect of each operation on a record. Together, the tests form the sequential specification of a single key.
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
 
@@ -58,11 +58,11 @@ public class OperationTests
         var rewritten = RecordA.WithVersion(Make.Version(9, 9));
         AssertWrites(Operation.CompareAndSet(Make.Version(1, 1), Make.Bytes("b")).Decide(RecordA), "b");
         AssertWrites(Operation.CompareAndSet(Make.Version(1, 1), Make.Bytes("b")).Decide(rewritten), "b");
-        AssertWrites(Operation.CompareAndSet(EntryVersion.None, Make.Bytes("b")).Decide(Absent), "b");
-        AssertWrites(Operation.CompareAndSet(EntryVersion.None, Make.Bytes("b")).Decide(Tombstone), "b");
+        AssertWrites(Operation.CompareAndSet(RecordVersion.None, Make.Bytes("b")).Decide(Absent), "b");
+        AssertWrites(Operation.CompareAndSet(RecordVersion.None, Make.Bytes("b")).Decide(Tombstone), "b");
         AssertFails(Outcome.NotMatched, Operation.CompareAndSet(Make.Version(9, 9), Make.Bytes("b")).Decide(rewritten));
         AssertFails(Outcome.NotMatched, Operation.CompareAndSet(Make.Version(1, 2), Make.Bytes("b")).Decide(Tombstone));
-        AssertFails(Outcome.NotMatched, Operation.CompareAndSet(EntryVersion.None, Make.Bytes("b")).Decide(RecordA));
+        AssertFails(Outcome.NotMatched, Operation.CompareAndSet(RecordVersion.None, Make.Bytes("b")).Decide(RecordA));
     }
 
     [Theory]

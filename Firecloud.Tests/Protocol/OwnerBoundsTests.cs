@@ -2,7 +2,7 @@
 // disks are full.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -181,7 +181,7 @@ public class OwnerBoundsTests
         // The owner replies that it has lost the shard (Deposed), so that the gateway can immediately retry the in-flight write
         // on another member.
         Assert.Equal(
-            (ReplyStatus.Deposed, new EntryVersion(owner.Ballot, 2)),
+            (ReplyStatus.Deposed, new RecordVersion(owner.Ballot, 2)),
             (owner.ReplyTo(2)!.Status, owner.ReplyTo(2)!.AssignedVersion)
         );
         var refused = owner.Replies.Skip(1).Where(r => r.Id.Number != 2).ToList();

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
 
@@ -100,7 +100,7 @@ internal sealed class OwnerHarness
     /// <summary>
     /// Submits the second attempt of an operation. Returns the messages that the proposer broadcasts to the replicas.
     /// </summary>
-    public IReadOnlyList<ReplicaItem> Retry(ulong number, Operation operation, EntryVersion floor = default) =>
+    public IReadOnlyList<ReplicaItem> Retry(ulong number, Operation operation, RecordVersion floor = default) =>
         Submit(Make.Request(number, operation, Make.Ballot(1), attempt: 2, floor: floor));
 
     public IReadOnlyList<ReplicaItem> Submit(params Request[] requests)

@@ -2,7 +2,7 @@
 // here.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -87,7 +87,7 @@ public class OwnerReadTests
     public void Get_of_an_absent_key_writes_nothing()
     {
         var reply = _owner.Run(1, Operation.Get);
-        Assert.Equal((ReplyStatus.Done, null, EntryVersion.None), (reply.Status, reply.Value, reply.VisibleVersion));
+        Assert.Equal((ReplyStatus.Done, null, RecordVersion.None), (reply.Status, reply.Value, reply.VisibleVersion));
         Assert.All(_owner.Replicas.Stores, s => Assert.Equal(0, s.Count));
     }
 

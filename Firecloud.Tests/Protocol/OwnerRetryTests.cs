@@ -3,7 +3,7 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -135,7 +135,7 @@ public class OwnerRetryTests
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         owner.Submit(Make.Request(1, Make.Put("v"), new Ballot(2, 1, 0, 1), attempt: 2));
         Assert.Equal(ReplyStatus.NotReady, owner.ReplyTo(1)!.Status);
-        owner.Submit(Make.Request(2, Make.Put("v"), owner.Ballot, floor: new EntryVersion(new Ballot(2, 1, 0, 1), 1)));
+        owner.Submit(Make.Request(2, Make.Put("v"), owner.Ballot, floor: new RecordVersion(new Ballot(2, 1, 0, 1), 1)));
         Assert.Equal(ReplyStatus.NotReady, owner.ReplyTo(2)!.Status);
     }
 

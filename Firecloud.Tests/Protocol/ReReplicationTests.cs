@@ -1,7 +1,7 @@
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -48,7 +48,7 @@ public class ReReplicationTests
         var reReplication = CreateWithPages("v--", Epoch);
         var get = Assert.Single(reReplication.Gets);
         reReplication.Gets.Clear();
-        get.Complete(OperationResult.Refused(RefusalReason.NoQuorum, "none"));
+        get.Complete(OperationResult.Refused(RefusalCode.NoQuorum, "none"));
         reReplication.OnTick(100, activeMembers: [0, 1, 2]);
         Assert.Single(reReplication.Gets);
         Assert.False(reReplication.IsDone);

@@ -1,7 +1,7 @@
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -76,7 +76,7 @@ public class ReconfiguratorTests
 
         public ConfigurationRecord Installed { get; private set; }
 
-        private EntryVersion Version => _sequence == 0 ? EntryVersion.None : Make.Version(1, _sequence);
+        private RecordVersion Version => _sequence == 0 ? RecordVersion.None : Make.Version(1, _sequence);
 
         public void SubmitCommand(int slot, MemberRequest request, Action<bool?>? onCompleted = null) =>
             _reconfigurators[slot]

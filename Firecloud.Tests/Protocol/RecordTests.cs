@@ -1,6 +1,6 @@
 // Tests the metadata that a record keeps about recent writes so that retries can be deduplicated. See docs/internals/protocol.md.
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
 
@@ -20,7 +20,7 @@ public class RecordTests
                 Enumerable.Range(0, (int)entryCount).Select(n => Make.Id(i - entryCount + 1 + (ulong)n)),
                 record.RecentRequests.Select(w => w.Id)
             );
-            Assert.Equal(i <= 4 ? EntryVersion.None : Make.Version(1, i - 4), record.DedupWatermark);
+            Assert.Equal(i <= 4 ? RecordVersion.None : Make.Version(1, i - 4), record.DedupWatermark);
             Assert.Equal(Make.Version(1, i), record.VisibleVersion);
         }
     }
@@ -81,14 +81,14 @@ public class RecordTests
     public void Tombstone_exists_as_a_record_but_has_no_client_visible_version()
     {
         var record = Make.BlindWriteRecord(Make.Version(1, 1), null);
-        Assert.Equal((true, true, EntryVersion.None), (record.Exists, record.IsTombstone, record.VisibleVersion));
+        Assert.Equal((true, true, RecordVersion.None), (record.Exists, record.IsTombstone, record.VisibleVersion));
         Assert.Equal((false, false), (Record.None.Exists, Record.None.IsTombstone));
     }
 
     [Fact]
     public void Absent_record_uses_the_newest_purged_tombstone_version_as_its_deduplication_watermark()
     {
-        Assert.Same(Record.None, Record.Absent(EntryVersion.None));
+        Assert.Same(Record.None, Record.Absent(RecordVersion.None));
         var absent = Record.Absent(Make.Version(4, 2));
         Assert.Equal((false, Make.Version(4, 2)), (absent.Exists, absent.DedupWatermark));
         var next = absent.Apply(Make.Version(5, 1), Make.Id(1), Make.Put("v").Decide(absent));
@@ -112,10 +112,10 @@ public class RecordTests
             [applied with { Version = other }, applied],
         ];
         var combinations = 0;
-        foreach (var modified in new[] { version, other, EntryVersion.None })
+        foreach (var modified in new[] { version, other, RecordVersion.None })
         foreach (var expiresAt in new[] { 0L, 5 })
         foreach (var entries in lists)
-        foreach (var watermark in new[] { EntryVersion.None, other, version.Predecessor })
+        foreach (var watermark in new[] { RecordVersion.None, other, version.Predecessor })
         foreach (var (keeps, previous) in new[] { (false, null), (true, null), (true, Make.Bytes("p")) })
         {
             var record = new Record

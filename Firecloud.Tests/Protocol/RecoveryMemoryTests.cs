@@ -1,6 +1,6 @@
 // Tests that the memory use of a recovery does not grow with the amount of data to transfer.
 using Firecloud.Protocol.Messages;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -6,7 +6,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
 
@@ -298,10 +298,10 @@ public class ScanTests
 
         public int PageCount { get; private set; }
 
-        public void StoreAccepted(string key, EntryVersion version, string? value, params int[] members) =>
+        public void StoreAccepted(string key, RecordVersion version, string? value, params int[] members) =>
             StoreRecord(key, Make.BlindWriteRecord(version, value), false, members);
 
-        public void StoreUnaccepted(string key, EntryVersion version, string? value, params int[] members) =>
+        public void StoreUnaccepted(string key, RecordVersion version, string? value, params int[] members) =>
             StoreRecord(key, Make.BlindWriteRecord(version, value), true, members);
 
         public ScanResponse Read(int member, ScanPosition after, int size)

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -35,7 +35,7 @@ public class SteadyLoadTests
         nodes.RunUntil(60_000);
         _output.WriteLine($"Completed {number} operations with a maximum latency of {maxLatencyMs} ms.");
         Assert.True(
-            nodes.Stores[0].GetPurgeWatermark(0) > default(Firecloud.Protocol.Model.EntryVersion),
+            nodes.Stores[0].GetPurgeWatermark(0) > default(Firecloud.Protocol.Model.RecordVersion),
             "No tombstone was purged."
         );
         Assert.InRange(maxLatencyMs, 1, 10);

@@ -2,7 +2,7 @@
 // since lost its state.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

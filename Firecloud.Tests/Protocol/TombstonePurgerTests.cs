@@ -1,7 +1,7 @@
 // Tests when a shard owner purges a tombstone from the replicas. See tombstone purging in docs/internals/protocol.md.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -1,6 +1,6 @@
 // Tests the effect of the general read-modify-write operation, Update, on a record.
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
 
@@ -23,7 +23,7 @@ public class UpdateTests
         var operation = Set("b", new Update { If = condition, Change = UpdateChange.Set }) with
         {
             Expected = condition == UpdateCondition.ValueEquals ? Make.Bytes("a") : null,
-            ExpectedVersion = condition == UpdateCondition.VersionEquals ? RecordA.Version : EntryVersion.None,
+            ExpectedVersion = condition == UpdateCondition.VersionEquals ? RecordA.Version : RecordVersion.None,
         };
         foreach (var record in new[] { Absent, Tombstone, RecordA })
         {
@@ -37,7 +37,7 @@ public class UpdateTests
         if (condition != UpdateCondition.VersionEquals)
             return;
         Assert.False((operation with { ExpectedVersion = Make.Version(9, 9) }).Decide(RecordA).Writes);
-        Assert.True((operation with { ExpectedVersion = EntryVersion.None }).Decide(Tombstone).Writes);
+        Assert.True((operation with { ExpectedVersion = RecordVersion.None }).Decide(Tombstone).Writes);
     }
 
     [Theory]

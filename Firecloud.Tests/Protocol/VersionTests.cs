@@ -2,7 +2,7 @@
 // (ballot, sequence).
 using CsCheck;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -16,23 +16,23 @@ public class VersionTests
         from boot in Gen.ULong
         select new Ballot(epoch, round, node, boot);
 
-    private static readonly Gen<EntryVersion> Versions = Ballots.Select(Gen.ULong, (b, s) => new EntryVersion(b, s));
+    private static readonly Gen<RecordVersion> Versions = Ballots.Select(Gen.ULong, (b, s) => new RecordVersion(b, s));
 
     // This generator uses small numbers so that ties in the leading fields are common.
-    private static readonly Gen<EntryVersion> SmallVersions =
+    private static readonly Gen<RecordVersion> SmallVersions =
         from epoch in Gen.UInt[0, 2]
         from round in Gen.ULong[0, 2]
         from node in Gen.Int[0, 2]
         from boot in Gen.ULong[0, 2]
         from sequence in Gen.ULong[0, 2]
-        select epoch == 0 ? EntryVersion.None : new EntryVersion(new Ballot(epoch, round, node, boot), sequence);
+        select epoch == 0 ? RecordVersion.None : new RecordVersion(new Ballot(epoch, round, node, boot), sequence);
 
     [Fact]
     public void Versions_are_ordered_by_epoch_then_round_then_node_then_boot_ID_then_sequence_number()
     {
-        EntryVersion[] ascending =
+        RecordVersion[] ascending =
         [
-            EntryVersion.None,
+            RecordVersion.None,
             CreateVersion(1, 0, 0, 1, 0),
             CreateVersion(1, 0, 0, 1, 9),
             CreateVersion(1, 0, 0, 2, 1),
@@ -58,7 +58,7 @@ public class VersionTests
                 {
                     Assert.Equal(Math.Sign(Fields(a).CompareTo(Fields(b))), Math.Sign(a.CompareTo(b)));
                     Assert.Equal(a == b, a.CompareTo(b) == 0);
-                    Assert.Equal(Fields(a).CompareTo(Fields(b)) >= 0 ? a : b, EntryVersion.Max(a, b));
+                    Assert.Equal(Fields(a).CompareTo(Fields(b)) >= 0 ? a : b, RecordVersion.Max(a, b));
                 }
             );
 
@@ -74,15 +74,15 @@ public class VersionTests
     public void Version_round_trips_through_its_text_format() =>
         Versions.Sample(version =>
         {
-            Assert.True(EntryVersion.TryParse(version.ToString(), out var parsed));
+            Assert.True(RecordVersion.TryParse(version.ToString(), out var parsed));
             Assert.Equal(version, parsed);
         });
 
     [Fact]
-    public void EntryVersion_formats_and_parses_the_empty_version_as_none()
+    public void RecordVersion_formats_and_parses_the_empty_version_as_none()
     {
-        Assert.Equal(("none", "none"), (EntryVersion.None.ToString(), Ballot.None.ToString()));
-        Assert.True(EntryVersion.TryParse("none", out var parsed) && parsed.IsNone);
+        Assert.Equal(("none", "none"), (RecordVersion.None.ToString(), Ballot.None.ToString()));
+        Assert.True(RecordVersion.TryParse("none", out var parsed) && parsed.IsNone);
         Assert.Equal("1.4.0.9f3c.17", CreateVersion(1, 4, 0, 0x9f3c, 17).ToString());
     }
 
@@ -101,15 +101,15 @@ public class VersionTests
     [InlineData("1.18446744073709551616.1.1.1")]
     public void TryParse_rejects_malformed_version_text(string? text)
     {
-        Assert.False(EntryVersion.TryParse(text, out var version));
+        Assert.False(RecordVersion.TryParse(text, out var version));
         Assert.True(version.IsNone);
     }
 
-    private static EntryVersion CreateVersion(uint epoch, ulong round, int node, ulong boot, ulong sequence) =>
+    private static RecordVersion CreateVersion(uint epoch, ulong round, int node, ulong boot, ulong sequence) =>
         new(new Ballot(epoch, round, node, boot), sequence);
 
-    private static bool[] Compare(EntryVersion a, EntryVersion b) => [a < b, a > b, a <= b, a >= b];
+    private static bool[] Compare(RecordVersion a, RecordVersion b) => [a < b, a > b, a <= b, a >= b];
 
-    private static (uint, ulong, int, ulong, ulong) Fields(EntryVersion v) =>
+    private static (uint, ulong, int, ulong, ulong) Fields(RecordVersion v) =>
         (v.Ballot.Epoch, v.Ballot.Round, v.Ballot.Node, v.Ballot.Boot, v.Sequence);
 }

@@ -6,7 +6,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 
 namespace Firecloud.Tests.Protocol;
 

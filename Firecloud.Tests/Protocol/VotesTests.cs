@@ -1,6 +1,6 @@
 // Tests that any two quorums intersect, and that invalid vote assignments are rejected with a clear error message.
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

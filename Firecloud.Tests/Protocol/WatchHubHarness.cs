@@ -3,7 +3,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Watch;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -52,7 +52,7 @@ internal sealed class WatchHubHarness
             NowMs
         );
 
-    public void CompleteGet(Key key, EntryVersion version, string value)
+    public void CompleteGet(Key key, RecordVersion version, string value)
     {
         _ = Gets;
         var result = new OperationResult(ResultKind.Done)

@@ -228,7 +228,7 @@ public sealed class WatchHubTests
     public void WatchReader_rereads_a_key_when_a_change_event_contradicts_a_read_that_found_no_value()
     {
         var reader = new WatchReader(new WatchRequest([], 0, 0, null));
-        reader.OnRead(Key, EntryVersion.None, 0);
+        reader.OnRead(Key, RecordVersion.None, 0);
         var (events, toRead) = reader.ProcessResponse(
             new WatchResponse(1, 1, null, false, null, [new WatchedState(Key, Version(4), true, [], 0)]),
             1
@@ -249,5 +249,5 @@ public sealed class WatchHubTests
         Assert.Equal([Key], bench.TakeResponse()!.Missed);
     }
 
-    private static EntryVersion Version(int sequence) => new(new Ballot(1, 1, 0, 1), (ulong)sequence);
+    private static RecordVersion Version(int sequence) => new(new Ballot(1, 1, 0, 1), (ulong)sequence);
 }

@@ -21,7 +21,7 @@ public sealed class FlushErrorTests
     {
         var results = kinds
             .Split(' ')
-            .Select(kind => new OperationResult(Enum.Parse<ResultKind>(kind, ignoreCase: true)) { Reason = RefusalReason.Busy });
+            .Select(kind => new OperationResult(Enum.Parse<ResultKind>(kind, ignoreCase: true)) { Reason = RefusalCode.Busy });
         Assert.Equal(expected, ScanCommands.FlushError("FLUSHALL", deleted, [.. results])?.Split(' ')[0]);
     }
 }

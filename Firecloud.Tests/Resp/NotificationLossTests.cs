@@ -5,8 +5,8 @@ using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Extensions;
 using Firecloud.Server.Resp.Push;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Caching.Memory;
 using Xunit;
 

@@ -6,7 +6,7 @@ using System.Buffers;
 using System.Globalization;
 using System.Text;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Testing.Clients;
+using Firecloud.TestSupport.Clients;
 using Xunit;
 using Xunit.Abstractions;
 

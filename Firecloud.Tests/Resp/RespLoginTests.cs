@@ -8,8 +8,8 @@ using Firecloud.Actors.Settings;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Shared;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Time.Testing;
 using Xunit;
 

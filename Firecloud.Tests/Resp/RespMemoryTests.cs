@@ -5,8 +5,8 @@ using System.Net;
 using System.Text;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

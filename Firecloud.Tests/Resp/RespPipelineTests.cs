@@ -1,5 +1,5 @@
 // Verifies that pipelined commands return the same results as commands that are executed sequentially.
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -6,7 +6,7 @@ using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Shared;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

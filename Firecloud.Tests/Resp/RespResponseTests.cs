@@ -7,7 +7,7 @@ using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Logs;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Management;
 using Microsoft.AspNetCore.Connections;
 using Xunit;
@@ -144,7 +144,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         var random = new Random(1);
         var versions = Enumerable
             .Range(0, 2000)
-            .Select(_ => new Firecloud.Protocol.Model.EntryVersion(
+            .Select(_ => new Firecloud.Protocol.Model.RecordVersion(
                 new Firecloud.Protocol.Model.Ballot(
                     Next(random, uint.MaxValue),
                     (ulong)random.NextInt64() >> random.Next(64),

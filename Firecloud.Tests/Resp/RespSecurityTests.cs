@@ -2,8 +2,8 @@ using System.Net;
 using System.Text;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

@@ -3,9 +3,9 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using Firecloud.Server.Resp.Commands;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 using Xunit.Abstractions;
 

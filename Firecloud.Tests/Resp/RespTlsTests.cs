@@ -6,9 +6,9 @@ using System.Security.Cryptography.X509Certificates;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Access;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

@@ -1,6 +1,6 @@
 // Tests concurrent MULTI/EXEC transactions on a single key, and the size limits of transactions. The responses to individual
 // commands are tested in scenario.txt.
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

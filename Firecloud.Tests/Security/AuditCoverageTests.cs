@@ -3,8 +3,8 @@ using System.Text.RegularExpressions;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Server.Web;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Security;

@@ -6,9 +6,9 @@ using Firecloud.Client;
 using Firecloud.Protocol.Messages;
 using Firecloud.Server.Kv739;
 using Firecloud.Server.Web;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Settings;
 using Xunit;
 

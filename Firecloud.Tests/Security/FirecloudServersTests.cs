@@ -4,8 +4,8 @@ using System.Text;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Server;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Security;

@@ -4,7 +4,7 @@ using Akka.Configuration.Hocon;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Settings;
 using Xunit;

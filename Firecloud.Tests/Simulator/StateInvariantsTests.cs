@@ -16,8 +16,8 @@ public sealed class StateInvariantsTests
     private static readonly Key TestKey = new("a");
     private static readonly Ballot FirstBallot = new(1, 1, 0, BootId);
     private static readonly Ballot SecondBallot = new(1, 2, 3, BootId);
-    private static readonly Record OldRecord = new() { Version = new EntryVersion(FirstBallot, 1), Value = [1] };
-    private static readonly Record Tombstone = new() { Version = new EntryVersion(FirstBallot, 2) };
+    private static readonly Record OldRecord = new() { Version = new RecordVersion(FirstBallot, 1), Value = [1] };
+    private static readonly Record Tombstone = new() { Version = new RecordVersion(FirstBallot, 2) };
 
     private static readonly Configuration FourMembers = new(
         [.. Enumerable.Range(0, 4).Select(i => new Member($"n{i}", 1000 + i))],

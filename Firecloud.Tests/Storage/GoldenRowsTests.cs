@@ -6,7 +6,7 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
 
@@ -16,7 +16,7 @@ public sealed class GoldenRowsTests : IDisposable
 {
     private const ulong BootId = 0x0807060504030201;
 
-    private static readonly EntryVersion Version = new(new Ballot(1, 300, 2, BootId), 5);
+    private static readonly RecordVersion Version = new(new Ballot(1, 300, 2, BootId), 5);
     private static readonly RequestId Id = new(0x1817161514131211, 9);
 
     private static readonly Record RecordWithAllFields = new()
@@ -28,7 +28,7 @@ public sealed class GoldenRowsTests : IDisposable
         RecentRequests =
         [
             new DedupEntry(Id, Version, Outcome.Applied, -2),
-            new DedupEntry(Id, new EntryVersion(new Ballot(1, 1, 0, BootId), 7), Outcome.NotANumber, 0),
+            new DedupEntry(Id, new RecordVersion(new Ballot(1, 1, 0, BootId), 7), Outcome.NotANumber, 0),
         ],
         DedupWatermark = Version with { Sequence = 3 },
         KeepsPrevious = true,

@@ -1,7 +1,7 @@
 // Verifies that data written by a newer version of Firecloud is never mistaken for corruption. Also verifies that a store that
 // replaces a corrupt store remembers the data loss.
 using Firecloud.Storage;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using RocksDbSharp;
 using Xunit;
 

@@ -3,7 +3,7 @@
 using System.Security.Cryptography;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using RocksDbSharp;
 using Xunit;
 

@@ -1,7 +1,7 @@
 // Verifies that the background scrub detects corruption in data that no client reads, and that the scrub respects its rate limit.
 using System.Diagnostics;
 using Firecloud.Storage;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

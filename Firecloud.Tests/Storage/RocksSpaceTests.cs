@@ -2,7 +2,7 @@
 // later operations.
 using System.Diagnostics;
 using Firecloud.Storage;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -94,7 +94,7 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
     {
         var random = new Random(seed);
         var store = _fixture.Open(_fixture.Options with { MaxCachedTombstones = 10 });
-        var expected = new Dictionary<string, Firecloud.Protocol.Model.EntryVersion>();
+        var expected = new Dictionary<string, Firecloud.Protocol.Model.RecordVersion>();
         for (var step = 0; step < 600; step++)
         {
             var key = StoreFixture.KeyOf(random.Next(200));

@@ -2,7 +2,7 @@
 // log without an error.
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

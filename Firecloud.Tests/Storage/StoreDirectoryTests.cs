@@ -1,7 +1,7 @@
 // Tests how the store distinguishes a corrupt data directory from other errors, and how it moves a corrupt directory aside.
 using Firecloud.Storage;
-using Firecloud.Testing.Data;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Data;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

@@ -1,5 +1,5 @@
 // Tests members that are configured by host name, using real sockets.
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Transport;

@@ -1,4 +1,4 @@
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Web;

@@ -3,8 +3,8 @@ using System.Net.Http.Headers;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Web;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Web;

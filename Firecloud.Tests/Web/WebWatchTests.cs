@@ -3,7 +3,7 @@ using System.Net.Http.Headers;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Web;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Web;

@@ -13,7 +13,7 @@ internal static class GoldenMessages
     private const ulong Boot = 0x0807060504030201;
 
     private static readonly Ballot Ballot = new(1, 300, 2, Boot);
-    private static readonly EntryVersion Version = new(Ballot, 5);
+    private static readonly RecordVersion Version = new(Ballot, 5);
     private static readonly RequestId Id = new(0x1817161514131211, 9);
     private static readonly Key Key = new("go");
 
@@ -26,7 +26,7 @@ internal static class GoldenMessages
         RecentRequests =
         [
             new DedupEntry(Id, Version, Outcome.Applied, -2),
-            new DedupEntry(Id, new EntryVersion(new Ballot(1, 1, 0, Boot), 7), Outcome.NotANumber, 0),
+            new DedupEntry(Id, new RecordVersion(new Ballot(1, 1, 0, Boot), 7), Outcome.NotANumber, 0),
         ],
         DedupWatermark = Version with { Sequence = 3 },
         KeepsPrevious = true,

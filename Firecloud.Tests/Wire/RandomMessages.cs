@@ -231,7 +231,7 @@ internal sealed class RandomMessages(Random random)
             var key = operation == ReplicaOperation.Confirm ? default : Key();
             var record = operation switch
             {
-                ReplicaOperation.Accept or ReplicaOperation.Purge => Record(new EntryVersion(ballot, NextUInt64())),
+                ReplicaOperation.Accept or ReplicaOperation.Purge => Record(new RecordVersion(ballot, NextUInt64())),
                 ReplicaOperation.Repair => Record(NonEmptyVersion()),
                 _ => null,
             };
@@ -279,7 +279,7 @@ internal sealed class RandomMessages(Random random)
         return ReplicaResponseItem.WithRecord(NextUInt64(), stored, Version());
     }
 
-    private Record Record(EntryVersion version) =>
+    private Record Record(RecordVersion version) =>
         new()
         {
             Version = version,
@@ -293,7 +293,7 @@ internal sealed class RandomMessages(Random random)
                     .Range(0, random.Next(Firecloud.Protocol.Model.Record.MaxRecentRequests + 1))
                     .Select(_ => new DedupEntry(
                         Id(),
-                        NextBool() ? new EntryVersion(version.Ballot, NextUInt64()) : Version(),
+                        NextBool() ? new RecordVersion(version.Ballot, NextUInt64()) : Version(),
                         (Outcome)random.Next(1, 5),
                         (long)NextUInt64()
                     )),
@@ -446,9 +446,9 @@ internal sealed class RandomMessages(Random random)
 
     private Ballot Ballot() => random.Next(4) == 0 ? default : new Ballot(Epoch(), NextUInt64() >> 2, Member(), NextUInt64());
 
-    private EntryVersion NonEmptyVersion() => new(new Ballot(Epoch(), NextUInt64() >> 2, Member(), NextUInt64()), NextUInt64());
+    private RecordVersion NonEmptyVersion() => new(new Ballot(Epoch(), NextUInt64() >> 2, Member(), NextUInt64()), NextUInt64());
 
-    private EntryVersion Version() => random.Next(4) == 0 ? default : NonEmptyVersion();
+    private RecordVersion Version() => random.Next(4) == 0 ? default : NonEmptyVersion();
 
     private RequestId Id() => new(NextUInt64(), NextUInt64());
 

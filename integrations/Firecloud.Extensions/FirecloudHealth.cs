@@ -20,7 +20,7 @@ internal sealed class FirecloudHealth(FirecloudClient client, IConfiguration? co
         await client.GetAsync("health", ReadTimeout, cancellationToken).ConfigureAwait(false) switch
         {
             Done<Entry?> => CheckWatches(),
-            Refused<Entry?> { Reason: RefusalReason.NoQuorum } refused => new HealthCheckResult(
+            Refused<Entry?> { Reason: RefusalCode.NoQuorum } refused => new HealthCheckResult(
                 context.Registration.FailureStatus,
                 $"{refused.Message} Reachable votes: {refused.VotesReachable} of {refused.VotesNeeded} required."
             ),

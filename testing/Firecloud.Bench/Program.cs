@@ -5,7 +5,7 @@ using Firecloud.Bench.Peers;
 using Firecloud.Bench.Storage;
 using Firecloud.Bench.Targets;
 using Firecloud.Bench.Transport;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 
 var root = new RootCommand("Benchmarks Firecloud and compares it with other stores.");
 root.Subcommands.Add(TransportBench.Command());

@@ -1,7 +1,7 @@
 using Xunit;
 using Xunit.Abstractions;
 
-namespace Firecloud.Testing;
+namespace Firecloud.TestSupport;
 
 /// <summary>Starts the slowest test classes first, so that no core is idle at the end of a run.</summary>
 public sealed class SlowestFirstOrderer : ITestCollectionOrderer

@@ -1,9 +1,9 @@
-// This file is compiled into both the benchmarks and the fault-injection tests. It is not part of Firecloud.Testing, because that
+// This file is compiled into both the benchmarks and the fault-injection tests. It is not part of Firecloud.TestSupport, because that
 // would make the unit tests depend on ScottPlot and its native libraries.
 using ScottPlot;
 using SkiaSharp;
 
-namespace Firecloud.Testing;
+namespace Firecloud.TestSupport;
 
 /// <summary>Renders ScottPlot charts as SVG.</summary>
 internal static class SvgRenderer

@@ -71,7 +71,7 @@ internal static class FirecloudCommands
 
     private static ResponseWriter CompareAndSet(CommandCall call)
     {
-        if (!EntryVersion.TryParse(call.Text(2), out var version))
+        if (!RecordVersion.TryParse(call.Text(2), out var version))
         {
             return writer =>
                 writer.Error(

@@ -11,9 +11,9 @@ namespace Firecloud.Server.Resp.Commands;
 /// <summary>A key that a client has watched with the Redis WATCH command. EXEC aborts if the key has changed.</summary>
 /// <param name="Key">The watched key.</param>
 /// <param name="Version">
-/// The version that WATCH read. The value is <see cref="EntryVersion.None"/> if the key did not exist, or null if WATCH failed.
+/// The version that WATCH read. The value is <see cref="RecordVersion.None"/> if the key did not exist, or null if WATCH failed.
 /// </param>
-internal sealed record WatchedKey(Key Key, EntryVersion? Version);
+internal sealed record WatchedKey(Key Key, RecordVersion? Version);
 
 /// <summary>The commands that a client has queued between MULTI and EXEC.</summary>
 internal sealed class QueuedCommands
@@ -248,7 +248,7 @@ internal static class TransactionCommands
         CommandCall call,
         Key key,
         List<RespRequest> requests,
-        EntryVersion? watchedVersion
+        RecordVersion? watchedVersion
     )
     {
         var (node, time) = (call.Server.Node, call.Server.Time);

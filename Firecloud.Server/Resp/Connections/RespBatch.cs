@@ -112,7 +112,7 @@ internal sealed class RespRequest : PendingRequest
     }
 
     /// <summary>Refuses the request without sending it. Call this method only before the batch runs.</summary>
-    public void Refuse(string reason) => Result = OperationResult.Refused(RefusalReason.BadRequest, reason);
+    public void Refuse(string reason) => Result = OperationResult.Refused(RefusalCode.BadRequest, reason);
 
     /// <summary>Sets the result of a request that was evaluated as part of a transaction instead of being sent.</summary>
     public void SetResult(in OperationResult result) => Result = result;

@@ -89,11 +89,11 @@ internal static class RespErrors
             return $"UNKNOWN {command} may have been applied: {result.Message}";
         var prefix = result.Reason switch
         {
-            RefusalReason.NoQuorum => "NOQUORUM",
-            RefusalReason.Busy => "BUSY",
-            RefusalReason.TimedOut => "TIMEDOUT",
-            RefusalReason.NotReady => "NOTREADY",
-            RefusalReason.DiskFull => "DISKFULL",
+            RefusalCode.NoQuorum => "NOQUORUM",
+            RefusalCode.Busy => "BUSY",
+            RefusalCode.TimedOut => "TIMEDOUT",
+            RefusalCode.NotReady => "NOTREADY",
+            RefusalCode.DiskFull => "DISKFULL",
             _ => "ERR",
         };
         return $"{prefix} {command}: {result.Message}";

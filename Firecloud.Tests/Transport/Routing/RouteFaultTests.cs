@@ -1,7 +1,7 @@
 // Tests that four actor systems on real sockets route messages around failed links.
 using Akka.Actor;
 using Akka.Remote;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Routing;

@@ -2,7 +2,7 @@
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;

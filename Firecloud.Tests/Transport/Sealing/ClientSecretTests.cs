@@ -1,6 +1,6 @@
 // Tests per-client secrets, including naming, key ID collisions, revocation and the isolation of clients from each other.
 using Akka.Actor;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;

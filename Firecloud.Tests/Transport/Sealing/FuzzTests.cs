@@ -1,5 +1,5 @@
 // Feeds random and altered datagrams to every parser. No parser may throw an exception or accept such a datagram.
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sealing;

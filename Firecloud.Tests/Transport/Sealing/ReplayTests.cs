@@ -1,7 +1,7 @@
 // Tests replay attacks by an on-path attacker that records all datagrams and resends them with spoofed source addresses.
 using System.Collections.Concurrent;
 using Akka.Actor;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Sealing;

@@ -1,7 +1,7 @@
 // Measures the time to protect (seal) and verify (open) a datagram, with a checksum and with encryption. The timings are printed
 // but not asserted, because they are unreliable on a busy machine.
 using System.Diagnostics;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
 using Xunit;

@@ -1,7 +1,7 @@
 // Unit tests for key derivation, datagram encryption and the replay window.
 using System.Text;
 using Akka.Configuration;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
 using Xunit;

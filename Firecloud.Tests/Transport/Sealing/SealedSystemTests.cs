@@ -1,7 +1,7 @@
 // Tests actor systems with secrets on real sockets, covering authentication, secret rotation, bind address restrictions and the
 // validation of secrets.
 using Akka.Configuration;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Sealing;

@@ -3,7 +3,7 @@ using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using CsCheck;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;

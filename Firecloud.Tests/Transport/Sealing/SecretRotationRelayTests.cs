@@ -1,6 +1,6 @@
 // Tests relaying during a secret rotation, when members on real sockets have different sets of secrets.
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Data;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Management;
 using Xunit;
 using Xunit.Abstractions;

@@ -100,7 +100,7 @@ internal static class DurableBench
                     for (ulong i = 1; Stopwatch.GetTimestamp() < end; i++)
                     {
                         var key = new Key(string.Create(CultureInfo.InvariantCulture, $"k{i % 10_000}"));
-                        var version = new Firecloud.Protocol.Model.EntryVersion(
+                        var version = new Firecloud.Protocol.Model.RecordVersion(
                             new Ballot(1, 1, 0, 1),
                             (ulong)Stopwatch.GetTimestamp()
                         );

@@ -1,7 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport.Management;
 
 namespace Firecloud.Bench.Cluster;

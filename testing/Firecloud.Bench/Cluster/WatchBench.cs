@@ -4,7 +4,7 @@ using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers;
 using Firecloud.Bench.Report;
 using Firecloud.Client;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using HdrHistogram;
 using Command = System.CommandLine.Command;
 
@@ -120,7 +120,7 @@ internal static class WatchBench
         var (clock, used, puts) = (
             Stopwatch.StartNew(),
             Environment.CpuUsage.TotalTime,
-            new List<Task<FirecloudResult<Firecloud.Protocol.Model.EntryVersion>>>()
+            new List<Task<FirecloudResult<Firecloud.Protocol.Model.RecordVersion>>>()
         );
         while (clock.Elapsed < writes.Time)
         {

@@ -1,6 +1,6 @@
 using System.Diagnostics;
 using Firecloud.Bench.Peers;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Load;
 

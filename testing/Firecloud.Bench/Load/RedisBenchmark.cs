@@ -1,5 +1,5 @@
 using System.Globalization;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Load;
 

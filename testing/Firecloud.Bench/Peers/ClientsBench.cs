@@ -5,7 +5,7 @@ using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Bench.Report;
 using Firecloud.Client;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using StackExchange.Redis;
 using Command = System.CommandLine.Command;
 

@@ -6,7 +6,7 @@ using System.Globalization;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Report;
 using Firecloud.Bench.Storage;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Command = System.CommandLine.Command;
 
 namespace Firecloud.Bench.Peers;

@@ -3,8 +3,8 @@ using Akka.Cluster;
 using Akka.Configuration;
 using Akka.DistributedData;
 using Firecloud.Bench.Load;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Peers;
 

@@ -1,9 +1,9 @@
 using System.Globalization;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers.Resp;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Peers;
 

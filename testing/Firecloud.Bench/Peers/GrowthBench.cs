@@ -6,7 +6,7 @@ using System.Globalization;
 using System.Text;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Report;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 using Command = System.CommandLine.Command;
 
 namespace Firecloud.Bench.Peers;

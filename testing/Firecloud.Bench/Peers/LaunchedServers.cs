@@ -1,8 +1,8 @@
 using System.Diagnostics;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers.Resp;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Peers;
 

@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Net;
-using Firecloud.Testing.Clusters;
+using Firecloud.TestSupport.Clusters;
 
 namespace Firecloud.Bench.Peers;
 

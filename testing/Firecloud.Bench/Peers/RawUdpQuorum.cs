@@ -3,7 +3,7 @@ using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using Firecloud.Bench.Load;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Peers;
 

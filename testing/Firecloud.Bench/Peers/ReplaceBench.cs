@@ -6,9 +6,9 @@ using System.Globalization;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Report;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Testing.Clients;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Command = System.CommandLine.Command;
 
 namespace Firecloud.Bench.Peers;

@@ -1,6 +1,6 @@
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers.Etcd;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Peers;
 

@@ -1,5 +1,5 @@
 using System.Globalization;
-using Firecloud.Testing;
+using Firecloud.TestSupport;
 using ScottPlot;
 using ScottPlot.TickGenerators;
 

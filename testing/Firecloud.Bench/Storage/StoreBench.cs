@@ -172,7 +172,7 @@ internal static class StoreBench
         var (key, value, version) = (
             KeyOf(number),
             new byte[bytes],
-            new Firecloud.Protocol.Model.EntryVersion(new Ballot(1, 1, 0, 7), sequence)
+            new Firecloud.Protocol.Model.RecordVersion(new Ballot(1, 1, 0, 7), sequence)
         );
         random.NextBytes(value); // Random values are incompressible.
         var dedupEntry = new DedupEntry(new RequestId(9, sequence), version, Outcome.Applied, 0);

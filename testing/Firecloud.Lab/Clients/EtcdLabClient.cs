@@ -3,7 +3,7 @@
 using System.Net.Sockets;
 using dotnet_etcd;
 using Etcdserverpb;
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 using Google.Protobuf;
 using Grpc.Core;
 

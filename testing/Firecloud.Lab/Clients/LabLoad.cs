@@ -4,7 +4,7 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Lab.Runs;
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Lab.Clients;
 

@@ -2,7 +2,7 @@
 // directly.
 using System.Diagnostics;
 using System.Globalization;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Clients;
 

@@ -4,7 +4,7 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Lab.Stores;
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Lab.Clients;
 

@@ -1,6 +1,6 @@
 using Firecloud.Client;
-using Firecloud.Testing.Checker;
-using EntryVersion = Firecloud.Protocol.Model.EntryVersion;
+using Firecloud.TestSupport.Checker;
+using RecordVersion = Firecloud.Protocol.Model.RecordVersion;
 
 namespace Firecloud.Lab.Clients;
 
@@ -45,7 +45,7 @@ internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient
             _ => throw new InvalidOperationException("Unexpected result type. A result must be Done, Refused or Unknown."),
         };
 
-    public static HistoryVersion? VersionOf(EntryVersion version) =>
+    public static HistoryVersion? VersionOf(RecordVersion version) =>
         version.IsNone
             ? null
             : new HistoryVersion(
@@ -56,6 +56,6 @@ internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient
                 version.Sequence
             );
 
-    private static EntryVersion VersionOf(HistoryVersion? version) =>
-        version is { } v && EntryVersion.TryParse(v.ToString(), out var parsed) ? parsed : EntryVersion.None;
+    private static RecordVersion VersionOf(HistoryVersion? version) =>
+        version is { } v && RecordVersion.TryParse(v.ToString(), out var parsed) ? parsed : RecordVersion.None;
 }

@@ -1,8 +1,8 @@
 using System.Globalization;
 using System.Net.Sockets;
-using Firecloud.Testing.Checker;
-using Firecloud.Testing.Clients;
-using EntryVersion = Firecloud.Protocol.Model.EntryVersion;
+using Firecloud.TestSupport.Checker;
+using Firecloud.TestSupport.Clients;
+using RecordVersion = Firecloud.Protocol.Model.RecordVersion;
 
 namespace Firecloud.Lab.Clients;
 
@@ -84,7 +84,7 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
     }
 
     private static HistoryVersion? ParseVersion(string text) =>
-        EntryVersion.TryParse(text, out var version) && !version.IsNone
+        RecordVersion.TryParse(text, out var version) && !version.IsNone
             ? new HistoryVersion(
                 version.Ballot.Epoch,
                 version.Ballot.Round,

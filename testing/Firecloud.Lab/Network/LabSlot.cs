@@ -2,7 +2,7 @@
 // lock, which the operating system releases when the process exits.
 // A process that acquires a slot first removes anything that the slot's previous user left behind.
 using System.Globalization;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Network;
 

@@ -2,7 +2,7 @@ using System.Globalization;
 using Firecloud.Lab.Clients;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Stores;
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Lab.Runs;
 

@@ -3,7 +3,7 @@ using System.Globalization;
 using Etcdserverpb;
 using Firecloud.Lab.Clients;
 using Firecloud.Lab.Network;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Stores;
 

@@ -3,8 +3,8 @@ using Firecloud.Client;
 using Firecloud.Lab.Clients;
 using Firecloud.Lab.Network;
 using Firecloud.Protocol.Messages;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Stores;
 

@@ -2,7 +2,7 @@
 // exec", which replaces itself with the node process, so signals sent to its process ID reach the node.
 using System.Globalization;
 using Firecloud.Lab.Runs;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Stores;
 

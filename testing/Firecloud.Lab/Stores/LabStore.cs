@@ -1,6 +1,6 @@
 using Firecloud.Lab.Clients;
 using Firecloud.Lab.Network;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Stores;
 

@@ -10,7 +10,7 @@ internal static class MutantRules
 {
     internal sealed class SettleLogEntryAfterAnyRead : WatchRules
     {
-        public override bool IsSettled(EntryVersion chosen, EntryVersion accepted) => true;
+        public override bool IsSettled(RecordVersion chosen, RecordVersion accepted) => true;
     }
 
     internal sealed class SuppressGapEvent : WatchRules
@@ -74,9 +74,9 @@ internal static class MutantRules
     {
         public override bool PromisesOnCopy => false;
 
-        public override bool HasLostOwnership(EntryVersion newest, Ballot currentBallot) => false;
+        public override bool HasLostOwnership(RecordVersion newest, Ballot currentBallot) => false;
 
-        public override bool IsBelowStoredBallot(Ballot ballot, EntryVersion stored) => false;
+        public override bool IsBelowStoredBallot(Ballot ballot, RecordVersion stored) => false;
     }
 
     /// <summary>
@@ -87,7 +87,7 @@ internal static class MutantRules
     {
         public override bool PromisesOnCopy => false;
 
-        public override bool IsBelowStoredBallot(Ballot ballot, EntryVersion stored) => false;
+        public override bool IsBelowStoredBallot(Ballot ballot, RecordVersion stored) => false;
     }
 
     /// <summary>
@@ -98,7 +98,7 @@ internal static class MutantRules
     {
         public override bool PromisesOnCopy => false;
 
-        public override bool HasLostOwnership(EntryVersion newest, Ballot currentBallot) => false;
+        public override bool HasLostOwnership(RecordVersion newest, Ballot currentBallot) => false;
     }
 
     internal sealed class PrepareWithoutPromise : BallotRules
@@ -144,7 +144,7 @@ internal static class MutantRules
 
     internal sealed class GetReturnsUnchosenWrite : ReadRules
     {
-        public override bool IsChosen(Record record, EntryVersion chosenUpTo) => true;
+        public override bool IsChosen(Record record, RecordVersion chosenUpTo) => true;
     }
 
     internal sealed class PrepareWithoutWriteBack : ReadRules
@@ -213,12 +213,12 @@ internal static class MutantRules
 
     internal sealed class ExecuteBelowFloor : AtMostOnceRules
     {
-        public override Ballot GetMinBallot(Request request) => base.GetMinBallot(request with { Floor = EntryVersion.None });
+        public override Ballot GetMinBallot(Request request) => base.GetMinBallot(request with { Floor = RecordVersion.None });
     }
 
     internal sealed class BlindWriteOmitsDedupWatermark : AtMostOnceRules
     {
-        public override Record CreateBlindWriteRecord(EntryVersion version, RequestId request, in Decision decision)
+        public override Record CreateBlindWriteRecord(RecordVersion version, RequestId request, in Decision decision)
         {
             var record = base.CreateBlindWriteRecord(version, request, decision);
             return new Record
@@ -258,7 +258,7 @@ internal static class MutantRules
 
     internal sealed class RecoverStalePurgeWatermark : RecoveryRules
     {
-        public override EntryVersion GetPurgeWatermark(StateChunk chunk) => EntryVersion.None;
+        public override RecordVersion GetPurgeWatermark(StateChunk chunk) => RecordVersion.None;
     }
 
     internal sealed class PurgeTombstoneAfterQuorum : PurgingRules
@@ -268,19 +268,19 @@ internal static class MutantRules
 
     internal sealed class IgnorePurgeWatermark : PurgingRules
     {
-        public override bool IsTooOld(EntryVersion stored, EntryVersion version, EntryVersion purgeWatermark) => false;
+        public override bool IsTooOld(RecordVersion stored, RecordVersion version, RecordVersion purgeWatermark) => false;
 
-        public override bool IsTooOldToCopy(EntryVersion stored, EntryVersion version, EntryVersion purgeWatermark) => false;
+        public override bool IsTooOldToCopy(RecordVersion stored, RecordVersion version, RecordVersion purgeWatermark) => false;
     }
 
     internal sealed class RepairIgnoresPurgeWatermark : PurgingRules
     {
-        public override bool IsTooOldToCopy(EntryVersion stored, EntryVersion version, EntryVersion purgeWatermark) => false;
+        public override bool IsTooOldToCopy(RecordVersion stored, RecordVersion version, RecordVersion purgeWatermark) => false;
     }
 
     internal sealed class AbsentKeyOmitsDedupWatermark : PurgingRules
     {
-        public override Record CreateAbsentRecord(EntryVersion purgeWatermark) => Record.None;
+        public override Record CreateAbsentRecord(RecordVersion purgeWatermark) => Record.None;
     }
 
     internal sealed class RewriteRejectedRecord : PurgingRules
@@ -360,7 +360,7 @@ internal static class MutantRules
 
     internal sealed class WatchReportsUnchosenWrite : WatchRules
     {
-        public override OperationResult GetReportedState(in OperationResult read, EntryVersion accepted) =>
+        public override OperationResult GetReportedState(in OperationResult read, RecordVersion accepted) =>
             read.Chosen < accepted ? read with { Version = accepted } : read;
     }
 
@@ -377,8 +377,8 @@ internal static class MutantRules
 
     internal sealed class IgnoreLateFirstWrite : WatchRules
     {
-        public override EntryVersion ReportedUpTo(EntryVersion chosen, EntryVersion abandoned) =>
-            EntryVersion.Max(chosen, abandoned);
+        public override RecordVersion ReportedUpTo(RecordVersion chosen, RecordVersion abandoned) =>
+            RecordVersion.Max(chosen, abandoned);
     }
 
     internal sealed class CountAdoptedLeaseFromTakeover : ExpirationRules

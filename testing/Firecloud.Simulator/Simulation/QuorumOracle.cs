@@ -10,7 +10,7 @@ namespace Firecloud.Simulator.Simulation;
 /// The crash vector in the response. Vectors are interned, so equal vectors are the same object.
 /// </param>
 /// <param name="Version">The version that the member stored for the key, if the request asked for it.</param>
-internal readonly record struct MemberResponse(int Member, CrashVector CrashVector, EntryVersion Version);
+internal readonly record struct MemberResponse(int Member, CrashVector CrashVector, RecordVersion Version);
 
 internal static class QuorumOracle
 {
@@ -29,7 +29,7 @@ internal static class QuorumOracle
         List<MemberResponse> responses,
         Votes votes,
         bool requireAllMembers,
-        EntryVersion versionBound = default
+        RecordVersion versionBound = default
     )
     {
         var (members, crashVector, hasSameCrashVectors) = (MemberSet.Empty, (CrashVector?)null, true);

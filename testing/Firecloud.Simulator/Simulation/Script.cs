@@ -45,7 +45,7 @@ internal sealed class Script
     /// <summary>
     /// Gets the highest version that the script knows to be chosen, based on the responses that it has received.
     /// </summary>
-    public EntryVersion Floor { get; private set; }
+    public RecordVersion Floor { get; private set; }
 
     /// <summary>Gets the ballot in the most recent response that the script received.</summary>
     public Ballot LastBallot { get; private set; }
@@ -69,7 +69,7 @@ internal sealed class Script
         int node,
         Operation operation,
         Ballot firstAttemptBallot,
-        EntryVersion floor,
+        RecordVersion floor,
         int key = 0
     ) => Submit(node, operation, key, RequestMode.MustOwn, firstAttemptBallot, floor);
 
@@ -99,7 +99,7 @@ internal sealed class Script
     {
         var mode = RequestMode.MustOwn | (gateway is null ? RequestMode.Any : RequestMode.RequireHigherBallot);
         var floor =
-            attempt == 1 || !_requests.TryGetValue(Id(clientOperation), out var known) ? EntryVersion.None : known.Request.Floor;
+            attempt == 1 || !_requests.TryGetValue(Id(clientOperation), out var known) ? RecordVersion.None : known.Request.Floor;
         var request = new Request(
             Id(clientOperation),
             clientOperation.Key,
@@ -155,7 +155,7 @@ internal sealed class Script
             Operation.Delete(),
             1,
             Ballot.None,
-            EntryVersion.None,
+            RecordVersion.None,
             RequestMode.MustOwn
         );
         Deliver(node, new RequestBatch(ClientNumber, ++_serial, [request]));
@@ -205,7 +205,7 @@ internal sealed class Script
         int key,
         RequestMode mode,
         Ballot firstAttemptBallot = default,
-        EntryVersion floor = default
+        RecordVersion floor = default
     )
     {
         var clientOperation = CreateOperation(node, operation, key);

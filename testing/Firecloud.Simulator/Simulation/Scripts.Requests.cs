@@ -31,7 +31,7 @@ internal static partial class Scripts
         s.DeliverAll();
         var ballot = s.At(3).Promised;
         s.Call(3, Put(200));
-        var compareAndSet = s.CallWithBallot(3, Operation.CompareAndSet(ToBytes(200), ToBytes(300)), ballot, EntryVersion.None);
+        var compareAndSet = s.CallWithBallot(3, Operation.CompareAndSet(ToBytes(200), ToBytes(300)), ballot, RecordVersion.None);
         s.Deliver(p => p.IsBetween(3));
         s.Drop(_ => true);
         s.At(2).ObserveBallot(ballot);

@@ -10,13 +10,13 @@ internal sealed class ShardHistory(int members)
 
     public Promise[] Promised { get; } = new Promise[members];
 
-    public Dictionary<EntryVersion, WrittenRecord> Written { get; } = [];
+    public Dictionary<RecordVersion, WrittenRecord> Written { get; } = [];
 
     /// <summary>
     /// Gets the versions that a coordinator sent to a gateway only as a lower bound for future writes. No record may have one of
     /// these versions.
     /// </summary>
-    public HashSet<EntryVersion> ReservedVersions { get; } = [];
+    public HashSet<RecordVersion> ReservedVersions { get; } = [];
 
     public Dictionary<Key, KeyHistory> Keys { get; } = [];
 
@@ -60,7 +60,7 @@ internal sealed class KeyHistory(Key key)
     /// <summary>
     /// Gets or sets the version of the key's latest purged tombstone. Replicas need not retain this version or any older one.
     /// </summary>
-    public EntryVersion PurgedVersion { get; set; }
+    public RecordVersion PurgedVersion { get; set; }
 
     /// <summary>Gets or sets the epoch in which the key's latest tombstone was purged.</summary>
     public uint PurgedInEpoch { get; set; }

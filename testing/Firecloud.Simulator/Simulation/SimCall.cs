@@ -1,6 +1,6 @@
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
-using Checked = Firecloud.Testing.Checker;
+using Checked = Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Simulator.Simulation;
 
@@ -18,13 +18,13 @@ internal sealed class ClientOperation(int number, int endpoint, Key key, Operati
     public OperationResult Result { get; set; }
 
     /// <summary>Gets or sets the version that any write by this operation must exceed.</summary>
-    public EntryVersion Floor { get; set; }
+    public RecordVersion Floor { get; set; }
 
     /// <summary>
     /// Gets or sets the request ID and lower version bound that the client reuses when it submits the operation at several nodes.
     /// Null if the operation is submitted only once.
     /// </summary>
-    public (RequestId Id, EntryVersion Floor)? SharedRequest { get; set; }
+    public (RequestId Id, RecordVersion Floor)? SharedRequest { get; set; }
 
     /// <summary>
     /// Gets a value indicating whether the operation must succeed, which is required once the cluster has healed. After an

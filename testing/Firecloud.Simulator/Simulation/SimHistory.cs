@@ -4,9 +4,9 @@
 // missing information as unknown.
 using System.Text;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Checker;
-using Operation = Firecloud.Testing.Checker.Operation;
-using OperationKind = Firecloud.Testing.Checker.OperationKind;
+using Firecloud.TestSupport.Checker;
+using Operation = Firecloud.TestSupport.Checker.Operation;
+using OperationKind = Firecloud.TestSupport.Checker.OperationKind;
 using Outcome = Firecloud.Protocol.Model.Outcome;
 using ProtocolKind = Firecloud.Protocol.Model.OperationKind;
 
@@ -185,7 +185,7 @@ internal static class SimHistory
 
     private static string? Decode(byte[]? value) => value is null ? null : Encoding.ASCII.GetString(value);
 
-    private static HistoryVersion? ConvertVersion(EntryVersion version) =>
+    private static HistoryVersion? ConvertVersion(RecordVersion version) =>
         version.IsNone
             ? null
             : new HistoryVersion(

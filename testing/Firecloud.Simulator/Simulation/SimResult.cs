@@ -1,7 +1,7 @@
 // The result of a simulation run, and the report that is needed to reproduce it.
 using System.Text;
 using Firecloud.Protocol.Model;
-using Firecloud.Testing.Checker;
+using Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Simulator.Simulation;
 

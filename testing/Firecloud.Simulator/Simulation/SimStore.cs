@@ -17,7 +17,7 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
         public CrashVector? CrashVector { get; init; }
 
-        public EntryVersion PurgeWatermark { get; init; }
+        public RecordVersion PurgeWatermark { get; init; }
 
         public bool RemovesKey { get; init; }
 
@@ -67,9 +67,9 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
     public void SetPromised(int shard, Ballot ballot) => Write(new Entry { Shard = shard, Promised = ballot });
 
-    public EntryVersion GetPurgeWatermark(int shard) => _store.GetPurgeWatermark(shard);
+    public RecordVersion GetPurgeWatermark(int shard) => _store.GetPurgeWatermark(shard);
 
-    public void RaisePurgeWatermark(int shard, EntryVersion version)
+    public void RaisePurgeWatermark(int shard, RecordVersion version)
     {
         if (version > GetPurgeWatermark(shard))
             Write(new Entry { Shard = shard, PurgeWatermark = version });
@@ -94,7 +94,7 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
     public ulong GetLeafHash(int shard, int leaf) => _store.GetLeafHash(shard, leaf);
 
-    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount) =>
+    public IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> GetTombstones(int maxCount) =>
         _store.GetTombstones(maxCount);
 
     public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount) => _store.GetExpiredKeys(untilMs, maxCount);

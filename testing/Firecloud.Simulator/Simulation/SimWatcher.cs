@@ -16,7 +16,7 @@ internal sealed class SimWatcher(Simulation simulation)
     private const int MaxSilenceMs = 2500; // A node responds to a watch request at least every two seconds.
 
     // The latest known state of each key, including deleted keys.
-    private readonly Dictionary<Key, (EntryVersion Version, string Value)> _known = [];
+    private readonly Dictionary<Key, (RecordVersion Version, string Value)> _known = [];
     private readonly HashSet<Key> _toRead = [];
     private readonly WatchReader _reader = new(new WatchRequest([], 0, 0, null), simulation.Rules);
     private int _nodeIndex = -1;
@@ -142,7 +142,7 @@ internal sealed class SimWatcher(Simulation simulation)
             _reader.OnListed(simulation.NowMs);
     }
 
-    private void RecordState(Key key, EntryVersion version, byte[]? value)
+    private void RecordState(Key key, RecordVersion version, byte[]? value)
     {
         if (_known.TryGetValue(key, out var known) && !version.IsNone && version < known.Version)
             Violation ??= $"The watcher received version {version} of key {key} after the newer version {known.Version}.";
@@ -178,7 +178,7 @@ internal sealed class SimWatcher(Simulation simulation)
             _unverifiedKeys = null; // The node has been silent for too long, so restart the verification.
             return;
         }
-        var (version, value) = _known.GetValueOrDefault(key, (EntryVersion.None, "-"));
+        var (version, value) = _known.GetValueOrDefault(key, (RecordVersion.None, "-"));
         if (value != PacketFormatter.FormatValue(result.Value))
         {
             // The read may have completed an interrupted write whose notification has not arrived yet. Report an error only after

@@ -27,7 +27,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     // Indexed by the coordinator's boot ID and then by the quorum call number.
     private readonly Dictionary<ulong, List<ObservedCall?>> _calls = [];
     private readonly ShardHistory?[] _shards = new ShardHistory?[configurationOf(Configuration.FirstEpoch).Shards];
-    private readonly Dictionary<RequestId, EntryVersion> _decided = [];
+    private readonly Dictionary<RequestId, RecordVersion> _decided = [];
     private readonly HashSet<RequestId> _written = [];
     private ReplicaRequest? _lastRequest;
     private int _violatedMask;
@@ -101,7 +101,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// <param name="voters">The members that have complete state, including members that are currently down.</param>
     /// <param name="votes">The votes of the latest configuration.</param>
     /// <param name="getStoredVersion">A function that returns the stored version for a member, a shard and a key.</param>
-    public void CheckDurability(MemberSet voters, Votes votes, Func<int, int, Key, EntryVersion> getStoredVersion)
+    public void CheckDurability(MemberSet voters, Votes votes, Func<int, int, Key, RecordVersion> getStoredVersion)
     {
         for (var shard = 0; shard < _shards.Length; shard++)
         {
@@ -217,7 +217,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         }
         var key = shard.GetOrAddKey(item.Key);
         (key.PurgedVersion, key.PurgedInEpoch) = (
-            EntryVersion.Max(key.PurgedVersion, version),
+            RecordVersion.Max(key.PurgedVersion, version),
             Math.Max(key.PurgedInEpoch, epoch)
         );
     }
@@ -386,7 +386,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
                 : record.IsTombstone && record.Version == state.Version;
     }
 
-    private void OnChosen(int shard, EntryVersion version)
+    private void OnChosen(int shard, RecordVersion version)
     {
         if (version.IsNone || version.Sequence == 0)
             return;

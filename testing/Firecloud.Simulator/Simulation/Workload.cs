@@ -16,7 +16,7 @@ internal sealed class Workload(Simulation simulation)
     private readonly List<ClientOperation> _operations = [];
     private readonly List<SimCall> _calls = [];
     private readonly List<byte[]> _values = [];
-    private readonly List<EntryVersion> _versions = [];
+    private readonly List<RecordVersion> _versions = [];
     private readonly SimRandom _random = simulation.Random;
     private readonly int _totalWeight = simulation.Options.Weights.Sum();
     private int _lastEndpoint = -1;
@@ -26,7 +26,7 @@ internal sealed class Workload(Simulation simulation)
     private ulong _highestRound;
 
     // For each endpoint, the version that new writes must exceed after the latest restore.
-    private readonly EntryVersion[] _floors = new EntryVersion[Simulation.MaxEndpoints];
+    private readonly RecordVersion[] _floors = new RecordVersion[Simulation.MaxEndpoints];
     private long _time;
 
     public IReadOnlyList<ClientOperation> Operations => _operations;
@@ -110,7 +110,7 @@ internal sealed class Workload(Simulation simulation)
             return;
         var round = _highestRound += RoundsPerRestore;
         simulation.Invariants?.RaiseRounds(round);
-        var floor = new EntryVersion(
+        var floor = new RecordVersion(
             new Ballot(
                 simulation.Configuration.Epoch,
                 round,
@@ -138,7 +138,7 @@ internal sealed class Workload(Simulation simulation)
     public void OnEndpointCrashed(int endpoint)
     {
         _calls.RemoveAll(c => c.Endpoint == endpoint && !c.IsDone);
-        _floors[endpoint] = EntryVersion.None;
+        _floors[endpoint] = RecordVersion.None;
     }
 
     /// <summary>
@@ -171,7 +171,7 @@ internal sealed class Workload(Simulation simulation)
         // requests are still pending.
         if (
             clientOperation is { MustSucceed: true, TriesLeft: > 0 }
-            && (result.Kind == ResultKind.Unknown || result.Reason == RefusalReason.Busy)
+            && (result.Kind == ResultKind.Unknown || result.Reason == RefusalCode.Busy)
         )
         {
             var triesLeft = result.Kind == ResultKind.Unknown ? clientOperation.TriesLeft - 1 : clientOperation.TriesLeft;
@@ -211,7 +211,7 @@ internal sealed class Workload(Simulation simulation)
         if (resubmits)
         {
             var floor = _random.OneIn(2)
-                ? EntryVersion.None
+                ? RecordVersion.None
                 : simulation.Endpoints[endpoint].Gateway!.GetFloor(key.Shard(options.Shards));
             clientOperation.SharedRequest = (new RequestId(0xC11E47, ++_sharedRequestCount), floor);
             for (var tries = _random.Next(3); tries > 0; tries--)
@@ -227,7 +227,7 @@ internal sealed class Workload(Simulation simulation)
         ClientOperation clientOperation,
         int endpoint,
         int timeout,
-        (RequestId Id, EntryVersion Floor)? sharedRequest
+        (RequestId Id, RecordVersion Floor)? sharedRequest
     )
     {
         if (_operations.Count == clientOperation.Number)
@@ -405,6 +405,6 @@ internal sealed class Workload(Simulation simulation)
     // Picks one of the three most recent values, because those are the most likely to be the key's current value.
     private byte[]? PickRecentValue() => _values.Count == 0 ? null : _values[Math.Max(0, _values.Count - 1 - _random.Next(3))];
 
-    private EntryVersion PickRecentVersion() =>
-        _versions.Count == 0 ? EntryVersion.None : _versions[Math.Max(0, _versions.Count - 1 - _random.Next(3))];
+    private RecordVersion PickRecentVersion() =>
+        _versions.Count == 0 ? RecordVersion.None : _versions[Math.Max(0, _versions.Count - 1 - _random.Next(3))];
 }

@@ -1,8 +1,8 @@
 using System.Globalization;
 using dotnet_etcd;
 using Firecloud.Bench.Load;
-using Firecloud.Testing.Clusters;
-using Firecloud.Testing.Processes;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
 using Grpc.Net.Client;
 
 namespace Firecloud.Bench.Peers.Etcd;

@@ -1,0 +1,62 @@
+// Factory methods for the protocol values that many tests need.
+using System.Text;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Record = Firecloud.Protocol.Model.Record;
+
+namespace Firecloud.TestSupport.Data;
+
+internal static class Make
+{
+    public static readonly Key Key = new("k");
+
+    public static Votes Votes(params int[] votes) => new(votes.Length == 0 ? [2, 1, 1, 1] : votes);
+
+    public static Configuration Configuration(int shards = 1, params int[] votes)
+    {
+        var table = Votes(votes);
+        return new Configuration(
+            [.. Enumerable.Range(0, table.Members).Select(i => new Member("node", 1000 + i))],
+            table,
+            shards
+        );
+    }
+
+    public static Ballot Ballot(ulong round, int node = 0, ulong boot = 1) => new(1, round, node, boot);
+
+    public static RecordVersion Version(ulong round, ulong sequence, int node = 0) => new(Ballot(round, node), sequence);
+
+    public static RequestId Id(ulong number) => new(7, number);
+
+    public static byte[] Bytes(string text) => Encoding.UTF8.GetBytes(text);
+
+    public static string? Text(byte[]? bytes) => bytes is null ? null : Encoding.UTF8.GetString(bytes);
+
+    public static Operation Put(string value) => Operation.Put(Bytes(value));
+
+    /// <summary>Stores a record and raises the shard's promised ballot to the record's ballot, as a replica does.</summary>
+    public static void StoreRecord(this IRecordStore store, int shard, Key key, StoredRecord stored)
+    {
+        store.RaisePromised(shard, stored.Record.Version.Ballot);
+        store.Replace(shard, key, store.GetMetadata(shard, key), stored);
+    }
+
+    /// <summary>Removes a tombstone from the store.</summary>
+    public static void RemoveTombstone(this IRecordStore store, int shard, Key key) =>
+        store.Replace(shard, key, store.GetMetadata(shard, key), StoredRecord.None);
+
+    public static Request Request(
+        ulong number,
+        Operation operation,
+        Ballot firstAttemptBallot = default,
+        int attempt = 1,
+        RecordVersion floor = default,
+        RequestMode mode = RequestMode.Any,
+        Key? key = null
+    ) => new(Id(number), key ?? Key, operation, attempt, firstAttemptBallot, floor, mode);
+
+    /// <summary>Creates the record for a blind write, which is a put or delete that does not read the previous value.</summary>
+    public static Record BlindWriteRecord(RecordVersion version, string? value, ulong number = 900) =>
+        Record.ForBlindWrite(version, Id(number), Decision.Write(value is null ? null : Bytes(value), 0, false));
+}
