@@ -42,7 +42,7 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
         var timeoutMs = GetTimeoutMs(timeout);
         var calls = operations
             .Select(o =>
-                o.Key.Bytes is { Length: > 0 } ? RegisterCall(o.Key, o.Operation, ResultConverter.Identity, timeoutMs) : null
+                o.Key.ValidationError is null ? RegisterCall(o.Key, o.Operation, ResultConverter.Identity, timeoutMs) : null
             )
             .ToArray();
         PendingRequest[] sent = [.. calls.OfType<PendingRequest>()];
@@ -55,7 +55,7 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
             .ConfigureAwait(false);
         var results = new OperationResult[calls.Length];
         for (var i = 0; i < calls.Length; i++)
-            results[i] = calls[i] is { } call ? await call.Task.ConfigureAwait(false) : EmptyKeyResult;
+            results[i] = calls[i] is { } call ? await call.Task.ConfigureAwait(false) : RefuseKey(operations[i].Key);
         return results;
     }
 
@@ -70,8 +70,8 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
     )
     {
         var timeoutMs = GetTimeoutMs(timeout);
-        if (key.Bytes is not { Length: > 0 })
-            return new ValueTask<T>(convert(EmptyKeyResult));
+        if (key.ValidationError is not null)
+            return new ValueTask<T>(convert(RefuseKey(key)));
         var call = RegisterCall(key, operation, convert, timeoutMs);
         var (isInstrumented, activity) = ClientTelemetry.IsEnabled ? (true, ClientTelemetry.StartActivity(call)) : (false, null);
         if (GetEarlyRefusal(cancellationToken) is { } refusal)
@@ -106,8 +106,8 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
     private static OperationResult ClientClosedResult { get; } =
         OperationResult.Refused(RefusalCode.NotReady, "The client or its ActorSystem was closed. Nothing was written.");
 
-    private static OperationResult EmptyKeyResult { get; } =
-        OperationResult.Refused(RefusalCode.BadRequest, "The key is empty. A key must have at least one byte.");
+    private static OperationResult RefuseKey(StoreKey key) =>
+        OperationResult.Refused(RefusalCode.BadRequest, key.ValidationError!);
 
     private int GetTimeoutMs(TimeSpan? timeout) =>
         (int)

@@ -31,7 +31,7 @@ internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : 
 
     private bool ValidateOrRefuse(PendingRequest request)
     {
-        var error = node.Limits.Validate(request.Key.Span, request.Operation.Value?.Length ?? 0);
+        var error = node.Limits.ValidateKeyOrLock(request.Key.Span, request.Operation.Value?.Length ?? 0);
         if (error is not null)
             request.Complete(OperationResult.Refused(RefusalCode.BadRequest, error));
         return error is null;

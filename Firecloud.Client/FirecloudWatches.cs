@@ -131,9 +131,9 @@ public static class FirecloudWatches
         WatchOptions? options = null,
         CancellationToken cancellationToken = default
     ) =>
-        key.Bytes is { Length: > 0 } bytes
-            ? RunWatchAsync(client, new WatchRequest(bytes, 0, 0, null) { IsExactKey = true }, options, cancellationToken)
-            : throw new ArgumentException("The key is empty. A key must have at least one byte.", nameof(key));
+        key.ValidationError is { } error
+            ? throw new ArgumentException(error, nameof(key))
+            : RunWatchAsync(client, new WatchRequest(key.Bytes, 0, 0, null) { IsExactKey = true }, options, cancellationToken);
 
     private static async IAsyncEnumerable<WatchEvent> RunWatchAsync(
         FirecloudClient client,
@@ -270,7 +270,8 @@ public static class FirecloudWatches
             var done = new List<(Key Key, OperationResult Result)>();
             while (true)
             {
-                (StoreKey, Operation)[] gets = [.. remaining.Select(k => ((StoreKey)k.Bytes, ClientOperations.Get))];
+                // A node reports the key of a lock only to a watch of that lock, which must be able to read the key.
+                var gets = Array.ConvertAll(remaining, k => (new StoreKey(k.Bytes) { AllowsLock = true }, ClientOperations.Get));
                 var results = await client.RunAsync(gets, null, stop).ConfigureAwait(false);
                 stop.ThrowIfCancellationRequested();
                 if (!client.IsOpen)

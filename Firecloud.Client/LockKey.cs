@@ -4,13 +4,14 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Client;
 
 /// <summary>Acquires, renews and releases a lock key on behalf of one holder. This class is not thread-safe.</summary>
-/// <param name="key">The key that stores the lock.</param>
+/// <param name="name">The name of the lock, which is independent of the data key with the same name.</param>
 /// <param name="holder">The unique name of the holder, which is stored as the key's value while the lock is held.</param>
 /// <param name="lease">The time for which the lock remains valid without a renewal.</param>
-internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
+internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
+    private readonly StoreKey _key = StoreKey.ForLock(name);
     private bool _mayBeAcquired; // True if an attempt acquired the lock or had an unknown outcome.
 
     public TimeSpan Lease { get; } = lease;
@@ -26,8 +27,8 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
     private TimeSpan AttemptTimeout => TimeSpan.FromSeconds(Math.Clamp(Lease.TotalSeconds / 3, 0.1, 10));
 
     /// <summary>Creates a lock key with a new random holder name.</summary>
-    public static LockKey Create(StoreKey key, LockOptions options) =>
-        new(key, System.Text.Encoding.ASCII.GetBytes(RandomNumberGenerator.GetHexString(32, lowercase: true)), options.Lease)
+    public static LockKey Create(StoreKey name, LockOptions options) =>
+        new(name, System.Text.Encoding.ASCII.GetBytes(RandomNumberGenerator.GetHexString(32, lowercase: true)), options.Lease)
         {
             IsWatched = options.Watch,
         };
@@ -45,7 +46,7 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
     {
         var sentAt = client.Time.GetTimestamp();
         var result = await client
-            .RunAsync(key, WithLease(LockOperations.Acquire(holder)), timeout, cancellationToken)
+            .RunAsync(_key, WithLease(LockOperations.Acquire(holder)), timeout, cancellationToken)
             .ConfigureAwait(false);
         _mayBeAcquired |= result.Kind == ResultKind.Unknown || IsGranted();
         if (_mayBeAcquired && !IsUsable() && !cancellationToken.IsCancellationRequested)
@@ -85,7 +86,7 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
 
     /// <summary>Extends the lock by a full lease duration, if this holder still has the lock.</summary>
     public Task<OperationResult> RenewAsync(FirecloudClient client, TimeSpan? timeout, CancellationToken cancellationToken) =>
-        client.RunAsync(key, WithLease(LockOperations.Renew(holder)), timeout ?? AttemptTimeout, cancellationToken);
+        client.RunAsync(_key, WithLease(LockOperations.Renew(holder)), timeout ?? AttemptTimeout, cancellationToken);
 
     /// <summary>
     /// Cleans up after a failed acquisition. If any attempt may have acquired the lock, the lock is released in the background.
@@ -98,7 +99,7 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
 
     /// <summary>Releases the lock, if this holder still has the lock.</summary>
     public Task<OperationResult> ReleaseAsync(FirecloudClient client) =>
-        client.RunAsync(key, LockOperations.Release(holder), TimeSpan.FromSeconds(2), CancellationToken.None);
+        client.RunAsync(_key, LockOperations.Release(holder), TimeSpan.FromSeconds(2), CancellationToken.None);
 
     /// <summary>
     /// Watches the lock key and completes when the key no longer contains this holder's name. This method may run concurrently
@@ -109,19 +110,19 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
     public async Task WaitUntilRemovedAsync(FirecloudClient client, CancellationToken stop)
     {
         await foreach (
-            var watchEvent in client.WatchKeyAsync(key, new WatchOptions { OnlyChanges = true }, stop).ConfigureAwait(false)
+            var watchEvent in client.WatchKeyAsync(_key, new WatchOptions { OnlyChanges = true }, stop).ConfigureAwait(false)
         )
         {
             if (watchEvent.Entry is { } entry && entry.Value.Span.SequenceEqual(holder))
                 continue; // The event is a renewal by this holder.
             // Confirm the loss with a linearizable read, because the event may predate the acquisition of the lock.
-            var current = await client.RunAsync(key, Operation.Get, AttemptTimeout, stop).ConfigureAwait(false);
+            var current = await client.RunAsync(_key, Operation.Get, AttemptTimeout, stop).ConfigureAwait(false);
             // Retry the read until it succeeds. The watch reports a removal only once, so there is no later event that would
             // trigger another check.
             while (current.Kind != ResultKind.Done && client.IsOpen)
             {
                 await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
-                current = await client.RunAsync(key, Operation.Get, AttemptTimeout, stop).ConfigureAwait(false);
+                current = await client.RunAsync(_key, Operation.Get, AttemptTimeout, stop).ConfigureAwait(false);
             }
             if (current.Kind == ResultKind.Done && !current.Value.AsSpan().SequenceEqual(holder))
                 return;

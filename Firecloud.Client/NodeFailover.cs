@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client;
@@ -61,7 +62,8 @@ internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeo
     private async Task<string> SelectNodeAsync(object request, CancellationToken stop)
     {
         var (nodes, limits) = await client.Nodes.GetMembershipAsync(attemptTimeout, stop).ConfigureAwait(false);
-        if (request is WatchRequest { Prefix.Length: var length } && limits is { MaxKeyBytes: var max } && length > max)
+        var length = request is WatchRequest watch ? LockNames.TrimPrefix(watch.Prefix).Length : 0;
+        if (limits is { MaxKeyBytes: var max } && length > max)
             throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {max}.");
         var preferred = client.Nodes.PreferredNode;
         return nodes.OrderBy(_failedNodes.Contains).ThenBy(n => n != preferred).First();

@@ -1,5 +1,6 @@
 using System.Text;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 
@@ -44,8 +45,12 @@ internal sealed class StallMonitor(FirecloudClient client, WatchRequest watch, A
 
     private string Describe(TimeSpan duration, string error)
     {
-        var name = Encoding.UTF8.GetString(watch.Prefix).ReplaceLineEndings(" ");
-        return $"The watch of {(watch.IsExactKey ? "key" : "prefix")} '{name}' has been stalled for {duration.TotalSeconds:0} s. "
+        var name = Encoding.UTF8.GetString(LockNames.TrimPrefix(watch.Prefix)).ReplaceLineEndings(" ");
+        var kind =
+            !watch.IsExactKey ? "prefix"
+            : LockNames.IsLockKey(watch.Prefix) ? "lock"
+            : "key";
+        return $"The watch of {kind} '{name}' has been stalled for {duration.TotalSeconds:0} s. "
             + (error.Length > 0 ? error : "No node has responded.");
     }
 }

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Text;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 
@@ -18,6 +19,20 @@ public readonly record struct StoreKey(byte[] Bytes)
 
     /// <summary>Gets the key decoded as UTF-8 text.</summary>
     public string Text => Encoding.UTF8.GetString(Bytes ?? []);
+
+    /// <summary>
+    /// Gets a value indicating whether the key may be the key of a lock. Applications cannot set this property, so their data
+    /// operations cannot reach a lock.
+    /// </summary>
+    internal bool AllowsLock { get; init; }
+
+    /// <summary>Gets the reason why the client refuses this key without contacting a node, or null.</summary>
+    internal string? ValidationError =>
+        Bytes is not { Length: > 0 } ? "The key is empty. A key must have at least one byte."
+        : !LockNames.IsLockKey(Bytes) ? null
+        : !AllowsLock ? ReservedKeys.Error
+        : LockNames.TrimPrefix(Bytes).IsEmpty ? LockNames.EmptyNameError
+        : null;
 
     /// <summary>Returns true if both keys consist of the same bytes.</summary>
     public bool Equals(StoreKey other) => Bytes.AsSpan().SequenceEqual(other.Bytes);
@@ -38,6 +53,9 @@ public readonly record struct StoreKey(byte[] Bytes)
 
     /// <summary>Creates a key from a byte array without copying the array.</summary>
     public static StoreKey FromByteArray(byte[] bytes) => bytes;
+
+    /// <summary>Returns the key that stores the lock with the given name.</summary>
+    internal static StoreKey ForLock(StoreKey name) => new(LockNames.ToKey(name.Bytes)) { AllowsLock = true };
 }
 
 /// <summary>A value to write, which converts implicitly from a string (encoded as UTF-8) or from bytes.</summary>

@@ -11,7 +11,7 @@ namespace Firecloud.Client.Backup;
 public sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Version, long ExpiresAt)
 {
     /// <summary>
-    /// Gets the duration of the sliding expiration or lock lease, in milliseconds. The value is 0 if the key expires at a fixed
+    /// Gets the duration of the sliding expiration or lease, in milliseconds. The value is 0 if the key expires at a fixed
     /// time or never expires.
     /// </summary>
     public long LeaseMs { get; init; }

@@ -13,7 +13,7 @@ public static class FirecloudBackup
     /// <summary>
     /// Saves all keys to a backup file. For each key, the file contains the value that a read would have returned at some point
     /// during the call. The backup therefore reflects every write and delete that completed before the call, but it is not a
-    /// point-in-time snapshot across keys.
+    /// point-in-time snapshot across keys. A backup does not contain locks.
     /// </summary>
     /// <param name="client">A client that is connected to the cluster to back up.</param>
     /// <param name="target">

@@ -118,7 +118,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         var nowMs = client.Time.UnixMs();
         foreach (var key in keys)
         {
-            // Skip reserved keys, because they hold cluster metadata rather than user data.
+            // Skip reserved keys, because they hold cluster metadata and locks rather than user data.
             if (ReservedKeys.Contains(key.Key))
                 continue;
             // Do not trust the local clock to decide that a lease has expired. Read the key again, so that the shard owner

@@ -45,6 +45,7 @@ internal static class ClientCommands
             ScanCommand.Create(JsonOption),
             WatchCommand.Create(JsonOption),
             LockCommand.Create(),
+            .. LockAdminCommands.CreateAll(JsonOption),
             LoadCommand.Create(),
             DoctorCommand.Create(NodesOption, JsonOption),
             .. BackupCommands.CreateAll(NodesOption, JsonOption),

@@ -17,7 +17,7 @@ internal static class LockCommand
     {
         var name = new Argument<string>("NAME")
         {
-            Description = "The key that stores the lock. Do not use this key for other data.",
+            Description = "The name of the lock, which is independent of the key with the same name.",
         };
         var commandArgument = new Argument<string[]>("COMMAND")
         {

@@ -1,4 +1,6 @@
 using System.Diagnostics;
+using System.Text;
+using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Xunit;
@@ -16,7 +18,7 @@ public sealed class LockCommandTests
         Assert.Matches("^\\w{58}\\s+$", completed.Output);
 
         var holder = RunAsync(cluster, "lock", "job", "--lease", "3", "--", "sh", "-c", "echo begun > /dev/stderr; sleep 60");
-        while (!holder.IsCompleted && (await cluster.GetAsync(0, "job")).Value is null)
+        while (!holder.IsCompleted && (await cluster.GetAsync(0, Encoding.UTF8.GetString(LockNames.ToKey("job"u8)))).Value is null)
             await Task.Delay(20);
         var contender = await RunAsync(cluster, "lock", "job", "--wait", "0", "--", "true");
         Assert.Equal((1, "held: The lock is held by another client.\n"), (contender.ExitCode, contender.Errors));
@@ -27,6 +29,28 @@ public sealed class LockCommandTests
         Assert.InRange(clock.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(15));
         Assert.True(holderResult.ExitCode == 4, $"{holderResult}");
         Assert.Contains("lost: The lock was lost, and sh was killed.", holderResult.Errors, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Holder_prints_the_holder_of_a_lock_and_unlock_breaks_the_lock()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var redis = await cluster.ConnectAsync();
+        await redis.ExecuteAsync("SET", "job", "data");
+        await redis.ExecuteAsync("FIRECLOUD.LOCK", "job", "me", "600000");
+        (string Command, int ExitCode, string Output)[] steps =
+        [
+            ("holder", 0, "me\n"),
+            ("unlock", 0, "me\n"),
+            ("holder", 1, "(absent)\n"),
+            ("unlock", 1, "(absent)\n"),
+        ];
+        foreach (var step in steps)
+        {
+            var result = await RunAsync(cluster, step.Command, "job");
+            Assert.Equal(step, (step.Command, result.ExitCode, result.Output));
+        }
+        Assert.Equal("\"data\"", await redis.ExecuteAsync("GET", "job"));
     }
 
     private static Task<ProcessResult> RunAsync(InProcessCluster cluster, params string[] arguments)

@@ -1,8 +1,8 @@
 namespace Firecloud.Protocol.Model;
 
 /// <summary>
-/// Creates the operations that implement a distributed lock. A lock is an ordinary key whose value identifies the holder and
-/// which expires unless its lease is renewed.
+/// Creates the operations that implement a distributed lock. A lock is a reserved key (see <see cref="LockNames"/>) whose value
+/// identifies the holder and which expires unless its lease is renewed.
 /// </summary>
 internal static class LockOperations
 {

@@ -2,12 +2,14 @@ using System.Text;
 
 namespace Firecloud.Protocol.Model;
 
-/// <summary>Defines the key prefix that is reserved for Firecloud's internal data.</summary>
+/// <summary>Defines the key prefix that is reserved for Firecloud's internal data and for locks.</summary>
 internal static class ReservedKeys
 {
+    public const string Error = "Keys that start with '\\0firecloud\\0' are reserved for internal use. Choose another key.";
+
     private static ReadOnlySpan<byte> Prefix => "\0firecloud\0"u8;
 
-    /// <summary>Returns true if the key is reserved, which means that clients cannot access it.</summary>
+    /// <summary>Returns true if the key is reserved, which means that clients cannot use it for data.</summary>
     /// <param name="key">The key to test.</param>
     public static bool Contains(Key key) => Contains(key.Span);
 

@@ -15,11 +15,30 @@ public sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
         if (key.IsEmpty)
             return "The key is empty. A key must have at least one byte.";
         if (!allowReservedKeys && ReservedKeys.Contains(key))
-            return "Keys that start with '\\0firecloud\\0' are reserved for internal use. Choose another key.";
+            return ReservedKeys.Error;
         if (key.Length > MaxKeyBytes)
             return $"The key has {key.Length} bytes, but the limit is {MaxKeyBytes} (firecloud.limits.key).";
-        if (valueLength > MaxValueBytes)
-            return $"The value has {valueLength} bytes, but the limit is {MaxValueBytes} (firecloud.limits.value). Split the value, or raise the limit on every node.";
-        return null;
+        return ValidateValue(valueLength);
     }
+
+    /// <summary>
+    /// Validates a request like <see cref="Validate"/>, but also accepts the key of a lock, in which case the key size limit
+    /// applies to the lock's name. Use this method only after the keys that a user supplied were checked not to be reserved.
+    /// </summary>
+    internal string? ValidateKeyOrLock(ReadOnlySpan<byte> key, int valueLength, bool allowReservedKeys = false)
+    {
+        if (!LockNames.IsLockKey(key))
+            return Validate(key, valueLength, allowReservedKeys);
+        var nameLength = LockNames.TrimPrefix(key).Length;
+        if (nameLength == 0)
+            return LockNames.EmptyNameError;
+        if (nameLength > MaxKeyBytes)
+            return $"The lock name has {nameLength} bytes, but the limit is {MaxKeyBytes} (firecloud.limits.key). Use a shorter name.";
+        return ValidateValue(valueLength);
+    }
+
+    private string? ValidateValue(int valueLength) =>
+        valueLength > MaxValueBytes
+            ? $"The value has {valueLength} bytes, but the limit is {MaxValueBytes} (firecloud.limits.value). Split the value, or raise the limit on every node."
+            : null;
 }

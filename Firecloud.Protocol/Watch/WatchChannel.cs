@@ -65,7 +65,8 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     public long NextResponseMs { get; set; }
 
     /// <summary>Returns true if changes of the key are published on this channel.</summary>
-    public bool Covers(Key key) => key.Span.StartsWith(prefix) && (!IsExactKey || key.Length == prefix.Length);
+    public bool Covers(Key key) =>
+        key.Span.StartsWith(prefix) && (!IsExactKey || key.Length == prefix.Length) && CanPublish(key);
 
     /// <summary>Returns true if a watcher can continue from the given channel ID and position.</summary>
     public bool CanContinueFrom(ulong channelId, long position) =>
@@ -144,6 +145,9 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
         }
         return new WatchResponse(Id, position, position == Next ? token : null, IsNewChannel: false, null, states);
     }
+
+    // Reserved keys are hidden from watchers. The exception is a watch of exactly one lock, which the lock's holder uses.
+    private bool CanPublish(Key key) => !ReservedKeys.Contains(key) || (IsExactKey && LockNames.IsLockKey(key.Span));
 }
 
 /// <summary>A pending request to start a watch, or to resume a watch that was running on another node.</summary>

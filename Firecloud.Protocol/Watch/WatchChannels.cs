@@ -46,7 +46,7 @@ internal sealed class WatchChannels(WatchLimits limits)
     public bool TryAdmit(WatchRequest request, Watcher watcher, long nowMs)
     {
         var reason =
-            request.Prefix.Length > limits.MaxPrefixBytes
+            LockNames.TrimPrefix(request.Prefix).Length > limits.MaxPrefixBytes
                 ? $"The prefix has {request.Prefix.Length} bytes, but the maximum key length is {limits.MaxPrefixBytes} bytes."
                 : _requestQuota.GetRejectionReason(watcher.From, "watches");
         if (Find(request) is null)
@@ -94,22 +94,23 @@ internal sealed class WatchChannels(WatchLimits limits)
         var byPrefix = _byPrefix.GetAlternateLookup<ReadOnlySpan<byte>>();
         foreach (var length in _prefixLengths)
         {
-            if (length <= key.Length && byPrefix.ContainsKey(key.Span[..length]))
+            if (length <= key.Length && byPrefix.TryGetValue(key.Span[..length], out var channel) && channel.Covers(key))
                 return true;
         }
-        return _byKey.ContainsKey(key.Bytes);
+        return _byKey.GetValueOrDefault(key.Bytes)?.Covers(key) == true;
     }
 
     /// <summary>Publishes a key's state on every channel that covers the key.</summary>
     public void Publish(in WatchedState state)
     {
+        var key = state.Key;
         var byPrefix = _byPrefix.GetAlternateLookup<ReadOnlySpan<byte>>();
         foreach (var length in _prefixLengths)
         {
-            if (length <= state.Key.Length && byPrefix.TryGetValue(state.Key.Span[..length], out var channel))
+            if (length <= key.Length && byPrefix.TryGetValue(key.Span[..length], out var channel) && channel.Covers(key))
                 channel.Publish(state, BytesPerChannel);
         }
-        _byKey.GetValueOrDefault(state.Key.Bytes)?.Publish(state, BytesPerChannel);
+        _byKey.GetValueOrDefault(key.Bytes)?.Publish(state, BytesPerChannel);
     }
 
     // Returns null if the client may open another channel, or an error message if the client has reached a limit. Idle channels

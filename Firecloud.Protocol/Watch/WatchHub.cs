@@ -294,7 +294,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         // Ignore entries from a log that has gaps, because the members with complete logs form a quorum and report every change.
         // A restarted member's log would only add old changes copied by anti-entropy.
-        if (!feed.CountsTowardsQuorum || ReservedKeys.Contains(change.Key) || !_channels.IsWatched(change.Key))
+        if (!feed.CountsTowardsQuorum || !_channels.IsWatched(change.Key))
             return;
         if (_reader.OnLogEntry(change, feed.LastResponseMs) is { } pending)
             feed.TrackUnsettled(position, pending);
@@ -401,7 +401,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             covered = covered.With(position.Member);
             foreach (var (_, change) in feed.EntriesFrom(position.Next))
             {
-                if (channel.Covers(change.Key) && !ReservedKeys.Contains(change.Key))
+                if (channel.Covers(change.Key))
                     keys.Add(change.Key);
             }
         }

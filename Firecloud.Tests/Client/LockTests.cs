@@ -61,7 +61,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
             "removed",
             new LockOptions { Lease = TimeSpan.FromSeconds(1), Watch = false }
         );
-        await _client.DeleteAsync("removed");
+        await _client.DeleteAsync(StoreKey.ForLock("removed"));
         await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(10), lockHandle.Lost));
         Assert.False(lockHandle.IsHeld);
     }
@@ -76,9 +76,9 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         await using var replaced = await client.LockAsync($"{isLocal} replaced", longLease);
         await using var deleted = await client.LockAsync($"{isLocal} deleted", longLease);
         // The holder must detect the loss of its lock, even though this delete usually completes before it starts watching.
-        await _client.DeleteAsync($"{isLocal} deleted");
+        await _client.DeleteAsync(StoreKey.ForLock($"{isLocal} deleted"));
         await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(20), deleted.Lost));
-        await _client.PutAsync($"{isLocal} replaced", "another");
+        await _client.PutAsync(StoreKey.ForLock($"{isLocal} replaced"), "another");
         await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(20), replaced.Lost));
         Assert.Equal((false, false, true), (deleted.IsHeld, replaced.IsHeld, untouched.IsHeld));
     }

@@ -51,6 +51,8 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         Assert.True(await firstLease.Acquire(), "Acquire must succeed for the current owner of the lease.");
         Assert.True(firstLease.CheckLease());
         Assert.False(await secondLease.Acquire());
+        // A lease and a lock with the same name exclude each other.
+        Assert.Null((await fixture.Remote.TryLockAsync("test", new LockOptions { Wait = TimeSpan.Zero })).Result);
         // A second lease instance cannot acquire the lease even with the same owner name, because it may belong to a different
         // process.
         Assert.False(await GetLease(secondHost, "a").Acquire());
@@ -59,7 +61,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         var lost = new TaskCompletionSource<Exception?>();
         Assert.True(await secondLease.Acquire(e => lost.TrySetResult(e)));
         Assert.False(await firstLease.Acquire());
-        await fixture.Remote.DeleteAsync("lease:test");
+        await fixture.Remote.DeleteAsync(StoreKey.ForLock("test"));
         await lost.Task.WaitAsync(TimeSpan.FromSeconds(10));
         Assert.False(secondLease.CheckLease());
         Assert.True(await firstLease.Acquire());
@@ -89,12 +91,10 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
             var region = host.Services.GetRequiredService<IRequiredActor<Entity>>().ActorRef;
             await WaitUntilAsync(async () => await region.Ask<string>("entity 1", TimeSpan.FromSeconds(1)) == "entity 1");
         }
-        // Akka's Cluster Singleton and Cluster Sharding must each have stored a lease key in Firecloud.
-        var leases = new List<string>();
-        await foreach (var (key, _) in fixture.Remote.EntriesAsync("lease:"))
-            leases.Add(key.Text);
-        Assert.Contains(leases, l => l.Contains("singleton", StringComparison.Ordinal));
-        Assert.Contains(leases, l => l.Contains("shard", StringComparison.Ordinal));
+        // Akka's Cluster Singleton and Cluster Sharding must each hold a lock that has the name of their lease.
+        Assert.NotNull((await fixture.Remote.GetAsync(StoreKey.ForLock("app-singleton-akka://app/user/counter"))).Result);
+        var shardLocks = Enumerable.Range(0, 10).Select(shard => StoreKey.ForLock($"app-shard-entities-{shard}"));
+        Assert.Contains(await fixture.Remote.GetManyAsync([.. shardLocks]), shardLock => shardLock.Result is not null);
 
         AkkaConfigurationBuilder ConfigureCluster(AkkaConfigurationBuilder builder, int seedPort) =>
             ConfigureDefaults(builder)

@@ -5,6 +5,7 @@ using System.Text;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
+using Firecloud.Client;
 using Firecloud.Host.Logs;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
@@ -102,6 +103,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
     public async Task Fencing_tokens_increase_regardless_of_how_the_previous_lock_ended()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
+        await using var admin = FirecloudClient.For(cluster.System(0));
         var previousToken = "";
         for (var round = 0; round < 12; round++)
         {
@@ -120,7 +122,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
                 Assert.Equal(":1", await client.ExecuteAsync("FIRECLOUD.UNLOCK", "lock", holder));
             }
             if (round % 3 == 2)
-                Assert.Equal(":1", await client.ExecuteAsync("DEL", "lock"));
+                Assert.NotNull((await admin.GetAndDeleteAsync(StoreKey.ForLock("lock"))).Result.PreviousValue);
             // Crash a node to verify that fencing tokens also increase when the shard owner changes.
             if (round == 7)
                 await cluster.CrashAsync(3);
@@ -214,6 +216,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
             "+OK",
             await client.ExecuteAsync(["MSET", .. Enumerable.Range(0, 10).SelectMany(i => new[] { $"m{i}", "hidden" })])
         );
+        Assert.NotEqual("nil", await client.ExecuteAsync("FIRECLOUD.LOCK", "job", "hidden", "60000"));
         Assert.Equal("+OK", await client.ExecuteAsync("FLUSHALL"));
         Assert.Equal("-ERR syntax error", await client.ExecuteAsync("FLUSHALL", "NOW"));
         Assert.Equal(":0", await client.ExecuteAsync("CLIENT", "KILL", "ID", "999999"));
@@ -243,13 +246,14 @@ public sealed class RespResponseTests(ITestOutputHelper output)
             $"Audit: reader at {from} was refused SET denied",
             $"Audit: default at {from} ran SET k\\n\\x20x",
             $"Audit: default at {from} ran MSET m0 m1 m2 m3 m4 m5 m6 m7 and 2 more",
+            $"Audit: default at {from} ran FIRECLOUD.LOCK job",
         ];
         Assert.Equal(
             audit switch
             {
                 "off" => [],
                 "admin" => admin,
-                _ => [admin[0], admin[1], writes[0], admin[2], writes[1], writes[2], .. admin[3..]],
+                _ => [admin[0], admin[1], writes[0], admin[2], .. writes[1..], .. admin[3..]],
             },
             lines
         );

@@ -11,6 +11,25 @@ namespace Firecloud.Tests.Resp;
 public sealed class RespSecurityTests
 {
     [Fact]
+    public async Task Lock_commands_apply_the_key_prefixes_of_the_user_to_the_lock_name()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync($"users = [\"app {Hash("own")} write app:\"]", 1);
+        await using var client = await cluster.ConnectAsync();
+        Assert.Equal("+OK", await client.ExecuteAsync("AUTH", "app", "own"));
+        (string Command, string[] Arguments, string Allowed)[] calls =
+        [
+            ("FIRECLOUD.LOCK", ["me", "60000"], "^\"\\w{58}\"$"),
+            ("FIRECLOUD.RENEW", ["me", "60000"], "^\"\\w{58}\"$"),
+            ("FIRECLOUD.UNLOCK", ["me"], "^:1$"),
+        ];
+        foreach (var (command, arguments, allowed) in calls)
+        {
+            Assert.Matches(allowed, await client.ExecuteAsync([command, "app:job", .. arguments]));
+            Assert.Matches("^-NOPERM ", await client.ExecuteAsync([command, "other:job", .. arguments]));
+        }
+    }
+
+    [Fact]
     public async Task Server_enforces_the_credentials_and_permissions_of_each_user()
     {
         var users = $"""

@@ -1,5 +1,5 @@
-// The lease is implemented as a Firecloud lock (see FirecloudLock), so the holder considers the lease lost before any other
-// process can acquire it.
+// The lease is implemented as a Firecloud lock (see FirecloudLock) that has the name of the lease, so the holder considers the
+// lease lost before any other process can acquire it.
 //
 // The holder name consists of the Akka owner name and a random number that is generated for each acquisition. A process that
 // restarts with the same owner name is therefore a different holder, which is necessary because the old process may still be
@@ -142,7 +142,7 @@ public sealed class FirecloudLease : Lease, IDisposable
     {
         var holder = $"{Settings.OwnerName} {RandomNumberGenerator.GetHexString(16, lowercase: true)}";
         var timeouts = Settings.TimeoutSettings;
-        return new LockKey($"lease:{Settings.LeaseName}", Encoding.UTF8.GetBytes(holder), timeouts.HeartbeatTimeout)
+        return new LockKey(Settings.LeaseName, Encoding.UTF8.GetBytes(holder), timeouts.HeartbeatTimeout)
         {
             RenewalInterval = timeouts.HeartbeatInterval,
         };

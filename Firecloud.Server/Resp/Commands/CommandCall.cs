@@ -55,19 +55,16 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     /// </summary>
     /// <param name="key">The key to operate on.</param>
     /// <param name="operation">The operation to perform on the key.</param>
-    public RespRequest Submit(byte[] key, Operation operation)
+    public RespRequest Submit(byte[] key, Operation operation) =>
+        SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.Validate(key, operation.Value?.Length ?? 0));
+
+    /// <summary>Adds an operation on a lock to the connection's batch, as <see cref="Submit"/> does for a data key.</summary>
+    /// <param name="name">The name of the lock.</param>
+    /// <param name="operation">The operation to perform on the key that stores the lock.</param>
+    public RespRequest SubmitToLock(byte[] name, Operation operation)
     {
-        var settings = Server.Node.Settings;
-        var name = key.Length == 0 ? PlaceholderKey : new Key(key);
-        var violation = settings.Limits.Validate(key, operation.Value?.Length ?? 0);
-        var request = new RespRequest(Connection.Batch, Spec, name, operation, settings.RequestTimeoutMs);
-        if (violation is not null)
-            request.Refuse(violation);
-        else if (TransactionRequests is not null)
-            TransactionRequests.Add(request);
-        else
-            Connection.Batch.Add(request);
-        return request;
+        var key = LockNames.ToKey(name);
+        return SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.ValidateKeyOrLock(key, operation.Value?.Length ?? 0));
     }
 
     /// <summary>
@@ -78,6 +75,19 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
         var call = new PendingCall(key, operation, Server.Node.Settings.RequestTimeoutMs);
         Server.Node.Submit(call);
         return call.Task.WaitAsync(Server.Stopping);
+    }
+
+    private RespRequest SubmitOrRefuse(byte[] key, Operation operation, string? violation)
+    {
+        var name = key.Length == 0 ? PlaceholderKey : new Key(key);
+        var request = new RespRequest(Connection.Batch, Spec, name, operation, Server.Node.Settings.RequestTimeoutMs);
+        if (violation is not null)
+            request.Refuse(violation);
+        else if (TransactionRequests is not null)
+            TransactionRequests.Add(request);
+        else
+            Connection.Batch.Add(request);
+        return request;
     }
 
     // Stands in for an empty key. A request with an empty key is always refused, so this placeholder is never sent to the

@@ -47,9 +47,10 @@ internal static class CommandsMarkdown
           with the receiving node's clock. An expired key never reappears (see expiration in [Replication protocol](../internals/protocol.md)). Setting or removing an
           expiration is a write and gives the key a new version.
         - **Locks.** FIRECLOUD.LOCK returns a *fencing token*, a string of 58 characters. In ordinal (bytewise) order, the token is greater than every
-          earlier token for that key, even if the key was deleted or expired in between. A holder that is paused for longer than its lease does not
+          earlier token for that lock, even if the lock was released or expired in between. A holder that is paused for longer than its lease does not
           know that it has lost the lock. Pass the token to the protected resource, which should reject any token lower than the highest that it has
-          seen. A lock is an ordinary key whose value is the holder's name, so SET and DEL break the lock. Give each holder a unique name.
+          seen. Give each holder a unique name. Locks have their own namespace, which they share with the .NET client, so commands such as SET, DEL,
+          SCAN and FLUSHALL neither see nor change them. A user's key prefixes also apply to lock names. See [Distributed locks](../guides/lock.md#lock-names).
         - **Size limits.** By default, a key can be 1 byte to 1 KiB long, and a value can be up to 1 MiB long. The empty key is refused.
         - **No Redis Cluster redirects.** Firecloud never returns MOVED or ASK. Use a standalone Redis client, not a Redis Cluster client, and
           configure one or all nodes as its endpoints.

@@ -1,4 +1,5 @@
-// A lock is an ordinary key with an expiration, and its value identifies the holder.
+// A lock is a reserved key with an expiration (see LockNames), and its value identifies the holder. The commands declare the
+// lock's name as their key, so that the user's key prefixes and the audit log apply to the name.
 //
 // The fencing token is the version of the write that acquired or renewed the lock, encoded as text that sorts in version order.
 // The versions of a key always increase, even across deletion and expiration, so each holder has a higher token than all previous
@@ -18,14 +19,14 @@ internal static class LockCommands
         CreateSpec(
             "FIRECLOUD.LOCK",
             4,
-            "key holder milliseconds",
+            "name holder milliseconds",
             "Acquires a lock for the given holder and duration. Returns a fencing token, or null if the lock is already held, even by the same holder.",
             call => AcquireOrRenew(call, LockOperations.Acquire(call[2]))
         ),
         CreateSpec(
             "FIRECLOUD.RENEW",
             4,
-            "key holder milliseconds",
+            "name holder milliseconds",
             "Extends a lock to the given duration from now, if the given holder owns it. Returns a new, higher fencing token, or null if the holder does not own the lock. "
                 + "Use this command after an UNKNOWN error to find out whether the lock was acquired.",
             call => AcquireOrRenew(call, LockOperations.Renew(call[2]))
@@ -33,9 +34,9 @@ internal static class LockCommands
         CreateSpec(
             "FIRECLOUD.UNLOCK",
             3,
-            "key holder",
+            "name holder",
             "Releases a lock if the given holder owns it. Returns 1 if the lock was released, and 0 otherwise.",
-            call => StringCommands.RespondWithApplied(call.Submit(call[1], LockOperations.Release(call[2])))
+            call => StringCommands.RespondWithApplied(call.SubmitToLock(call[1], LockOperations.Release(call[2])))
         ),
     ];
 
@@ -60,7 +61,7 @@ internal static class LockCommands
     {
         if (ExpiryTime.Parse(call, 3, ExpiryFormat.Milliseconds, out var time) is { } timeError)
             return writer => writer.Error(timeError);
-        var request = call.Submit(call[1], time.ApplyTo(operation));
+        var request = call.SubmitToLock(call[1], time.ApplyTo(operation));
         return writer =>
         {
             if (request.Error is { } error)

@@ -53,7 +53,7 @@ internal static class ServerCommands
             Group = Group,
             Summary = "Returns the number of keys in this node's replica.",
             Atomicity =
-                "Not linearizable. The count is local to this node, may be out of date, and includes deleted keys until their tombstones are purged.",
+                "Not linearizable. The count is local to this node, may be out of date, and includes locks, internal records, and deleted keys until their tombstones are purged.",
             Differences = "Redis returns an exact count.",
             Plan = call => writer => writer.Integer(call.Server.Node.Counters.Keys),
         },

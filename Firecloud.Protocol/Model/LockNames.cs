@@ -1,0 +1,24 @@
+namespace Firecloud.Protocol.Model;
+
+/// <summary>
+/// Maps the names of locks to the keys that store them. These keys are <see cref="ReservedKeys">reserved</see>, so a lock never
+/// collides with a data key, and scans, prefix watches and backups skip locks.
+/// </summary>
+internal static class LockNames
+{
+    public const string EmptyNameError = "The lock name is empty. A lock name must have at least one byte.";
+
+    private static readonly byte[] Prefix = ReservedKeys.Create("lock\0").Bytes;
+
+    /// <summary>Returns the key that stores the lock with the given name. The name is not validated.</summary>
+    public static byte[] ToKey(ReadOnlySpan<byte> name) => [.. Prefix, .. name];
+
+    /// <summary>Returns true if the key stores a lock.</summary>
+    public static bool IsLockKey(ReadOnlySpan<byte> key) => key.StartsWith(Prefix);
+
+    /// <summary>
+    /// Returns the name of the lock that the key stores, or the unchanged key if it does not store a lock. The key size limit
+    /// applies to the result.
+    /// </summary>
+    public static ReadOnlySpan<byte> TrimPrefix(ReadOnlySpan<byte> key) => IsLockKey(key) ? key[Prefix.Length..] : key;
+}
