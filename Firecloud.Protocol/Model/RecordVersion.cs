@@ -90,6 +90,7 @@ public readonly record struct RecordVersion(Ballot Ballot, ulong Sequence) : ICo
         var culture = CultureInfo.InvariantCulture;
         if (
             parts.Length != 5
+            || text!.Contains('\0', StringComparison.Ordinal) // The number parsers accept trailing NUL characters.
             || !uint.TryParse(parts[0], digits, culture, out var epoch)
             || epoch == 0
             || !ulong.TryParse(parts[1], digits, culture, out var round)

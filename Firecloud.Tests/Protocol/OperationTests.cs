@@ -100,6 +100,8 @@ public class OperationTests
     [InlineData("1,000")]
     [InlineData("9223372036854775808")]
     [InlineData("0x10")]
+    [InlineData("5\0")]
+    [InlineData("-5\0\0")]
     public void Increment_fails_when_the_value_is_not_an_integer(string value) =>
         AssertFails(Outcome.NotANumber, Operation.Increment(1).Decide(Make.BlindWriteRecord(Make.Version(1, 1), value)));
 

@@ -97,6 +97,7 @@ public class VersionTests
     [InlineData("1.-2.3.4.5")]
     [InlineData(" 1.2.3.4.5")]
     [InlineData("1.2.3.4.")]
+    [InlineData("1.2.3.4.5\0")]
     [InlineData("4294967296.1.1.1.1")]
     [InlineData("1.18446744073709551616.1.1.1")]
     public void TryParse_rejects_malformed_version_text(string? text)
