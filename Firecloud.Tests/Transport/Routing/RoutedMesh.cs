@@ -20,11 +20,12 @@ internal sealed class RoutedMesh
 
     /// <param name="seed">The seed for the random network delays.</param>
     /// <param name="size">The size of each request and response, in bytes. The minimum is 9.</param>
-    public RoutedMesh(int seed, int size = 9)
+    /// <param name="relayBytesPerSecond">The rate above which a member refuses to relay datagrams.</param>
+    public RoutedMesh(int seed, int size = 9, int relayBytesPerSecond = 1 << 30)
     {
         (_random, _size) = (new Random(seed), size);
         Restore();
-        _nodes = [.. Enumerable.Range(0, Count).Select(i => new Member(this, i))];
+        _nodes = [.. Enumerable.Range(0, Count).Select(i => new Member(this, i, relayBytesPerSecond))];
         foreach (var node in _nodes)
             node.Open();
     }
@@ -35,6 +36,8 @@ internal sealed class RoutedMesh
     public string SlowestRequest { get; private set; } = "";
     public long ResponseCount { get; private set; }
     public long Relayed { get; private set; }
+
+    /// <summary>Gets the number of datagrams that a member refused to relay.</summary>
     public long Refused { get; private set; }
     public int Unreachable { get; set; }
     public bool IsDone => _nodes.All(n => n.IsDone);
@@ -97,11 +100,11 @@ internal sealed class RoutedMesh
         private readonly RelayPolicy _relayPolicy;
         private long _nextRequestAtUs;
 
-        public Member(RoutedMesh mesh, int number)
+        public Member(RoutedMesh mesh, int number, int relayBytesPerSecond)
         {
             (_mesh, Number) = (mesh, number);
             Router = new Router(number, Count, RouterMesh.Settings, 1, new Random(number), mesh.Now);
-            _relayPolicy = new RelayPolicy(number, 1 << 30);
+            _relayPolicy = new RelayPolicy(number, relayBytesPerSecond);
             _peers = [.. Enumerable.Range(0, Count).Select(m => m == number ? null : new Peer(this, m))];
         }
 
@@ -163,8 +166,7 @@ internal sealed class RoutedMesh
                 != RelayDecision.Forward
             )
             {
-                _mesh.Violation ??=
-                    $"Member {Number} refused to relay a datagram from {origin} to {destination} that it received from {source}.";
+                _mesh.Refused++;
                 return;
             }
             datagram[DatagramHeader.HopsOffset] = RelayPolicy.GetNextHopsField(hops);

@@ -57,5 +57,16 @@ public sealed class RoutedMeshTests(ITestOutputHelper output)
         output.WriteLine($"Max response time: {mesh.MaxLatencyUs / 1_000.0:0.0} ms");
         Assert.InRange(mesh.MaxLatencyUs, 1, 60_000);
         Assert.True(mesh.Violation is null && mesh.Unreachable == 0, mesh.Violation);
+        Assert.Equal(0, mesh.Refused);
+    }
+
+    [Fact]
+    public void RoutedMesh_counts_refused_datagrams_when_a_relay_exceeds_its_rate_limit()
+    {
+        var mesh = new RoutedMesh(1, size: 1_100, relayBytesPerSecond: 1);
+        mesh.Run(300_000, sendRequests: true);
+        mesh.FailLink(0, 3);
+        mesh.Run(2_000_000, sendRequests: true, until: () => mesh.Refused > 0);
+        Assert.NotEqual(0, mesh.Refused);
     }
 }
