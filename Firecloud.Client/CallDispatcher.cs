@@ -36,7 +36,8 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
     public async Task<OperationResult[]> CallBatchAsync(
         IReadOnlyList<(StoreKey Key, Operation Operation)> operations,
         TimeSpan? timeout,
-        CancellationToken cancellationToken
+        CancellationToken cancellationToken,
+        bool isInternal = false
     )
     {
         var timeoutMs = GetTimeoutMs(timeout);
@@ -46,6 +47,8 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
             )
             .ToArray();
         PendingRequest[] sent = [.. calls.OfType<PendingRequest>()];
+        foreach (var call in sent)
+            call.IsInternal = isInternal;
         if (GetEarlyRefusal(cancellationToken) is { } refusal)
             Array.ForEach(sent, call => call.Complete(refusal));
         else

@@ -3,6 +3,7 @@
 //
 // This actor hosts the Gateway and ReachabilityView state machines, which on a node are hosted by the coordinator actors and the
 // MembershipActor.
+using System.Diagnostics;
 using Akka.Actor;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
@@ -34,6 +35,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private readonly ulong _clientId = RandomId.Next();
     private readonly List<(PendingRequest Request, long DeadlineMs)> _awaitingConnection = [];
     private readonly Dictionary<Address, int> _byAddress = [];
+    private readonly RequestReporter _reporter;
     private Configuration? _configuration;
     private Gateway? _gateway;
     private HedgedGets? _hedges;
@@ -62,6 +64,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     )
     {
         (_seeds, _systemName, _limits, _connected, _publish) = (seeds, systemName, limits, connected, publish);
+        _reporter = new RequestReporter(Send);
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -147,6 +150,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             request.Complete(OperationResult.Refused(RefusalCode.NotReady, "The client was closed. Nothing was written."));
         }
         _gateway?.Close("The client was closed.");
+        SendReports();
     }
 
     private void SubmitRequest(PendingRequest request)
@@ -161,6 +165,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         }
         else if (_gateway is not null)
         {
+            request.ReceivedTimestamp = Stopwatch.GetTimestamp();
             _gateway.Submit(request);
             if (request is ClientCall { IsCompleted: false, Operation.IsGet: true } get)
                 _hedges!.Add(get, NowMs);
@@ -298,6 +303,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         if (_gateway is null)
         {
             _gateway = new Gateway(configuration, -1, _clientId, _limits, new Random((int)_clientId));
+            _gateway.RequestCompleted = _reporter.Add;
             _hedges = new HedgedGets(_gateway);
         }
         else
@@ -368,6 +374,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 SendHeartbeat(ResolveMember(seed));
             return;
         }
+        SendReports();
         var isDue = ++_heartbeatRounds % RoundsPerRefresh == 0;
         // A client normally learns of a new epoch from the ballots in responses, but an idle client receives none. Send a
         // periodic heartbeat to one member at a time, so that an idle client also discovers added members.
@@ -415,12 +422,15 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         for (var member = 0; member < _nodes.Length; member++)
         {
             foreach (var chunk in Batching.Split(_gateway!.TakeBatch(member), 48 * 1024))
-            {
-                var batch = new RequestBatch(_clientId, ++_serial, chunk);
-                new OutgoingFrame(_codec.EncodeToSpan(batch)).SendTo(_nodes[member], Self);
-            }
+                Send(member, new RequestBatch(_clientId, ++_serial, chunk));
         }
+        if (_reporter.HasFullReport)
+            SendReports();
     }
+
+    private void SendReports() => _reporter.Flush(_reachability.Reachable - _reachability.Suspected);
+
+    private void Send(int member, object message) => new OutgoingFrame(_codec.EncodeToSpan(message)).SendTo(_nodes[member], Self);
 
     private void ScheduleHedgeCheck()
     {

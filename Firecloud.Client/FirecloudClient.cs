@@ -474,8 +474,9 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     internal Task<OperationResult[]> RunAsync(
         IReadOnlyList<(StoreKey Key, Operation Operation)> operations,
         TimeSpan? timeout,
-        CancellationToken cancellationToken
-    ) => _calls.CallBatchAsync(operations, timeout, cancellationToken);
+        CancellationToken cancellationToken,
+        bool isInternal = false
+    ) => _calls.CallBatchAsync(operations, timeout, cancellationToken, isInternal);
 
     // Closes the client after the application's actor system has terminated.
     private async Task OnSystemTerminatedAsync()

@@ -271,7 +271,7 @@ public static class FirecloudWatches
             while (true)
             {
                 (StoreKey, Operation)[] gets = [.. remaining.Select(k => ((StoreKey)k.Bytes, ClientOperations.Get))];
-                var results = await client.RunAsync(gets, null, stop).ConfigureAwait(false);
+                var results = await client.RunAsync(gets, null, stop, isInternal: true).ConfigureAwait(false);
                 stop.ThrowIfCancellationRequested();
                 if (!client.IsOpen)
                     throw new FirecloudException("The client was closed.");

@@ -76,6 +76,7 @@ internal sealed class HedgedGets(Gateway gateway)
             // Exclude the target of the original get, so that the gateway selects a different member.
             MembersWithoutQuorum = [original.Target];
             TraceParent = original.TraceParent;
+            IsInternal = true;
         }
 
         /// <summary>Gets a value indicating whether the hedged request or the original get has completed.</summary>
@@ -87,8 +88,7 @@ internal sealed class HedgedGets(Gateway gateway)
             if (result.Kind != ResultKind.Done || _original.IsCompleted)
                 // A failed hedged request does not fail the original get, which continues until its own timeout.
                 return;
-            _original.Complete(result);
-            _gateway.Cancel(_original);
+            _gateway.CompleteGet(_original, result);
         }
     }
 }

@@ -40,7 +40,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private readonly FairClientQueue _clientQueue = new(maxBytesPerFlush: 64 << 10, maxQueuedBytes: 32 << 20);
     private readonly StartupRequestBuffer _startupRequests;
     private readonly RequestTraces _traces = new();
-    private readonly OperationMeter _meter = new();
+    private readonly OperationMeter _meter;
     private readonly ReplyQueue _replies;
     private readonly OwnershipTracker _ownership;
     private NodeContext _node;
@@ -54,6 +54,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     public CoordinatorActor(NodeContext node)
     {
         _node = node;
+        _meter = new OperationMeter(node.Counters);
         _startupRequests = new StartupRequestBuffer(NowMs);
         var fastPath = FrameFastPath.For(Context.System);
         _replies = new ReplyQueue(fastPath.HasCapacity, (gateway, batch) =>
@@ -91,7 +92,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         _coordinator.Gateway.RequestCompleted = (PendingRequest pending, in OperationResult result) =>
         {
-            _meter.RecordOperation(pending, result);
+            _meter.Record(pending, result);
             _traces.OnCompleted(pending, result);
         };
         _coordinator.OnTick(NowMs);
@@ -101,7 +102,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     protected override void PostStop()
     {
         foreach (var pending in _startupRequests.TakeDue(hasQuorum: true, NowMs))
-            pending.Complete(OperationResult.Refused(RefusalCode.NotReady, "The node is shutting down. Nothing was written."));
+            Refuse(pending, RefusalCode.NotReady, "The node is shutting down. Nothing was written.");
         _coordinator.Gateway.Close("The node is shutting down.");
     }
 
@@ -128,6 +129,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case ReplicaResponse response:
                 OnResponse(response);
                 break;
+            case RequestReport report:
+                _meter.Record(report);
+                break;
             case FloorQuery query:
                 query.Completion.TrySetResult(_coordinator.Gateway.GetFloor(query.Shard));
                 break;
@@ -136,9 +140,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 break;
             case CancelRequest cancel:
                 if (_startupRequests.Remove(cancel.Pending))
-                    cancel.Pending.Complete(
-                        OperationResult.Refused(RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.")
-                    );
+                    Refuse(cancel.Pending, RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.");
                 _coordinator.Gateway.Cancel(cancel.Pending);
                 break;
             case Tick:
@@ -217,7 +219,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         if (!_coordinator.IsReady)
         {
             var reason = _membershipView?.NotVotingReason ?? "The node is starting.";
-            pending.Complete(OperationResult.Refused(RefusalCode.NotReady, $"{reason} Nothing was written. Try again later."));
+            Refuse(pending, RefusalCode.NotReady, $"{reason} Nothing was written. Try again later.");
         }
         else
         {
@@ -226,6 +228,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _traces.OnSubmitted(pending, activity);
         }
     }
+
+    // Refuses a valid request that was not submitted to the gateway. The request metrics count the refusal.
+    private void Refuse(PendingRequest pending, RefusalCode reason, string message) =>
+        _coordinator.Gateway.Deliver(pending, OperationResult.Refused(reason, message));
 
     private void OnResponse(ReplicaResponse response)
     {
@@ -239,7 +245,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     }
 
     private bool IsClientRequestFrame(Frame frame) =>
-        Codec.PeekKind(frame.Bytes.Span) == MessageKind.Requests && !_node.IsMember(Sender.Path.Address);
+        Codec.PeekKind(frame.Bytes.Span) is MessageKind.Requests or MessageKind.RequestReport
+        && !_node.IsMember(Sender.Path.Address);
 
     private bool ProcessQueuedClientFrames()
     {
@@ -267,6 +274,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 break;
             case RequestBatch batch:
                 OnRequests(batch, sender);
+                break;
+            case RequestReport report:
+                _meter.Record(report);
                 break;
             case ReplyBatch batch when IsSenderMember(batch.From):
                 _coordinator.OnReplies(batch);

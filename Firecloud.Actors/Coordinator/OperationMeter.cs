@@ -2,17 +2,18 @@ using System.Diagnostics;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using HdrHistogram;
 
 namespace Firecloud.Actors.Coordinator;
 
-/// <summary>Counts the operations of a gateway and measures their latency. This type is not thread-safe.</summary>
-internal sealed class OperationMeter
+/// <summary>Records the outcome and latency of client requests. This type is not thread-safe.</summary>
+/// <param name="counters">The node's counters, which receive the total number of requests.</param>
+internal sealed class OperationMeter(NodeCounters counters)
 {
     private const int WindowMs = 10_000;
     private const int SummaryIntervalMs = 1000;
-    private const long MaxLatencyMicros = 600_000_000; // Ten minutes is the longest allowed operation timeout.
 
     private readonly OperationStatistics?[] _statisticsByKind = new OperationStatistics?[
         Enum.GetValues<OperationKind>().Max(k => (int)k) + 1
@@ -21,15 +22,21 @@ internal sealed class OperationMeter
     private long _lastSummaryMs;
     private bool _hasNewSamples;
 
-    public void RecordOperation(PendingRequest request, in OperationResult result)
+    /// <summary>Records a request that the node's own gateway has completed.</summary>
+    public void Record(PendingRequest request, in OperationResult result)
     {
-        var kind = request.Operation.Kind;
-        var statistics = _statisticsByKind[(int)kind] ??= new OperationStatistics($"{kind}");
-        var latency = Stopwatch.GetElapsedTime(request.ReceivedTimestamp);
-        statistics.Window.RecordValue(Math.Clamp((long)latency.TotalMicroseconds, 1, MaxLatencyMicros));
-        statistics.ResultCounts[(int)result.Kind]++;
-        _hasNewSamples = true;
-        NodeTelemetry.RecordOperation(statistics.Kind, result, latency);
+        if (request.CountClientRequests(result) is > 0 and var count)
+        {
+            var latency = Stopwatch.GetElapsedTime(request.ReceivedTimestamp);
+            Record(CompletedRequest.From(request.Operation.Kind, result, latency), count);
+        }
+    }
+
+    /// <summary>Records requests that were measured elsewhere, such as in the gateway of a remote client.</summary>
+    public void Record(RequestReport report)
+    {
+        foreach (var request in report.Requests)
+            Record(request, count: 1);
     }
 
     /// <summary>
@@ -52,12 +59,22 @@ internal sealed class OperationMeter
         return summary;
     }
 
+    private void Record(CompletedRequest request, int count)
+    {
+        var statistics = _statisticsByKind[(int)request.Kind] ??= new OperationStatistics($"{request.Kind}");
+        statistics.Window.RecordValueWithCount(Math.Clamp(request.LatencyMicros, 1, CompletedRequest.MaxLatencyMicros), count);
+        statistics.ResultCounts[(int)request.Result] += count;
+        counters.ClientRequests += count;
+        _hasNewSamples = true;
+        NodeTelemetry.RecordOperation(statistics.Kind, request, count);
+    }
+
     private sealed class OperationStatistics(string kind)
     {
         public string Kind { get; } = kind;
 
         /// <summary>Gets the latency histogram of the current window, in microseconds with two significant digits.</summary>
-        public LongHistogram Window { get; } = new(MaxLatencyMicros, 2);
+        public LongHistogram Window { get; } = new(CompletedRequest.MaxLatencyMicros, 2);
 
         /// <summary>Gets the number of completed operations, indexed by <see cref="ResultKind"/>.</summary>
         public long[] ResultCounts { get; } = new long[Enum.GetValues<ResultKind>().Length + 1];

@@ -287,6 +287,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         {
             ["badFrames"] = counters.BadFrames,
             ["behind"] = counters.RecordsBehind,
+            ["clientRequests"] = counters.ClientRequests,
             ["messagesRefused"] = transport?.MessagesRefused ?? 0,
             ["datagramsDroppedByKernel"] = transport?.KernelDrops ?? -1,
             ["datagramsForged"] = transport?.Forged ?? 0,

@@ -137,7 +137,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
                 _node
                     .Peers[_node.Self]
                     .Coordinator.Tell(
-                        new ReconfigurationRequest(operation, self) { MinFloor = operation.MinFloor },
+                        new ReconfigurationRequest(operation, self) { MinFloor = operation.MinFloor, IsInternal = true },
                         ActorRefs.NoSender
                     );
         }

@@ -24,7 +24,7 @@ internal sealed class ClientRouterActor(
     {
         switch (message is Frame frame ? Codec.PeekKind(frame.Bytes.Span) : 0)
         {
-            case MessageKind.Requests:
+            case MessageKind.Requests or MessageKind.RequestReport:
                 coordinator.Forward(message);
                 break;
             case MessageKind.StatusRequest or MessageKind.ConfigurationRequest:

@@ -186,6 +186,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     public async Task<string> ForceRecoveryAsync(TimeSpan timeout) =>
         (await _supervisor.Ask<AdminReply>(new AdminRequest(AdminCommand.ForceRecovery), timeout)).Message;
 
+    /// <summary>Adds a client request that a server executed as several internal requests to the request metrics.</summary>
+    internal void Report(CompletedRequest request) => _coordinator.Tell(new RequestReport([request]), ActorRefs.NoSender);
+
     /// <summary>Executes a membership command and returns the reply.</summary>
     internal Task<AdminReply> ExecuteMembershipCommandAsync(MemberRequest request, TimeSpan timeout) =>
         _supervisor.Ask<AdminReply>(request, timeout);

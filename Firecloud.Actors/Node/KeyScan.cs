@@ -174,7 +174,9 @@ internal sealed class KeyScan(FirecloudNode node)
     {
         foreach (var chunk in undecided.Chunk(BatchSize))
         {
-            var gets = chunk.Select(key => new PendingCall(key, Operation.Get, node.Settings.RequestTimeoutMs)).ToArray();
+            var gets = chunk
+                .Select(key => new PendingCall(key, Operation.Get, node.Settings.RequestTimeoutMs) { IsInternal = true })
+                .ToArray();
             node.Submit(gets);
             foreach (var get in gets)
             {

@@ -38,7 +38,10 @@ public sealed class NodeCounters
     /// <summary>Gets the number of request batches sent to other members' coordinators.</summary>
     public long RequestsForwarded { get; internal set; }
 
-    /// <summary>Gets the number of requests that were submitted to the local gateway.</summary>
+    /// <summary>Gets the number of completed client requests that were counted on this node, with any outcome.</summary>
+    public long ClientRequests { get; internal set; }
+
+    /// <summary>Gets the number of requests that were submitted to the local gateway, including internal requests.</summary>
     public long RequestsSubmitted { get; internal set; }
 
     /// <summary>Gets the number of keys in the local replica, including tombstones.</summary>
@@ -65,7 +68,7 @@ public sealed class NodeCounters
     public IReadOnlyList<int> DifferingShards { get; internal set; } = [];
 
     /// <summary>
-    /// Gets the statistics of the local gateway for each operation kind. The statistics are updated about once per second.
+    /// Gets the statistics of client requests for each operation kind. The statistics are updated about once per second.
     /// </summary>
     public IReadOnlyList<OperationStatus> Operations { get; internal set; } = [];
 

@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Diagnostics.Metrics;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Actors.Shared;
@@ -17,7 +18,7 @@ public static class NodeTelemetry
     private static readonly Histogram<double> Durations = Meter.CreateHistogram(
         "firecloud.operation.duration",
         "s",
-        "The duration of requests that this node received from Redis clients and in-process clients.",
+        "The duration of client requests, including retries. Each request is counted on one node, whichever protocol it used.",
         advice: new InstrumentAdvice<double>
         {
             HistogramBucketBoundaries = [0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5],
@@ -45,18 +46,19 @@ public static class NodeTelemetry
 
     internal static void RecordSync(TimeSpan duration) => Syncs.Record(duration.TotalSeconds);
 
-    internal static void RecordOperation(string kind, in OperationResult result, TimeSpan duration)
+    internal static void RecordOperation(string kind, CompletedRequest request, int count)
     {
         if (!Durations.Enabled)
             return;
-        var tags = new TagList { { "db.operation.name", kind }, { "firecloud.outcome", GetOutcomeTag(result) } };
-        if (result.Kind == ResultKind.Refused)
-            tags.Add("error.type", $"{result.Reason}");
-        Durations.Record(duration.TotalSeconds, tags);
+        var tags = new TagList { { "db.operation.name", kind }, { "firecloud.outcome", GetOutcomeTag(request.Result) } };
+        if (request.Result == ResultKind.Refused)
+            tags.Add("error.type", request.Reason.ToString());
+        for (var i = 0; i < count; i++)
+            Durations.Record(request.LatencyMicros / 1e6, tags);
     }
 
-    private static string GetOutcomeTag(in OperationResult result) =>
-        result.Kind switch
+    private static string GetOutcomeTag(ResultKind result) =>
+        result switch
         {
             ResultKind.Done => "done",
             ResultKind.Refused => "refused",

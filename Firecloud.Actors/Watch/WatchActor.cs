@@ -121,7 +121,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         if (_hub.KeysToRead.Count > 0)
         {
             var self = Self;
-            PendingRequest[] gets = [.. _hub.KeysToRead.Select(key => new WatchedGet(key, self))];
+            PendingRequest[] gets = [.. _hub.KeysToRead.Select(key => new WatchedGet(key, self) { IsInternal = true })];
             _hub.KeysToRead.Clear();
             _node.Peers[_node.Self].Coordinator.Tell((IReadOnlyList<PendingRequest>)gets, Self);
         }

@@ -40,7 +40,7 @@ internal static class WarmUp
 
     private static Task<OperationResult> SubmitAsync(FirecloudNode node, Key key, Operation operation)
     {
-        var call = new PendingCall(key, operation, TimeoutMs);
+        var call = new PendingCall(key, operation, TimeoutMs) { IsInternal = true };
         node.Submit(call);
         return call.Task;
     }

@@ -87,7 +87,7 @@ public sealed record StoreStatus(
 }
 
 /// <summary>
-/// The statistics for one kind of request. They cover the node's Redis clients and callers inside the node's process.
+/// The statistics for one kind of request. Each client request is counted on exactly one node, whichever protocol it used.
 /// </summary>
 /// <param name="Kind">The name of the operation, such as "Get" or "Put".</param>
 /// <param name="Done">The number of requests completed since the node started.</param>

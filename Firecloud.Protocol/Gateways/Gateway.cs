@@ -145,7 +145,7 @@ internal sealed class Gateway
     {
         if (GetBusyReason() is { } reason)
         {
-            pending.Complete(FailureResults.Busy(reason));
+            Deliver(pending, FailureResults.Busy(reason));
             return;
         }
         if (!pending.TryMarkSent())
@@ -157,7 +157,7 @@ internal sealed class Gateway
         pending.DeadlineMs = _nowMs + pending.TimeoutMs - pending.QueuedMs;
         if (!_pending.TryAdd(pending.Id, pending))
         {
-            pending.Complete(FailureResults.AlreadyInProgress());
+            Deliver(pending, FailureResults.AlreadyInProgress());
             return;
         }
         _pendingBytes += pending.Operation.SizeInBytes;
@@ -167,8 +167,22 @@ internal sealed class Gateway
     /// <summary>Cancels a pending request. The result is unknown if an attempt may already have been applied.</summary>
     public void Cancel(PendingRequest pending)
     {
-        if (_pending.TryGetValue(pending.Id, out var current) && current == pending)
+        if (IsPending(pending))
             Abandon(pending, RefusalCode.Cancelled, "The request was cancelled.");
+    }
+
+    /// <summary>Completes a get with the result of a later get of the same key, unless it has already completed.</summary>
+    public void CompleteGet(PendingRequest get, in OperationResult result)
+    {
+        if (IsPending(get))
+            Finish(get, result);
+    }
+
+    /// <summary>Passes the result of a request that is not pending to <see cref="RequestCompleted"/> and to the caller.</summary>
+    public void Deliver(PendingRequest request, in OperationResult result)
+    {
+        RequestCompleted?.Invoke(request, result);
+        request.Complete(result);
     }
 
     /// <summary>Completes all pending requests as refused or unknown. No requests may be submitted afterwards.</summary>
@@ -457,9 +471,10 @@ internal sealed class Gateway
             _pendingBytes -= pending.Operation.SizeInBytes;
         if (result.Kind == ResultKind.Refused)
             pending.MarkNotApplied();
-        RequestCompleted?.Invoke(pending, result);
-        pending.Complete(result);
+        Deliver(pending, result);
     }
+
+    private bool IsPending(PendingRequest request) => _pending.TryGetValue(request.Id, out var current) && current == request;
 
     private bool IsResponsive(int member) => _responsive.Contains(member);
 

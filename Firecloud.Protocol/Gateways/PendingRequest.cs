@@ -52,6 +52,12 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
         init => _minFloor = new(value);
     }
 
+    /// <summary>
+    /// Gets or sets a value indicating whether Firecloud issued this request for its own purposes. The request metrics exclude
+    /// such requests.
+    /// </summary>
+    internal bool IsInternal { get; set; }
+
     internal RequestId Id { get; set; }
 
     internal int Shard { get; set; }
@@ -105,7 +111,7 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     internal long DeadlineMs { get; set; }
 
     /// <summary>
-    /// Gets or sets the time at which this node received the request, as a
+    /// Gets or sets the time at which the host of the gateway received the request, as a
     /// <see cref="System.Diagnostics.Stopwatch.GetTimestamp"/> value.
     /// </summary>
     internal long ReceivedTimestamp { get; set; }
@@ -117,6 +123,10 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     internal long QueuedMs { get; set; }
 
     internal long RetryAtMs { get; set; }
+
+    /// <summary>Returns the number of client requests that a result completes, which the request metrics then count.</summary>
+    /// <param name="result">The result that is about to be passed to <see cref="Complete"/>.</param>
+    internal virtual int CountClientRequests(in OperationResult result) => IsInternal ? 0 : 1;
 
     /// <summary>Marks the request as sent. The gateway calls this method before it sends the first attempt.</summary>
     /// <returns>False if another thread has already completed the request. In that case, the request must not be sent.</returns>

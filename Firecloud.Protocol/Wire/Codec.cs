@@ -174,6 +174,10 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.Announcements);
                 GatewayCodec.Write(writer, m);
                 break;
+            case RequestReport m:
+                WriteHeader(MessageKind.RequestReport);
+                GatewayCodec.Write(writer, m);
+                break;
             case Heartbeat m:
                 WriteHeader(MessageKind.Heartbeat);
                 NodeCodec.Write(writer, m);
@@ -333,6 +337,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.Requests => GatewayCodec.ReadRequests(ref reader),
             MessageKind.Replies => GatewayCodec.ReadReplies(ref reader),
             MessageKind.Announcements => GatewayCodec.ReadAnnouncements(ref reader),
+            MessageKind.RequestReport => GatewayCodec.ReadReport(ref reader),
             MessageKind.Heartbeat => NodeCodec.ReadHeartbeat(ref reader),
             MessageKind.HeartbeatResponse => NodeCodec.ReadHeartbeatResponse(ref reader),
             MessageKind.StatusRequest => new StatusRequest(),

@@ -3,7 +3,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Encodes and decodes the requests, replies and ballot announcements between gateways and coordinators.</summary>
+/// <summary>Encodes and decodes the messages between gateways and coordinators.</summary>
 internal static class GatewayCodec
 {
     private const byte HasValue = 1;
@@ -84,6 +84,36 @@ internal static class GatewayCodec
         for (var i = 0; i < announcements.Length; i++)
             announcements[i] = new Announcement(reader.ReadShard(), reader.ReadBallot(), reader.ReadVersion());
         return new AnnouncementBatch(from, announcements);
+    }
+
+    public static void Write(ByteWriter writer, RequestReport report)
+    {
+        Invariant.That(report.Requests.Count <= RequestReport.MaxRequests);
+        writer.WriteInt32(report.Requests.Count);
+        foreach (var request in report.Requests)
+        {
+            writer.WriteByte((byte)request.Kind);
+            writer.WriteByte((byte)request.Result);
+            if (request.Result == ResultKind.Refused)
+                writer.WriteByte((byte)request.Reason);
+            writer.WriteInt32(request.LatencyMicros);
+        }
+    }
+
+    public static RequestReport ReadReport(ref ByteReader reader)
+    {
+        var count = reader.ReadCount(3);
+        if (count > RequestReport.MaxRequests)
+            throw new MalformedBytesException($"The report has {count} requests, but the limit is {RequestReport.MaxRequests}.");
+        var requests = new CompletedRequest[count];
+        for (var i = 0; i < requests.Length; i++)
+        {
+            var kind = (OperationKind)reader.ReadEnum((byte)OperationKind.Update);
+            var result = (ResultKind)reader.ReadEnum((byte)ResultKind.Unknown);
+            var reason = result == ResultKind.Refused ? (RefusalCode)reader.ReadEnum((byte)RefusalCode.DiskFull) : default;
+            requests[i] = new CompletedRequest(kind, result, reason, reader.ReadInt32());
+        }
+        return new RequestReport(requests);
     }
 
     private static void Write(ByteWriter writer, Request request)

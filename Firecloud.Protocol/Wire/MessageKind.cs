@@ -174,4 +174,9 @@ internal enum MessageKind : byte
     /// The changes that a node reports to a watcher. See <see cref="Firecloud.Protocol.Messages.WatchResponse"/>.
     /// </summary>
     WatchResponse = 40,
+
+    /// <summary>
+    /// A client's report of its completed requests. See <see cref="Firecloud.Protocol.Messages.RequestReport"/>.
+    /// </summary>
+    RequestReport = 41,
 }

@@ -8,6 +8,7 @@
 // Each claim costs one additional write and expires after ten minutes. A duplicate that arrives after that is treated as a new
 // request.
 using System.Collections.Concurrent;
+using System.Diagnostics;
 using System.IO.Hashing;
 using System.Net;
 using System.Text;
@@ -15,6 +16,7 @@ using Akka.Actor;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
@@ -93,7 +95,7 @@ internal sealed class Kv739Server : IAsyncDisposable
             var result =
                 error is not null ? OperationResult.Refused(RefusalCode.BadRequest, error)
                 : request.IsPut ? await PutAsync(request, reply.From)
-                : await RunAsync(request.Key, Operation.Get);
+                : await RunAsync(new PendingCall(new Key(request.Key), Operation.Get, TimeoutMs));
             var hasResult = result is { Kind: ResultKind.Done, ValueKnown: true } && Kv739Request.CanEncodeValue(result.Value);
             byte[] response = hasResult
                 ? [.. Encoding.ASCII.GetBytes($"OK [{request.Id}] ["), .. result.Value ?? [], (byte)']']
@@ -106,37 +108,50 @@ internal sealed class Kv739Server : IAsyncDisposable
         }
     }
 
+    // The claim and the write are internal requests. The request metrics count them together as one put, and skip a copy of a
+    // request that was already claimed.
     private async Task<OperationResult> PutAsync(Kv739Request request, IPEndPoint client)
     {
+        var start = Stopwatch.GetTimestamp();
+        var (result, isCopy) = await ClaimAndPutAsync(request, client);
+        if (!isCopy)
+            _node.Report(CompletedRequest.From(OperationKind.Put, result, Stopwatch.GetElapsedTime(start)));
+        return result;
+    }
+
+    private async Task<(OperationResult Result, bool IsCopy)> ClaimAndPutAsync(Kv739Request request, IPEndPoint client)
+    {
         if (_claims.Count >= _node.Settings.Kv739MaxIds)
-            return OperationResult.Refused(
-                RefusalCode.Busy,
-                $"The node has reached its limit of {_node.Settings.Kv739MaxIds} tracked kv739 request IDs. Retry later."
-            );
-        var claim = ReservedKeys.Create($"kv739 {client} {request.Id}");
-        var floor = await _node.FloorAsync(new Key(request.Key));
+        {
+            var message = $"The node has reached its limit of {_node.Settings.Kv739MaxIds} tracked kv739 request IDs.";
+            return (OperationResult.Refused(RefusalCode.Busy, $"{message} Retry later."), false);
+        }
+        var (key, claim) = (new Key(request.Key), ReservedKeys.Create($"kv739 {client} {request.Id}"));
+        var floor = await _node.FloorAsync(key);
         var claimOperation = Operation.FromUpdate(CreateClaim, Encoding.ASCII.GetBytes(floor.ToString()), ClaimLifetimeMs) with
         {
             ExpiresFromNow = true,
         };
-        var claimResult = await RunAsync(claim.Bytes, claimOperation);
+        var claimResult = await RunAsync(new PendingCall(claim, claimOperation, TimeoutMs) { IsInternal = true });
         if (claimResult.Kind != ResultKind.Done)
-            return claimResult;
-        if (claimResult.Outcome == Outcome.Applied)
+            return (claimResult, false);
+        var isCopy = claimResult.Outcome != Outcome.Applied;
+        if (!isCopy)
         {
             _claims.Enqueue(_time.MonotonicMs());
         }
         else if (!claimResult.ValueKnown || !RecordVersion.TryParse(Encoding.ASCII.GetString(claimResult.Value ?? []), out floor))
         {
-            return OperationResult.Unknown("The PUT may already have been applied, because its request ID was used before.");
+            const string Message = "The PUT may already have been applied, because its request ID was used before.";
+            return (OperationResult.Unknown(Message), true);
         }
         var id = new RequestId(XxHash3.HashToUInt64(Encoding.ASCII.GetBytes($"kv739 {client}")), request.Id);
-        return await RunAsync(request.Key, Operation.Put(request.Value, returnsOld: true), (id, floor));
+        var put = Operation.Put(request.Value, returnsOld: true);
+        return (await RunAsync(new PendingCall(key, put, TimeoutMs) { RetryOf = (id, floor), IsInternal = true }), isCopy);
     }
 
-    private Task<OperationResult> RunAsync(byte[] key, Operation operation, (RequestId, RecordVersion)? retry = null)
+    private Task<OperationResult> RunAsync(PendingCall call)
     {
-        var call = new PendingCall(new Key(key), operation, TimeoutMs) { RetryOf = retry };
         _node.Submit(call);
         return call.Task;
     }

@@ -87,8 +87,11 @@ internal sealed class NodeMetrics : IDisposable
         AddGauge("firecloud.members.changing", "{change}", "1 if a membership change is in progress, otherwise 0.", s =>
             s.Change is null ? 0 : 1
         );
-        AddGauge("firecloud.requests.pending", "{request}", "The number of client requests in flight on this node.", s =>
-            s.Counters["requestsPending"]
+        AddGauge(
+            "firecloud.requests.pending",
+            "{request}",
+            "The number of requests in flight in this node's gateway. Requests of remote .NET clients are not included.",
+            s => s.Counters["requestsPending"]
         );
         AddCounter(
             "firecloud.ballot.rejections",
@@ -99,8 +102,8 @@ internal sealed class NodeMetrics : IDisposable
         AddCounter(
             "firecloud.requests.accepted",
             "{request}",
-            "The number of requests received from Redis clients and in-process clients.",
-            "requestsSubmitted"
+            "The number of completed client requests, with any outcome. Each request is counted on one node, whichever protocol it used.",
+            "clientRequests"
         );
         AddCounter(
             "firecloud.requests.forwarded",

@@ -472,6 +472,14 @@ internal static class GoldenMessages
             "012800000000000000000700000000000000AC0207000102676F0302676F0701AC020201020304050607080501"
                 + "AA0602676F0401AC020201020304050607080502676F0001AC0202010203040506070805"
         ),
+        (
+            "request report",
+            new RequestReport([
+                new(OperationKind.Get, ResultKind.Done, RefusalCode.None, 300),
+                new(OperationKind.Put, ResultKind.Refused, RefusalCode.DiskFull, 5),
+            ]),
+            "0129 0000000000000000 02 0101AC02 02020705"
+        ),
         ("keys response", new KeysResponse(0, [new Key("ab"), new Key("c")]), "0124 0000000000000000 00020261620163"),
     ];
 

@@ -135,6 +135,15 @@ internal sealed class RandomMessages(Random random)
                 NextBool() ? RandomArray(Key) : null,
                 RandomArray(State)
             ),
+            MessageKind.RequestReport => new RequestReport(
+                RandomArray(() =>
+                {
+                    var result = (ResultKind)random.Next(1, 4);
+                    var reason = result == ResultKind.Refused ? random.GetItems(Enum.GetValues<RefusalCode>()[1..], 1)[0] : 0;
+                    var kind = random.GetItems(Enum.GetValues<OperationKind>(), 1)[0];
+                    return new CompletedRequest(kind, result, reason, random.Next());
+                })
+            ),
             MessageKind.ConfigurationUpdate => new ConfigurationUpdate(ConfigurationRecord()),
             MessageKind.ConfigurationUpdateRequest => new ConfigurationUpdateRequest(Epoch(), (uint)random.Next()),
             MessageKind.MemberRequest => new MemberRequest(

@@ -134,7 +134,7 @@ internal static class RespInfo
             ("members_changing", status.Change is null ? 0 : 1),
             ("shards", status.Shards),
             ("shards_owned", status.Counters.GetValueOrDefault("shardsOwned")),
-            ("requests_accepted", status.Counters.GetValueOrDefault("requestsSubmitted")),
+            ("requests_accepted", status.Counters.GetValueOrDefault("clientRequests")),
         ];
     }
 }

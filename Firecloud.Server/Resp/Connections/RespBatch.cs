@@ -31,6 +31,9 @@ internal sealed class RespRequest : PendingRequest
     private long _delta;
     private bool _isSum;
 
+    // True if this request only resends the increment in Coalesced, and so does not belong to a command itself.
+    private bool _isResend;
+
     /// <param name="batch">The batch that the request belongs to.</param>
     /// <param name="spec">The command that issued the request.</param>
     /// <param name="key">The key to operate on.</param>
@@ -120,19 +123,13 @@ internal sealed class RespRequest : PendingRequest
     /// <inheritdoc/>
     public override void Complete(in OperationResult result)
     {
-        if (
-            _isSum
-            && result.Outcome == Outcome.NotANumber
-            && (result.Value is null || Operation.TryReadNumber(result.Value, out _))
-        )
+        if (HasSumOverflowed(result))
         {
             ResendIndividually();
             return;
         }
         var next = Next;
-        var completedCount = 0;
-        for (var request = this; request is not null; request = request.Coalesced)
-            completedCount++;
+        var completedCount = CountCoalesced();
         var retained = _batch.TryReserve((long)completedCount * (result.Value?.Length ?? 0))
             ? result
             : result with
@@ -149,6 +146,23 @@ internal sealed class RespRequest : PendingRequest
         _batch.OnCompleted(completedCount);
     }
 
+    internal override int CountClientRequests(in OperationResult result) =>
+        HasSumOverflowed(result) ? 0
+        : _isResend ? 1
+        : CountCoalesced();
+
+    // Returns the number of requests that share this request's result, including this request.
+    private int CountCoalesced()
+    {
+        var count = 0;
+        for (var request = this; request is not null; request = request.Coalesced)
+            count++;
+        return count;
+    }
+
+    private bool HasSumOverflowed(in OperationResult result) =>
+        _isSum && result.Outcome == Outcome.NotANumber && (result.Value is null || Operation.TryReadNumber(result.Value, out _));
+
     // Resends coalesced increments individually after their sum caused an overflow.
     private void ResendIndividually()
     {
@@ -162,6 +176,7 @@ internal sealed class RespRequest : PendingRequest
                 Coalesced = request,
                 Next = next,
                 _delta = 0,
+                _isResend = true,
             };
             count++;
         }
