@@ -272,7 +272,7 @@ public static class FirecloudWatches
             {
                 // A node reports the key of a lock only to a watch of that lock, which must be able to read the key.
                 var gets = Array.ConvertAll(remaining, k => (new StoreKey(k.Bytes) { AllowsLock = true }, ClientOperations.Get));
-                var results = await client.RunAsync(gets, null, stop).ConfigureAwait(false);
+                var results = await client.RunAsync(gets, null, stop, isInternal: true).ConfigureAwait(false);
                 stop.ThrowIfCancellationRequested();
                 if (!client.IsOpen)
                     throw new FirecloudException("The client was closed.");
