@@ -9,8 +9,8 @@ namespace Firecloud.Client;
 /// the call is cancelled or the client closes. This class is thread-safe.
 /// </summary>
 /// <param name="connection">The connection that executes the calls.</param>
-/// <param name="options">The client options, which supply the default timeout.</param>
-internal sealed class CallDispatcher(IClusterConnection connection, FirecloudClientOptions options)
+/// <param name="log">The log that observes each result.</param>
+internal sealed class CallDispatcher(IClusterConnection connection, ClientLog log)
 {
     private readonly ConcurrentDictionary<PendingRequest, bool> _inFlightCalls = [];
     private volatile bool _closed;
@@ -33,17 +33,14 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
     }
 
     /// <summary>Submits independent operations as one batch, and returns their results in the order of the input.</summary>
-    public async Task<OperationResult[]> CallBatchAsync(
+    public async Task<OperationResult[]> RunBatchAsync(
         IReadOnlyList<(StoreKey Key, Operation Operation)> operations,
-        TimeSpan? timeout,
+        TimeSpan timeout,
         CancellationToken cancellationToken
     )
     {
-        var timeoutMs = GetTimeoutMs(timeout);
         var calls = operations
-            .Select(o =>
-                o.Key.Bytes is { Length: > 0 } ? RegisterCall(o.Key, o.Operation, ResultConverter.Identity, timeoutMs) : null
-            )
+            .Select(o => o.Key.Bytes is { Length: > 0 } ? RegisterCall(o.Key, o.Operation, r => r, timeout, null) : null)
             .ToArray();
         PendingRequest[] sent = [.. calls.OfType<PendingRequest>()];
         if (GetEarlyRefusal(cancellationToken) is { } refusal)
@@ -59,27 +56,38 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
         return results;
     }
 
-    /// <summary>Submits one operation and converts its result.</summary>
-    /// <remarks>The method is not async, so that no state machine is allocated for a call without a cancellation token.</remarks>
-    public ValueTask<T> CallAsync<T>(
+    /// <summary>Submits one operation. The task never faults, because the result describes any failure.</summary>
+    public Task<OperationResult> RunAsync(StoreKey key, Operation operation, TimeSpan timeout, CancellationToken cancellationToken) =>
+        key.Bytes is { Length: > 0 }
+            ? SubmitAsync(RegisterCall(key, operation, r => r, timeout, null), cancellationToken)
+            : Task.FromResult(EmptyKeyResult);
+
+    /// <summary>Submits one operation and converts its result. The task faults if the operation fails.</summary>
+    public Task<T> CallAsync<T>(
         StoreKey key,
         Operation operation,
         Func<OperationResult, T> convert,
-        TimeSpan? timeout,
+        TimeSpan timeout,
         CancellationToken cancellationToken
-    )
+    ) => SubmitAsync(RegisterCall(key, operation, convert, timeout, cancellationToken), cancellationToken);
+
+    /// <summary>Stops tracking a call that has completed.</summary>
+    public void OnCompleted(ClientCall call, in OperationResult result)
     {
-        var timeoutMs = GetTimeoutMs(timeout);
-        if (key.Bytes is not { Length: > 0 })
-            return new ValueTask<T>(convert(EmptyKeyResult));
-        var call = RegisterCall(key, operation, convert, timeoutMs);
+        _inFlightCalls.TryRemove(call, out _);
+        log.OnResult(result);
+    }
+
+    // The method is not async, so that no state machine is allocated for a call without a cancellation token.
+    private Task<T> SubmitAsync<T>(ClientCall<T> call, CancellationToken cancellationToken)
+    {
         var (isInstrumented, activity) = ClientTelemetry.IsEnabled ? (true, ClientTelemetry.StartActivity(call)) : (false, null);
         if (GetEarlyRefusal(cancellationToken) is { } refusal)
             call.Complete(refusal);
         else
             connection.Submit(call);
         var resultTask = cancellationToken.CanBeCanceled ? WaitWithCancellationAsync(call, cancellationToken) : call.Task;
-        return new ValueTask<T>(isInstrumented ? ClientTelemetry.RecordAsync(call, resultTask, activity) : resultTask);
+        return isInstrumented ? ClientTelemetry.RecordAsync(call, resultTask, activity) : resultTask;
     }
 
     private async Task<T> WaitWithCancellationAsync<T>(ClientCall<T> call, CancellationToken cancellationToken)
@@ -90,9 +98,18 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
 
     // Adds a call to the set of in-flight calls. The caller must check whether the dispatcher is closed only after this method
     // returns. A call that races with closing is then completed by either the caller or AbortAll.
-    private ClientCall<T> RegisterCall<T>(StoreKey key, Operation operation, Func<OperationResult, T> convert, int timeoutMs)
+    private ClientCall<T> RegisterCall<T>(
+        StoreKey key,
+        Operation operation,
+        Func<OperationResult, T> convert,
+        TimeSpan timeout,
+        CancellationToken? throwingToken
+    )
     {
-        var call = new ClientCall<T>(new Key(key.Bytes), operation, timeoutMs, convert, _inFlightCalls);
+        // A node in this process keeps the arrays that it receives, so it must not receive arrays that the caller may reuse.
+        if (connection is LocalConnection)
+            (key, operation) = (key.Bytes.ToArray(), operation.Value is { } value ? operation with { Value = [.. value] } : operation);
+        var call = new ClientCall<T>(new Key(key.Bytes), operation, (int)timeout.TotalMilliseconds, convert, throwingToken, this);
         _inFlightCalls.TryAdd(call, true);
         return call;
     }
@@ -108,12 +125,4 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
 
     private static OperationResult EmptyKeyResult { get; } =
         OperationResult.Refused(RefusalCode.BadRequest, "The key is empty. A key must have at least one byte.");
-
-    private int GetTimeoutMs(TimeSpan? timeout) =>
-        (int)
-            (
-                timeout is null
-                    ? options.OperationTimeout
-                    : FirecloudClientOptions.ValidateTimeout(timeout.Value, nameof(timeout))
-            ).TotalMilliseconds;
 }

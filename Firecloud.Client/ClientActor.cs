@@ -29,6 +29,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private readonly string _systemName;
     private readonly TaskCompletionSource _connected;
     private readonly Action<Membership> _publish;
+    private readonly ClientLog _log;
     private readonly GatewayLimits _limits;
     private readonly TimeProvider _time = Context.System.Time();
     private readonly ulong _clientId = RandomId.Next();
@@ -58,10 +59,11 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         string systemName,
         GatewayLimits limits,
         TaskCompletionSource connected,
-        Action<Membership> publish
+        Action<Membership> publish,
+        ClientLog log
     )
     {
-        (_seeds, _systemName, _limits, _connected, _publish) = (seeds, systemName, limits, connected, publish);
+        (_seeds, _systemName, _limits, _connected, _publish, _log) = (seeds, systemName, limits, connected, publish, log);
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -335,6 +337,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             ServingMembers.IsEmpty ? _reachability.Reachable : ServingMembers,
             _reachability.Suspected | _warmingUp
         );
+        _log.OnReachability(_configuration!.Members, _reachability.Reachable);
         _publish(Membership.From(MembersByHealth().Select(m => _configuration!.Members[m]), _sizeLimits));
     }
 

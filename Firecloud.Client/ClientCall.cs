@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 
@@ -64,23 +63,38 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
 /// <param name="convert">
 /// A function that converts the gateway's result to the caller's result type. The function must not throw.
 /// </param>
-/// <param name="inFlightCalls">The client's set of in-flight calls, from which the call removes itself when it completes.</param>
+/// <param name="throwingToken">
+/// The caller's cancellation token if a failure must fault the task, or null if failures are converted like other results.
+/// </param>
+/// <param name="dispatcher">The dispatcher that tracks the call.</param>
 internal sealed class ClientCall<T>(
     Key key,
     Operation operation,
     int timeoutMs,
     Func<OperationResult, T> convert,
-    ConcurrentDictionary<PendingRequest, bool> inFlightCalls
+    CancellationToken? throwingToken,
+    CallDispatcher dispatcher
 ) : ClientCall(key, operation, timeoutMs)
 {
     private readonly TaskCompletionSource<T> _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>Gets a task that completes with the result of the call. The task never faults.</summary>
+    /// <summary>Gets a task that completes with the result of the call.</summary>
     public Task<T> Task => _completion.Task;
 
     protected override void SetResult(in OperationResult result)
     {
-        inFlightCalls.TryRemove(this, out _);
-        _completion.SetResult(convert(result));
+        dispatcher.OnCompleted(this, result);
+        switch (throwingToken is { } token ? ResultConverter.GetException(result, token) : null)
+        {
+            case null:
+                _completion.SetResult(convert(result));
+                break;
+            case OperationCanceledException cancelled:
+                _completion.SetCanceled(cancelled.CancellationToken);
+                break;
+            case var failure:
+                _completion.SetException(failure);
+                break;
+        }
     }
 }

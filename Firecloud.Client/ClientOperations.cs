@@ -8,6 +8,9 @@ internal static class ClientOperations
     /// <summary>Reads the value and the expiration of a key.</summary>
     public static readonly Operation Get = Operation.Get with { ReturnsExpiry = true };
 
+    /// <summary>Deletes a key. Unlike an unconditional delete, the operation reports whether the key existed.</summary>
+    public static readonly Operation Delete = Operation.FromUpdate(new Update { Change = UpdateChange.Delete });
+
     /// <summary>Resets the sliding expiration of a key, and reads the value and the new expiration.</summary>
     public static readonly Operation Renew = Operation.FromUpdate(
         new Update
@@ -22,25 +25,44 @@ internal static class ClientOperations
     };
 
     /// <summary>Creates an operation that sets the value and the expiration of a key.</summary>
-    public static Operation CreatePut(StoreValue value, Expiry expires) =>
-        expires.KeepsExisting
-            ? CreateConditionalSet(UpdateCondition.None, value, expires)
-            : expires.ApplyTo(Operation.Put(value.Bytes ?? []));
+    public static Operation CreatePut(StoreValue value, Expiry expiry) =>
+        expiry == Expiry.Keep
+            ? CreateConditional(UpdateCondition.None, value, expiry)
+            : expiry.ApplyTo(Operation.Put(value.RequireBytes()));
 
-    /// <summary>Creates an operation that sets the value and the expiration of a key if a condition holds.</summary>
-    public static Operation CreateConditionalSet(UpdateCondition condition, StoreValue value, Expiry expires) =>
-        expires.ApplyTo(
-            Operation.FromUpdate(
-                new Update
-                {
-                    If = condition,
-                    Change = UpdateChange.Set,
-                    Expiry = expires.Rule,
-                },
-                value.Bytes ?? []
-            ) with
-            {
-                ReturnsExpiry = true,
-            }
-        );
+    public static Operation CreateCompareAndSet(EntryVersion expected, StoreValue value, Expiry expiry) =>
+        CreateConditional(UpdateCondition.VersionEquals, value, expiry) with { ExpectedVersion = expected.Value };
+
+    public static Operation CreateCompareAndSet(StoreValue expected, StoreValue value, Expiry expiry) =>
+        CreateConditional(UpdateCondition.ValueEquals, value, expiry) with { Expected = expected.RequireBytes() };
+
+    public static Operation CreateCompareAndDelete(EntryVersion expected) =>
+        // An update would report a failed condition for an absent key, although an absent key is what the caller expects.
+        expected.IsNone
+            ? Operation.CompareAndSet(RecordVersion.None, null)
+            : CreateConditional(UpdateCondition.VersionEquals, default(StoreValue?), default) with { ExpectedVersion = expected.Value };
+
+    public static Operation CreateCompareAndDelete(StoreValue expected) =>
+        CreateConditional(UpdateCondition.ValueEquals, default(StoreValue?), default) with { Expected = expected.RequireBytes() };
+
+    /// <summary>Creates an operation that changes the given fields of a hash.</summary>
+    public static Operation CreateHashChange(UpdateChange change, IEnumerable<KeyValuePair<StoreKey, StoreValue>> fields)
+    {
+        ArgumentNullException.ThrowIfNull(fields);
+        var encoded = fields.Select(f => (f.Key.Bytes ?? [], f.Value.RequireBytes())).ToList();
+        return encoded.Count > 0
+            ? Operation.FromUpdate(new Update { Change = change }, HashValue.Encode(encoded))
+            : throw new ArgumentException("The collection of fields is empty. Specify at least one field.", nameof(fields));
+    }
+
+    private static Operation CreateConditional(UpdateCondition condition, StoreValue? value, Expiry expiry)
+    {
+        var update = new Update
+        {
+            If = condition,
+            Change = value is null ? UpdateChange.Delete : UpdateChange.Set,
+            Expiry = expiry.Rule,
+        };
+        return expiry.ApplyTo(Operation.FromUpdate(update, value?.RequireBytes()) with { ReturnsExpiry = true });
+    }
 }

@@ -29,7 +29,7 @@ internal static class ClientSystem
                 akka.loglevel = ERROR
                 akka.stdout-loglevel = ERROR
                 akka.stdout-logger-class = "Firecloud.Transport.Logs.AkkaErrorLog, Firecloud.Transport"
-                {{(options.Log is null ? "" : "akka.loggers = []")}}
+                {{(options.LoggerFactory is null ? "" : "akka.loggers = []")}}
                 akka.coordinated-shutdown.run-by-clr-shutdown-hook = off
                 akka.remote.firecloud-udp.allow-insecure = {{(options.AllowInsecure ? "on" : "off")}}
                 akka.remote.firecloud-udp.fast-path = {{(options.FastPath ? "on" : "off")}}
@@ -44,7 +44,7 @@ internal static class ClientSystem
         }
         catch (ConfigurationException e)
         {
-            throw new FirecloudException(e.Message, e);
+            throw new FirecloudRefusedException(RefusalReason.InvalidRequest, e.Message, e);
         }
     }
 
@@ -53,12 +53,12 @@ internal static class ClientSystem
     /// </summary>
     /// <param name="node">The node whose route determines the local address.</param>
     /// <param name="config">The configuration returned by <see cref="BuildConfig"/>.</param>
-    /// <param name="log">A callback that receives errors, or null to write errors to standard error.</param>
+    /// <param name="log">The log that receives errors, or null to write errors to standard error.</param>
     /// <exception cref="NoRouteException">The node's host name cannot be resolved, or there is no route to the node.</exception>
     /// <exception cref="FirecloudException">
     /// The actor system cannot start, for example because a native library is missing.
     /// </exception>
-    public static ActorSystem Create(Member node, Config config, Action<string, Exception?>? log)
+    public static ActorSystem Create(Member node, Config config, ClientLog? log)
     {
         var address = ConfigurationFactory.ParseString($"akka.remote.firecloud-udp.hostname = \"{GetLocalAddress(node)}\"");
         try
@@ -70,16 +70,16 @@ internal static class ClientSystem
         }
         catch (Exception e)
         {
-            throw new FirecloudException($"The client cannot start: {e.GetBaseException().Message}", e);
+            throw new FirecloudRefusedException($"The client cannot start: {e.GetBaseException().Message}", e);
         }
     }
 
-    private sealed class ErrorLogActor(Action<string, Exception?> log) : UntypedActor
+    private sealed class ErrorLogActor(ClientLog log) : UntypedActor
     {
         protected override void OnReceive(object message)
         {
             if (message is Error error)
-                log($"{error.Message}", error.Cause);
+                log.Error($"{error.Message}", error.Cause);
         }
     }
 

@@ -58,7 +58,7 @@ public static class ClientTelemetry
         using var ends = activity;
         activity?.SetTag("db.system.name", System).SetTag("db.operation.name", name);
         var start = Stopwatch.GetTimestamp();
-        var result = await resultTask.ConfigureAwait(false);
+        await ((Task)resultTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         var error = call.Kind switch
         {
             ResultKind.Done => null,
@@ -72,6 +72,6 @@ public static class ClientTelemetry
             activity?.SetTag("error.type", error).SetStatus(ActivityStatusCode.Error);
         }
         Duration.Record(Stopwatch.GetElapsedTime(start).TotalSeconds, tags);
-        return result;
+        return await resultTask.ConfigureAwait(false);
     }
 }

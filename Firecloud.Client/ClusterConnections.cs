@@ -52,9 +52,10 @@ internal sealed class RemoteConnection : IClusterConnection
         var limits = FirecloudClientOptions.GatewayLimits with { QuorumGraceMs = (int)options.QuorumGrace.TotalMilliseconds };
         _membership = Membership.From(nodes);
         Action<Membership> publish = membership => _membership = membership;
+        var log = new ClientLog(options.LoggerFactory);
         _actor = system.ActorOf(
             Props
-                .Create(() => new ClientActor(nodes, options.NodeSystemName, limits, _connected, publish))
+                .Create(() => new ClientActor(nodes, options.NodeSystemName, limits, _connected, publish, log))
                 .WithDispatcher(FrameFastPath.InlineDispatcherId)
         );
     }
@@ -83,8 +84,9 @@ internal sealed class RemoteConnection : IClusterConnection
         }
     }
 
-    public static FirecloudException CreateConnectTimeoutError(IReadOnlyList<Member> nodes, TimeSpan timeout) =>
+    public static FirecloudRefusedException CreateConnectTimeoutError(IReadOnlyList<Member> nodes, TimeSpan timeout) =>
         new(
+            RefusalReason.TimedOut,
             $"None of the nodes {string.Join(", ", nodes)} responded within {timeout.TotalMilliseconds:0} ms. "
                 + "Check that the nodes are running, that the addresses match the nodes' settings exactly, that UDP traffic is not blocked, and that the client uses the correct secret."
         );

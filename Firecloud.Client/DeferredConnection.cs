@@ -81,7 +81,7 @@ internal sealed class DeferredConnection : IClusterConnection
         catch (TimeoutException e)
         {
             throw _lastError is { } lastError
-                ? new FirecloudException(lastError.Message, e)
+                ? new FirecloudRefusedException(lastError.Message, e)
                 : RemoteConnection.CreateConnectTimeoutError(_nodes, timeout);
         }
         await connection.WaitUntilConnectedAsync(timeout, cancellationToken).ConfigureAwait(false);
@@ -134,7 +134,7 @@ internal sealed class DeferredConnection : IClusterConnection
             try
             {
                 var connection = new RemoteConnection(
-                    ClientSystem.Create(_nodes[attempt % _nodes.Count], _config, _options.Log),
+                    ClientSystem.Create(_nodes[attempt % _nodes.Count], _config, _options.LoggerFactory is { } factory ? new ClientLog(factory) : null),
                     _nodes,
                     _options
                 );

@@ -3,54 +3,89 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Client;
 
 /// <summary>Specifies when a value expires.</summary>
+/// <remarks>
+/// The default value specifies nothing. A put then stores a value that never expires. Every operation that depends on the
+/// existing value, such as a compare-and-set, an update or an increment, then keeps the existing expiration.
+/// </remarks>
 public readonly record struct Expiry
 {
-    // The expiration time in milliseconds since the Unix epoch, or a duration in milliseconds for a relative expiration. The
-    // value 0 means no expiration.
-    private readonly long _ms;
+    private readonly Kind _kind;
+    private readonly long _ms; // A duration, or the time since the Unix epoch for an absolute expiration.
 
-    private Expiry(long ms, bool isFromNow, bool keepsExisting) =>
-        (_ms, IsFromNow, KeepsExisting) = (ms, isFromNow, keepsExisting);
+    private Expiry(Kind kind, long ms = 0) => (_kind, _ms) = (kind, ms);
 
-    /// <summary>
-    /// Creates a sliding expiration. The value expires when the given time has passed since the value was written or last read
-    /// with <see cref="FirecloudClient.GetAndRenewAsync"/>. Node failures can delay the expiration, but never make the value
-    /// expire early.
-    /// </summary>
-    public static Expiry Sliding(TimeSpan time) => After(time) with { IsLease = true };
+    private enum Kind
+    {
+        Default,
+        Never,
+        Keep,
+        At,
+        After,
+        Sliding,
+    }
 
-    /// <summary>Gets an expiration that means the value never expires. This is the default.</summary>
-    public static Expiry Never => default;
+    /// <summary>Gets the expiration of a value that never expires.</summary>
+    public static Expiry Never { get; } = new(Kind.Never);
 
-    /// <summary>Gets an expiration that makes the new value keep the expiration of the value that it replaces.</summary>
-    public static Expiry Same { get; } = new(0, false, keepsExisting: true);
+    /// <summary>Gets the expiration that makes the new value keep the expiration of the value that it replaces.</summary>
+    public static Expiry Keep { get; } = new(Kind.Keep);
 
-    internal bool KeepsExisting { get; }
-
-    private bool IsFromNow { get; }
-
-    private bool IsLease { get; init; }
-
-    /// <summary>
-    /// Creates an expiration that is a duration after the write, measured from when the key's owner node processes the write. The
-    /// duration has millisecond precision. With a duration below 1 ms, the value expires immediately.
-    /// </summary>
-    public static Expiry After(TimeSpan time) =>
-        time.TotalMilliseconds < 1
-            ? At(DateTimeOffset.UnixEpoch)
-            : new((long)time.TotalMilliseconds, isFromNow: true, keepsExisting: false);
-
-    /// <summary>
-    /// Creates an expiration at an absolute time, measured by the clock of the node that owns the key. With a time in the past,
-    /// the value expires immediately.
-    /// </summary>
-    public static Expiry At(DateTimeOffset time) => new(Math.Max(1, time.ToUnixTimeMilliseconds()), false, false);
-
+    /// <summary>Gets the rule for an operation that keeps the existing expiration by default.</summary>
     internal ExpiryRule Rule =>
-        KeepsExisting ? ExpiryRule.Keep
-        : _ms == 0 ? ExpiryRule.None
-        : ExpiryRule.At;
+        _kind switch
+        {
+            Kind.Default or Kind.Keep => ExpiryRule.Keep,
+            Kind.Never => ExpiryRule.None,
+            _ => ExpiryRule.At,
+        };
+
+    /// <summary>Creates an expiration that is a duration after the cluster applies the write.</summary>
+    /// <param name="duration">
+    /// A positive duration, which is rounded up to whole milliseconds. <see cref="Timeout.InfiniteTimeSpan"/> and
+    /// <see cref="TimeSpan.MaxValue"/> mean <see cref="Never"/>.
+    /// </param>
+    /// <exception cref="ArgumentOutOfRangeException">The duration is zero or negative.</exception>
+    public static Expiry After(TimeSpan duration) => FromDuration(Kind.After, duration);
+
+    /// <summary>
+    /// Creates a sliding expiration. The value expires when the duration has passed since the expiration was set or the value was
+    /// last read with <see cref="IFirecloudClient.GetAndRenewAsync"/>. Node failures can delay the expiration, but never make the
+    /// value expire early.
+    /// </summary>
+    /// <exception cref="ArgumentOutOfRangeException">The duration is zero, negative or longer than 366 days.</exception>
+    /// <inheritdoc cref="After" path="/param"/>
+    public static Expiry Sliding(TimeSpan duration) =>
+        FromDuration(Kind.Sliding, duration) is { _ms: <= Operation.MaxLeaseMs } expiry
+            ? expiry
+            : throw new ArgumentOutOfRangeException(nameof(duration), duration, "A sliding expiration must not exceed 366 days.");
+
+    /// <summary>Creates an expiration at an absolute time, measured by the clock of the node that owns the key.</summary>
+    /// <param name="time">
+    /// The expiration time. With a time in the past, the value expires immediately. <see cref="DateTimeOffset.MaxValue"/> means
+    /// <see cref="Never"/>.
+    /// </param>
+    /// <exception cref="ArgumentOutOfRangeException">The time is before 1970, as an uninitialized time is.</exception>
+    public static Expiry At(DateTimeOffset time)
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThan(time, DateTimeOffset.UnixEpoch);
+        return time == DateTimeOffset.MaxValue ? Never : new Expiry(Kind.At, Math.Max(1, time.ToUnixTimeMilliseconds()));
+    }
+
+    /// <summary>Returns a description of the expiration, such as "After 00:05:00".</summary>
+    public override string ToString() =>
+        _ms == 0 ? $"{_kind}"
+        : _kind == Kind.At ? $"At {DateTimeOffset.FromUnixTimeMilliseconds(_ms):O}"
+        : $"{_kind} {TimeSpan.FromMilliseconds((double)_ms)}";
 
     internal Operation ApplyTo(Operation operation) =>
-        _ms == 0 ? operation : operation with { ExpiresAt = _ms, ExpiresFromNow = IsFromNow, IsLease = IsLease };
+        _ms == 0 ? operation : operation with { ExpiresAt = _ms, ExpiresFromNow = _kind != Kind.At, IsLease = _kind == Kind.Sliding };
+
+    private static Expiry FromDuration(Kind kind, TimeSpan duration) =>
+        duration == Timeout.InfiniteTimeSpan || duration == TimeSpan.MaxValue ? Never
+        : duration > TimeSpan.Zero ? new Expiry(kind, (long)Math.Ceiling(duration.TotalMilliseconds))
+        : throw new ArgumentOutOfRangeException(
+            nameof(duration),
+            duration,
+            "The duration must be positive. Use Expiry.Never for a value that does not expire, or delete the key."
+        );
 }

@@ -12,21 +12,35 @@ namespace Firecloud.Client;
 /// A client of Firecloud, a linearizable replicated key-value store. The client is thread-safe. Create one instance and reuse it
 /// for the lifetime of the application.
 /// </summary>
-/// <remarks>
-/// The client automatically retries each operation at other nodes until the operation's timeout expires. An operation takes
-/// effect at most once, regardless of retries.
-/// </remarks>
-public sealed class FirecloudClient : IAsyncDisposable, IDisposable
+/// <remarks>See <see cref="IFirecloudClient"/> for the guarantees of the operations and the ways in which they fail.</remarks>
+/// <example>
+/// <code>
+/// await using var store = await FirecloudClient.ConnectAsync("localhost:8808");
+/// await store.PutAsync("greeting", "hello");
+/// Console.WriteLine((await store.GetAsync("greeting"))?.Text);
+/// </code>
+/// </example>
+public sealed partial class FirecloudClient : IFirecloudClient
 {
     private readonly IClusterConnection _connection;
     private readonly FirecloudClientOptions _options;
     private readonly CallDispatcher _calls;
+    private readonly TimeSpan _timeout;
+    private readonly bool _isView; // True if WithTimeout created this instance, which then does not own the connection.
 
     private FirecloudClient(IClusterConnection connection, FirecloudClientOptions options)
     {
-        (_connection, _options) = (connection, options);
-        _calls = new CallDispatcher(connection, options);
+        (_connection, _options, _timeout) = (connection, options, options.OperationTimeout);
+        Log = new ClientLog(options.LoggerFactory);
+        _calls = new CallDispatcher(connection, Log);
         Nodes = new NodeCalls(connection, options);
+        Watches = new SharedWatches(Nodes);
+    }
+
+    private FirecloudClient(FirecloudClient owner, TimeSpan timeout)
+    {
+        (_connection, _options, _calls, _timeout, _isView) = (owner._connection, owner._options, owner._calls, timeout, true);
+        (Log, Nodes, Watches, Time) = (owner.Log, owner.Nodes, owner.Watches, owner.Time);
     }
 
     /// <summary>
@@ -45,7 +59,28 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// <summary>Gets or sets the clock that locks, watches, backups and the cache use. Tests replace the clock.</summary>
     internal TimeProvider Time { get; set; } = TimeProvider.System;
 
-    internal SharedWatches Watches => LazyInitializer.EnsureInitialized(ref field, () => new SharedWatches(Nodes));
+    internal SharedWatches Watches { get; }
+
+    internal ClientLog Log { get; }
+
+    /// <summary>
+    /// Creates a client that connects in the background. The nodes do not need to be running yet, because each operation waits
+    /// for the connection until its timeout expires.
+    /// </summary>
+    /// <param name="connectionString">
+    /// A comma-separated list of one or more node addresses (host:port), followed by optional settings, for example
+    /// <c>db1:8808,db2:8808,secret=file:/run/secret,operationTimeout=2s</c>. The settings are <c>secret</c>,
+    /// <c>allowInsecure</c>, <c>nodeSystemName</c>, and the durations <c>operationTimeout</c>, <c>connectTimeout</c> and
+    /// <c>quorumGrace</c>, which take the unit <c>ms</c> or <c>s</c>. The client discovers the remaining nodes automatically.
+    /// </param>
+    /// <param name="options">The client options, or null to use the defaults. The connection string overrides them.</param>
+    /// <exception cref="ArgumentException">The connection string is null, has no address or is malformed.</exception>
+    /// <exception cref="FirecloudRefusedException">The secret is invalid or cannot be read.</exception>
+    public static FirecloudClient Create(string connectionString, FirecloudClientOptions? options = null)
+    {
+        var parsed = ConnectionString.Parse(connectionString, options);
+        return Create(parsed.Nodes, parsed.Options);
+    }
 
     /// <summary>
     /// Creates a client that connects in the background. The nodes do not need to be running yet, because each operation waits
@@ -55,10 +90,11 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// The addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically.
     /// </param>
     /// <param name="options">The client options, or null to use the defaults.</param>
-    /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
+    /// <exception cref="FirecloudRefusedException">The secret is invalid or cannot be read.</exception>
     /// <exception cref="ArgumentException">The list of nodes is empty, or an address is not of the form host:port.</exception>
     public static FirecloudClient Create(IReadOnlyList<string> nodes, FirecloudClientOptions? options = null)
     {
+        ArgumentNullException.ThrowIfNull(nodes);
         options ??= new FirecloudClientOptions();
         return new FirecloudClient(
             new DeferredConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System),
@@ -76,15 +112,27 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         _ = FirecloudClientOptions.ValidateTimeout(operationTimeout, nameof(FirecloudClientOptions.OperationTimeout));
     }
 
-    /// <summary>Creates a client with the default options and waits until a node has responded.</summary>
-    /// <param name="nodes">
-    /// The addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically.
+    /// <summary>Creates a client and waits until a node has responded.</summary>
+    /// <param name="connectionString">
+    /// One or more node addresses and optional settings, for example <c>db1:8808,db2:8808,operationTimeout=2s</c>. See
+    /// <see cref="Create(string, FirecloudClientOptions)"/> for the format.
     /// </param>
-    /// <exception cref="FirecloudException">
-    /// No node responded within <see cref="FirecloudClientOptions.ConnectTimeout"/>.
+    /// <param name="options">The client options, or null to use the defaults. The connection string overrides them.</param>
+    /// <param name="cancellationToken">A token that cancels the connection attempt.</param>
+    /// <exception cref="ArgumentException">The connection string is null, has no address or is malformed.</exception>
+    /// <exception cref="FirecloudRefusedException">
+    /// No node responded within <see cref="FirecloudClientOptions.ConnectTimeout"/>, or the secret is invalid.
     /// </exception>
-    /// <exception cref="ArgumentException">The list of nodes is empty, or an address is not of the form host:port.</exception>
-    public static Task<FirecloudClient> ConnectAsync(params string[] nodes) => ConnectAsync(nodes, new FirecloudClientOptions());
+    /// <exception cref="OperationCanceledException">The connection attempt was cancelled.</exception>
+    public static Task<FirecloudClient> ConnectAsync(
+        string connectionString,
+        FirecloudClientOptions? options = null,
+        CancellationToken cancellationToken = default
+    )
+    {
+        var parsed = ConnectionString.Parse(connectionString, options);
+        return ConnectAsync(parsed.Nodes, parsed.Options, cancellationToken);
+    }
 
     /// <summary>Creates a client and waits until a node has responded.</summary>
     /// <param name="nodes">
@@ -92,18 +140,19 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// </param>
     /// <param name="options">The client options, such as timeouts and the secret.</param>
     /// <param name="cancellationToken">A token that cancels the connection attempt.</param>
-    /// <exception cref="FirecloudException">
+    /// <exception cref="FirecloudRefusedException">
     /// No node responded within <see cref="FirecloudClientOptions.ConnectTimeout"/>, the secret is invalid, or a required native
     /// library is missing.
     /// </exception>
     /// <exception cref="ArgumentException">The list of nodes is empty, or an address is not of the form host:port.</exception>
     public static async Task<FirecloudClient> ConnectAsync(
         IReadOnlyList<string> nodes,
-        FirecloudClientOptions options,
+        FirecloudClientOptions? options = null,
         CancellationToken cancellationToken = default
     )
     {
-        var client = Create(nodes, options);
+        cancellationToken.ThrowIfCancellationRequested();
+        var client = Create(nodes, options ??= new FirecloudClientOptions());
         try
         {
             await client._connection.WaitUntilConnectedAsync(options.ConnectTimeout, cancellationToken).ConfigureAwait(false);
@@ -120,12 +169,13 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// Creates a client with the default options for an application that has an actor system. If no addresses are given, the
     /// client uses the node that runs in the actor system. The client is closed when the actor system terminates.
     /// </summary>
+    /// <inheritdoc cref="For(ActorSystem, FirecloudClientOptions, string[])" path="/param|/exception"/>
     public static FirecloudClient For(ActorSystem system, params string[] nodes) =>
         For(system, new FirecloudClientOptions(), nodes);
 
     /// <summary>
     /// Creates a client for an application that has an actor system. The actor system's configuration is never changed, and the
-    /// client is closed when the actor system terminates.   If no addresses are given, the client uses the node that runs in the
+    /// client is closed when the actor system terminates. If no addresses are given, the client uses the node that runs in the
     /// actor system. Otherwise, the client connects to remote nodes through the application's actor system if its configuration
     /// includes <see cref="ActorSystemConfig"/>, or else through a private actor system.
     /// </summary>
@@ -139,6 +189,9 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// </exception>
     public static FirecloudClient For(ActorSystem system, FirecloudClientOptions options, params string[] nodes)
     {
+        ArgumentNullException.ThrowIfNull(system);
+        ArgumentNullException.ThrowIfNull(options);
+        ArgumentNullException.ThrowIfNull(nodes);
         FirecloudClient client;
         if (nodes.Length == 0 && LocalGateways.Find(system) is { } node)
         {
@@ -157,280 +210,17 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         return client;
     }
 
-    /// <summary>Reads the value of a key.</summary>
-    /// <param name="key">The key to read, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
-    /// <param name="timeout">
-    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
-    /// </param>
-    /// <param name="cancellationToken">
-    /// A token that cancels the operation. A cancelled read returns Refused with <see cref="RefusalCode.Cancelled"/> instead of
-    /// throwing.
-    /// </param>
-    /// <returns>A result that contains the value and its version, or null if the key does not exist.</returns>
-    public ValueTask<FirecloudResult<Entry?>> GetAsync(
-        StoreKey key,
-        TimeSpan? timeout = null,
-        CancellationToken cancellationToken = default
-    ) => _calls.CallAsync(key, ClientOperations.Get, ResultConverter.ToEntry, timeout, cancellationToken);
+    /// <inheritdoc cref="IFirecloudClient.WithTimeout"/>
+    public FirecloudClient WithTimeout(TimeSpan timeout) =>
+        new(this, FirecloudClientOptions.ValidateTimeout(timeout, nameof(timeout)));
 
-    /// <summary>
-    /// Reads a key and resets its sliding expiration (see <see cref="Expiry.Sliding"/>). A key without a sliding expiration
-    /// is only read.
-    /// </summary>
-    /// <remarks>
-    /// Resetting the expiration is a write, so the result can be Unknown. This operation is always safe to retry.
-    /// </remarks>
-    /// <inheritdoc cref="GetAsync"/>
-    public async ValueTask<FirecloudResult<Entry?>> GetAndRenewAsync(
-        StoreKey key,
-        TimeSpan? timeout = null,
-        CancellationToken cancellationToken = default
-    )
-    {
-        var result = await RunAsync(key, ClientOperations.Renew, timeout, cancellationToken).ConfigureAwait(false);
-        // A renewal normally returns the value. Read the key separately if another write has replaced the value since the
-        // renewal, or if the renewal was refused because the disks are full.
-        if (result is not ({ Kind: ResultKind.Done, ValueKnown: false } or { Reason: RefusalCode.DiskFull }))
-            return ResultConverter.ToEntry(result);
-        var read = await GetAsync(key, timeout, cancellationToken).ConfigureAwait(false);
-        return read is Refused<Entry?> refused && result is { Kind: ResultKind.Done, Outcome: Outcome.Applied }
-            ? new Unknown<Entry?>($"The expiration was renewed, but the value could not be read ({refused.Reason}). Try again.")
-            : read;
-    }
-
-    /// <summary>Sets the value of a key, replacing any existing value.</summary>
-    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
-    /// <param name="value">
-    /// The value, up to the cluster's value size limit. The array is not copied, so do not modify it until the task completes.
-    /// </param>
-    /// <param name="expires">The expiration of the value. By default, the value never expires.</param>
-    /// <param name="timeout">
-    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
-    /// </param>
-    /// <param name="cancellationToken">
-    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
-    /// </param>
-    /// <returns>A result that contains the version of the new value.</returns>
-    public ValueTask<FirecloudResult<RecordVersion>> PutAsync(
-        StoreKey key,
-        StoreValue value,
-        Expiry expires = default,
-        TimeSpan? timeout = null,
-        CancellationToken cancellationToken = default
-    ) => _calls.CallAsync(key, ClientOperations.CreatePut(value, expires), ResultConverter.ToVersion, timeout, cancellationToken);
-
-    /// <summary>
-    /// Sets the value of a key and returns the previous value. This operation needs an additional round trip between the nodes if
-    /// the node that owns the key has not accessed the key recently.
-    /// </summary>
-    /// <returns>A result that contains the previous value and the version of the new value.</returns>
-    /// <inheritdoc cref="PutAsync"/>
-    public ValueTask<FirecloudResult<ReplaceResult>> GetAndPutAsync(
-        StoreKey key,
-        StoreValue value,
-        Expiry expires = default,
-        TimeSpan? timeout = null,
-        CancellationToken cancellationToken = default
-    )
-    {
-        var put = ClientOperations.CreatePut(value, expires) with { ReturnsOld = true };
-        return _calls.CallAsync(key, put, ResultConverter.ToReplaceResult, timeout, cancellationToken);
-    }
-
-    /// <summary>Deletes a key. Deleting a key that does not exist succeeds.</summary>
-    /// <returns>A result whose value is always true on success, whether or not the key existed.</returns>
-    /// <inheritdoc cref="PutAsync"/>
-    public ValueTask<FirecloudResult<bool>> DeleteAsync(
-        StoreKey key,
-        TimeSpan? timeout = null,
-        CancellationToken cancellationToken = default
-    ) => _calls.CallAsync(key, Operation.Delete(), ResultConverter.ToDone, timeout, cancellationToken);
-
-    /// <summary>Deletes a key and returns its previous value.</summary>
-    /// <returns>A result that contains the previous value, which is null if the key did not exist.</returns>
-    /// <inheritdoc cref="PutAsync"/>
-    public ValueTask<FirecloudResult<ReplaceResult>> GetAndDeleteAsync(
-        StoreKey key,
-        TimeSpan? timeout = null,
-        CancellationToken cancellationToken = default
-    ) => _calls.CallAsync(key, Operation.Delete(true), ResultConverter.ToReplaceResult, timeout, cancellationToken);
-
-    /// <summary>Atomically sets or deletes a key if its current value equals the expected value.</summary>
-    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
-    /// <param name="expected">The value that the key must have, or null if the key must not exist.</param>
-    /// <param name="value">The new value, or null to delete the key.</param>
-    /// <param name="expires">The expiration of the new value. By default, the value never expires.</param>
-    /// <param name="timeout">
-    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
-    /// </param>
-    /// <param name="cancellationToken">
-    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
-    /// </param>
-    public ValueTask<FirecloudResult<CompareAndSetResult>> CompareAndSetAsync(
-        StoreKey key,
-        StoreValue? expected,
-        StoreValue? value,
-        Expiry expires = default,
-        TimeSpan? timeout = null,
-        CancellationToken cancellationToken = default
-    )
-    {
-        var operation =
-            value is null || expires == Expiry.Never ? Operation.CompareAndSet(expected?.Bytes, value?.Bytes)
-            : expected is null ? ClientOperations.CreateConditionalSet(UpdateCondition.Absent, value.Value, expires)
-            : ClientOperations.CreateConditionalSet(UpdateCondition.ValueEquals, value.Value, expires) with
-            {
-                Expected = expected.Value.Bytes,
-            };
-        return _calls.CallAsync(key, operation, ResultConverter.ToCompareAndSetResult, timeout, cancellationToken);
-    }
-
-    /// <summary>Atomically sets or deletes a key if its current version equals the expected version.</summary>
-    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
-    /// <param name="expected">
-    /// The version that the key must have, taken from an earlier result, or <see cref="RecordVersion.None"/> if the key must not
-    /// exist.
-    /// </param>
-    /// <param name="value">The new value, or null to delete the key.</param>
-    /// <param name="expires">The expiration of the new value. By default, the value never expires.</param>
-    /// <param name="timeout">
-    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
-    /// </param>
-    /// <param name="cancellationToken">
-    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
-    /// </param>
-    public ValueTask<FirecloudResult<CompareAndSetResult>> CompareAndSetAsync(
-        StoreKey key,
-        RecordVersion expected,
-        StoreValue? value,
-        Expiry expires = default,
-        TimeSpan? timeout = null,
-        CancellationToken cancellationToken = default
-    )
-    {
-        var operation =
-            value is null || expires == Expiry.Never
-                ? Operation.CompareAndSet(expected, value?.Bytes)
-                : ClientOperations.CreateConditionalSet(UpdateCondition.VersionEquals, value.Value, expires) with
-                {
-                    ExpectedVersion = expected,
-                };
-        return _calls.CallAsync(key, operation, ResultConverter.ToCompareAndSetResult, timeout, cancellationToken);
-    }
-
-    /// <summary>
-    /// Atomically updates a key by applying a function to its current entry. If another client modifies the key concurrently, the
-    /// function is called again with the new entry, so the function should have no side effects. The key keeps its expiration.
-    /// </summary>
-    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
-    /// <param name="change">
-    /// A function that receives the current entry (null if the key does not exist) and returns the new value, or null to delete
-    /// the key.
-    /// </param>
-    /// <param name="timeout">
-    /// The total timeout including all retries, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
-    /// </param>
-    /// <param name="cancellationToken">
-    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
-    /// </param>
-    /// <returns>A result that contains the entry after the update, or null if the key does not exist after the update.</returns>
-    public async ValueTask<FirecloudResult<Entry?>> UpdateAsync(
-        StoreKey key,
-        Func<Entry?, StoreValue?> change,
-        TimeSpan? timeout = null,
-        CancellationToken cancellationToken = default
-    )
-    {
-        var (clock, totalTimeout) = (System.Diagnostics.Stopwatch.StartNew(), timeout ?? _options.OperationTimeout);
-        var readResult = await GetAsync(key, timeout, cancellationToken).ConfigureAwait(false);
-        while (readResult is Done<Entry?>(var existing))
-        {
-            var value = change(existing);
-            if (value is null && existing is null)
-                return readResult;
-            var remaining = totalTimeout - clock.Elapsed;
-            if (remaining < FirecloudClientOptions.MinTimeout)
-            {
-                return new Refused<Entry?>(
-                    RefusalCode.TimedOut,
-                    $"The update timed out after {totalTimeout.TotalMilliseconds:0} ms, because other clients kept modifying the key. Nothing was written. Try again later.",
-                    0,
-                    0
-                );
-            }
-            var expected = existing?.Version ?? RecordVersion.None;
-            switch (
-                await CompareAndSetAsync(key, expected, value, Expiry.Same, remaining, cancellationToken).ConfigureAwait(false)
-            )
-            {
-                case Done<CompareAndSetResult> { Value: { Swapped: true } swap }:
-                    var entry = value is null
-                        ? null
-                        : new Entry(value.Value.Bytes, swap.Version) { ExpiresAt = existing?.ExpiresAt };
-                    return new Done<Entry?>(entry);
-                case Done<CompareAndSetResult> { Value.Current: { } current }:
-                    readResult = new Done<Entry?>(current);
-                    break;
-                case Done<CompareAndSetResult>:
-                    readResult = await GetAsync(key, remaining, cancellationToken).ConfigureAwait(false);
-                    break;
-                case Refused<CompareAndSetResult> refused:
-                    return new Refused<Entry?>(refused.Reason, refused.Message, refused.VotesReachable, refused.VotesNeeded);
-                case Unknown<CompareAndSetResult> unknown:
-                    return new Unknown<Entry?>(unknown.Message);
-            }
-        }
-        return readResult;
-    }
-
-    /// <summary>Changes the expiration of a key without changing its value.</summary>
-    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
-    /// <param name="expires">The new expiration. Use <see cref="Expiry.Never"/> to remove the expiration.</param>
-    /// <param name="timeout">
-    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
-    /// </param>
-    /// <param name="cancellationToken">
-    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
-    /// </param>
-    /// <returns>A result whose value is true if the expiration was set, or false if the key does not exist.</returns>
-    public ValueTask<FirecloudResult<bool>> ExpireAsync(
-        StoreKey key,
-        Expiry expires,
-        TimeSpan? timeout = null,
-        CancellationToken cancellationToken = default
-    )
-    {
-        var touch = expires.ApplyTo(Operation.FromUpdate(new Update { Change = UpdateChange.Keep, Expiry = expires.Rule }));
-        return _calls.CallAsync(key, touch, ResultConverter.ToApplied, timeout, cancellationToken);
-    }
-
-    /// <summary>
-    /// Atomically adds to a 64-bit integer that is stored as decimal text. A key that does not exist is treated as 0.
-    /// </summary>
-    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
-    /// <param name="delta">The amount to add. Use a negative amount to decrement.</param>
-    /// <param name="timeout">
-    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
-    /// </param>
-    /// <param name="cancellationToken">
-    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
-    /// </param>
-    /// <returns>
-    /// A result that contains the new value. The result is Refused if the stored value is not a 64-bit integer or the sum would
-    /// overflow.
-    /// </returns>
-    public ValueTask<FirecloudResult<long>> IncrementAsync(
-        StoreKey key,
-        long delta = 1,
-        TimeSpan? timeout = null,
-        CancellationToken cancellationToken = default
-    ) => _calls.CallAsync(key, Operation.Increment(delta), ResultConverter.ToSum, timeout, cancellationToken);
+    IFirecloudClient IFirecloudClient.WithTimeout(TimeSpan timeout) => WithTimeout(timeout);
 
     /// <summary>Requests the status of one node, which includes that node's view of the other members.</summary>
     /// <param name="node">The address of the node, as host:port.</param>
     /// <param name="timeout">The maximum time to wait for the node's response.</param>
-    /// <exception cref="FirecloudException">The node did not respond in time.</exception>
-    public Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) => Nodes.StatusAsync(node, timeout);
+    /// <exception cref="FirecloudRefusedException">The node did not respond in time.</exception>
+    internal Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) => Nodes.StatusAsync(node, timeout);
 
     /// <summary>Ensures that all subsequent writes of this client get versions higher than <paramref name="floor"/>.</summary>
     internal async Task RaiseFloorsAsync(RecordVersion floor, CancellationToken cancellationToken)
@@ -439,9 +229,11 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         _connection.RaiseFloors(floor);
     }
 
-    /// <summary>Closes the client. Pending operations complete as Refused, or as Unknown if a write was already sent.</summary>
+    /// <summary>Closes the client. Pending operations are refused, or have an unknown outcome if a write was already sent.</summary>
     public async ValueTask DisposeAsync()
     {
+        if (_isView)
+            return;
         _calls.Close();
         try
         {
@@ -466,7 +258,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         Operation operation,
         TimeSpan? timeout,
         CancellationToken cancellationToken
-    ) => _calls.CallAsync(key, operation, ResultConverter.Identity, timeout, cancellationToken).AsTask();
+    ) => _calls.RunAsync(key, operation, GetTimeout(timeout), cancellationToken);
 
     /// <summary>
     /// Submits several independent operations as one batch, and returns their results in the order of the input.
@@ -475,7 +267,24 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         IReadOnlyList<(StoreKey Key, Operation Operation)> operations,
         TimeSpan? timeout,
         CancellationToken cancellationToken
-    ) => _calls.CallBatchAsync(operations, timeout, cancellationToken);
+    ) => _calls.RunBatchAsync(operations, GetTimeout(timeout), cancellationToken);
+
+    private TimeSpan GetTimeout(TimeSpan? timeout) =>
+        timeout is { } value ? FirecloudClientOptions.ValidateTimeout(value, nameof(timeout)) : _timeout;
+
+    private Task<T> CallAsync<T>(
+        StoreKey key,
+        Operation operation,
+        Func<OperationResult, T> convert,
+        CancellationToken cancellationToken
+    ) => _calls.CallAsync(CheckCall(key), operation, convert, _timeout, cancellationToken);
+
+    // Throws if the client is closed or the key is empty, and otherwise returns the key.
+    private StoreKey CheckCall(StoreKey key)
+    {
+        ObjectDisposedException.ThrowIf(!IsOpen, this);
+        return key.RequireNotEmpty(nameof(key));
+    }
 
     // Closes the client after the application's actor system has terminated.
     private async Task OnSystemTerminatedAsync()

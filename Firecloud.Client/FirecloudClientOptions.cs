@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Gateways;
 using Firecloud.Transport.Common;
+using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Client;
 
@@ -17,7 +18,7 @@ public sealed record FirecloudClientOptions
             MaxPendingBytes = AvailableMemory.GetFraction(128 << 20, divisor: 8),
         };
 
-    /// <summary>Gets the timeout of operations that do not specify their own timeout. The default is 5 seconds.</summary>
+    /// <summary>Gets the timeout of each operation, including its retries. The default is 5 seconds.</summary>
     /// <exception cref="ArgumentOutOfRangeException">The value is less than 10 ms or greater than 10 minutes.</exception>
     public TimeSpan OperationTimeout
     {
@@ -46,12 +47,21 @@ public sealed record FirecloudClientOptions
     } = TimeSpan.FromSeconds(1);
 
     /// <summary>Gets the name of the actor system that the nodes use. The default is "firecloud".</summary>
-    public string NodeSystemName { get; init; } = "firecloud";
+    /// <exception cref="ArgumentException">The value is null or empty.</exception>
+    public string NodeSystemName
+    {
+        get;
+        init
+        {
+            ArgumentException.ThrowIfNullOrWhiteSpace(value, nameof(NodeSystemName));
+            field = value;
+        }
+    } = "firecloud";
 
     /// <summary>
     /// Gets the shared secret with which the client authenticates, either as literal text or as "file:PATH". Use the client
     /// secret for data operations and the members' secret for admin commands. The default is null, which works only if the nodes
-    /// have no secret.   This option applies to a client that creates its own actor system. An application's actor system uses
+    /// have no secret. This option applies to a client that creates its own actor system. An application's actor system uses
     /// the setting akka.remote.firecloud-udp.secrets instead.
     /// </summary>
     public string? Secret { get; init; }
@@ -69,11 +79,11 @@ public sealed record FirecloudClientOptions
     public bool FastPath { get; init; } = true;
 
     /// <summary>
-    /// Gets a callback that receives the client's internal errors, each with its exception if there is one. If the callback is
-    /// null, errors are written to standard error. The callback must not block or throw. Failed operations are reported through
-    /// their results instead.
+    /// Gets the factory of the client's logger, whose category is "Firecloud.Client". The client logs lost and restored
+    /// connections to nodes, the loss and return of the quorum, stalled watches and internal errors. If the factory is null, only
+    /// stalled watches and internal errors are reported, on standard error.
     /// </summary>
-    public Action<string, Exception?>? Log { get; init; }
+    public ILoggerFactory? LoggerFactory { get; init; }
 
     /// <summary>Returns a description of the main options. The secret is never included.</summary>
     public override string ToString() =>

@@ -13,7 +13,7 @@ using Firecloud.Protocol.Watch;
 
 namespace Firecloud.Client;
 
-/// <summary>The options for acquiring and holding a <see cref="FirecloudLock"/>.</summary>
+/// <summary>The options for acquiring and holding a distributed lock.</summary>
 public sealed record LockOptions
 {
     /// <summary>
@@ -36,13 +36,26 @@ public sealed record LockOptions
     } = TimeSpan.FromSeconds(15);
 
     /// <summary>
-    /// Gets the maximum time to wait while another holder has the lock. Zero makes a single attempt. By default, the call waits
-    /// until it is cancelled.
+    /// Gets the maximum time to keep trying while another holder has the lock or the cluster is unavailable. Zero makes a single
+    /// attempt, and <see cref="Timeout.InfiniteTimeSpan"/> keeps trying until the call is cancelled.
     /// </summary>
-    public TimeSpan Wait { get; init; } = Timeout.InfiniteTimeSpan;
+    /// <remarks>
+    /// By default, <see cref="IFirecloudClient.TryLockAsync"/> makes a single attempt. <see cref="IFirecloudClient.LockAsync"/>
+    /// waits indefinitely for another holder, but throws if the cluster is unavailable for longer than the operation timeout.
+    /// </remarks>
+    /// <exception cref="ArgumentOutOfRangeException">The value is negative and not infinite.</exception>
+    public TimeSpan? Wait
+    {
+        get;
+        init =>
+            field =
+                value < TimeSpan.Zero && value != Timeout.InfiniteTimeSpan
+                    ? throw new ArgumentOutOfRangeException(nameof(Wait), value, "The wait time must be zero, positive or infinite.")
+                    : value;
+    }
 
     /// <summary>
-    /// Gets a value indicating whether the client watches the lock's key, so that <see cref="FirecloudLock.Lost"/> is cancelled
+    /// Gets a value indicating whether the client watches the lock's key, so that <see cref="IFirecloudLock.Lost"/> is cancelled
     /// immediately if the key is deleted or overwritten. Without a watch, the next renewal detects the loss. The watch starts 250
     /// ms after the lock is acquired, and a client watches at most 32 locks at a time. The default is true.
     /// </summary>
@@ -52,7 +65,29 @@ public sealed record LockOptions
 /// <summary>
 /// A distributed lock that this process has acquired. The lock is renewed automatically. Dispose the lock to release it.
 /// </summary>
-public sealed class FirecloudLock : IAsyncDisposable
+public interface IFirecloudLock : IAsyncDisposable
+{
+    /// <summary>
+    /// Gets a token that is cancelled when the lock is lost. If the lease expires, the token is cancelled before another process
+    /// can acquire the lock. Releasing the lock does not cancel the token.
+    /// </summary>
+    CancellationToken Lost { get; }
+
+    /// <summary>
+    /// Gets a value indicating whether the lock is still held, according to the local monotonic clock. The value is false after
+    /// the lock was lost or released.
+    /// </summary>
+    bool IsHeld { get; }
+
+    /// <summary>
+    /// Gets the fencing token. In ordinal string order, the token is greater than the token of every earlier holder. Pass the
+    /// token to the protected resource, which should reject lower tokens.
+    /// </summary>
+    string FencingToken { get; }
+}
+
+/// <summary>Renews an acquired lock in the background and detects its loss.</summary>
+internal sealed class FirecloudLock : IFirecloudLock
 {
     // The delay before the lock's key is watched. Most locks are released within this time and never need a watch.
     private static readonly TimeSpan WatchDelay = TimeSpan.FromMilliseconds(250);
@@ -81,25 +116,13 @@ public sealed class FirecloudLock : IAsyncDisposable
             _ = WatchAsync();
     }
 
-    /// <summary>
-    /// Gets a token that is cancelled when the lock is lost. If the lease expires, the token is cancelled before another process
-    /// can acquire the lock. Releasing the lock does not cancel the token.
-    /// </summary>
     public CancellationToken Lost { get; }
 
-    /// <summary>
-    /// Gets a value indicating whether the lock is still held, according to the local monotonic clock. The value is false after
-    /// the lock was lost or released.
-    /// </summary>
     public bool IsHeld =>
         !_lost.IsCancellationRequested
         && !_released.IsCancellationRequested
         && _time.GetTimestamp() < Volatile.Read(ref _heldUntil);
 
-    /// <summary>
-    /// Gets the fencing token. In ordinal string order, the token is greater than the token of every earlier holder. Pass the
-    /// token to the protected resource, which should reject lower tokens.
-    /// </summary>
     public string FencingToken { get; }
 
     /// <summary>Releases the lock. If no node is reachable, the lock expires when its lease ends.</summary>

@@ -1,5 +1,4 @@
 using System.Runtime.CompilerServices;
-using System.Text;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Watch;
@@ -71,18 +70,11 @@ public sealed record WatchOptions
     internal Func<Task>? OnProgress { get; init; }
 
     /// <summary>An <see cref="OnStall"/> handler that ends the watch with a <see cref="FirecloudException"/>.</summary>
-    internal static void FailOnStall(string message) => throw new FirecloudException(message);
+    internal static void FailOnStall(string message) => throw new FirecloudRefusedException(message);
 }
 
-/// <summary>Provides extension methods that watch keys for changes.</summary>
-/// <remarks>
-/// A watch delivers the latest state of every changed key, or a gap event if changes may have been missed. Rapid changes of one
-/// key may be coalesced into the last change. The events of a key arrive in order, but an event may be delivered twice. An event
-/// can already be outdated when it arrives, so read the key if you need its current value.   A watch is stalled if no node has
-/// served it for 6 seconds. A stalled watch keeps retrying, and the client reports the stall to
-/// <see cref="FirecloudClientOptions.Log"/> and to the health check.
-/// </remarks>
-public static class FirecloudWatches
+/// <summary>Runs watches. <see cref="IFirecloudClient.WatchAsync"/> describes the guarantees.</summary>
+internal static class FirecloudWatches
 {
     private const int ReadBatchSize = 256;
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
@@ -94,48 +86,7 @@ public static class FirecloudWatches
     // event, so a caller that was interrupted during the listing cannot silently miss keys.
     private static readonly string GapToken = WatchTokens.Format(new WatchToken([]));
 
-    /// <summary>
-    /// Watches the keys that start with a prefix. The watch first lists the existing keys and then delivers changes. The watch
-    /// fails over to other nodes automatically and runs until it is cancelled.
-    /// </summary>
-    /// <param name="client">The client that runs the watch.</param>
-    /// <param name="prefix">The key prefix, or an empty string to watch all keys.</param>
-    /// <param name="options">The options that control how the watch starts, or null to use the defaults.</param>
-    /// <param name="cancellationToken">A token that stops the watch.</param>
-    /// <exception cref="ArgumentException">
-    /// The prefix exceeds the cluster's key size limit, or the resume token is invalid.
-    /// </exception>
-    /// <exception cref="FirecloudException">The client was closed.</exception>
-    public static IAsyncEnumerable<WatchEvent> WatchAsync(
-        this FirecloudClient client,
-        string prefix = "",
-        WatchOptions? options = null,
-        CancellationToken cancellationToken = default
-    ) => RunWatchAsync(client, new WatchRequest(Encoding.UTF8.GetBytes(prefix), 0, 0, null), options, cancellationToken);
-
-    /// <summary>
-    /// Watches a single key. The watch first delivers the current value, if the key exists, and then delivers changes. Longer
-    /// keys that start with the key are not included.
-    /// </summary>
-    /// <param name="client">The client that runs the watch.</param>
-    /// <param name="key">The key to watch. The key does not have to exist.</param>
-    /// <param name="options">The options that control how the watch starts, or null to use the defaults.</param>
-    /// <param name="cancellationToken">A token that stops the watch.</param>
-    /// <exception cref="ArgumentException">
-    /// The key is empty or exceeds the cluster's key size limit, or the resume token is invalid.
-    /// </exception>
-    /// <exception cref="FirecloudException">The client was closed.</exception>
-    public static IAsyncEnumerable<WatchEvent> WatchKeyAsync(
-        this FirecloudClient client,
-        StoreKey key,
-        WatchOptions? options = null,
-        CancellationToken cancellationToken = default
-    ) =>
-        key.Bytes is { Length: > 0 } bytes
-            ? RunWatchAsync(client, new WatchRequest(bytes, 0, 0, null) { IsExactKey = true }, options, cancellationToken)
-            : throw new ArgumentException("The key is empty. A key must have at least one byte.", nameof(key));
-
-    private static async IAsyncEnumerable<WatchEvent> RunWatchAsync(
+    public static async IAsyncEnumerable<WatchEvent> RunAsync(
         FirecloudClient client,
         WatchRequest watchRequest,
         WatchOptions? options,
@@ -226,7 +177,7 @@ public static class FirecloudWatches
         );
 
     private static WatchEvent CreateEvent(Key key, in OperationResult result) =>
-        ResultConverter.CreateEntry(result) is { } entry
+        ResultConverter.ToEntry(result) is { } entry
             ? new WatchEvent(WatchEventKind.Set, key.Bytes, entry)
             : new WatchEvent(WatchEventKind.Deleted, key.Bytes, null);
 
@@ -274,7 +225,7 @@ public static class FirecloudWatches
                 var results = await client.RunAsync(gets, null, stop).ConfigureAwait(false);
                 stop.ThrowIfCancellationRequested();
                 if (!client.IsOpen)
-                    throw new FirecloudException("The client was closed.");
+                    throw new FirecloudRefusedException("The client was closed.");
                 var reads = remaining.Zip(results).ToArray();
                 done.AddRange(reads.Where(r => r.Second.Kind == ResultKind.Done));
                 var failed = Array.FindAll(reads, r =>

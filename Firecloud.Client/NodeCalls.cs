@@ -36,20 +36,11 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         return connection.Membership;
     }
 
-    /// <summary>Writes an error to <see cref="FirecloudClientOptions.Log"/>, or else to standard error.</summary>
-    public void Log(string message, Exception? cause = null)
-    {
-        if (options.Log is { } log)
-            log(message, cause);
-        else
-            Console.Error.WriteLine($"Firecloud: {message}");
-    }
-
     /// <inheritdoc cref="FirecloudClient.StatusAsync"/>
     public async Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) =>
         await RequestAsync(node, ActorNames.Clients, new StatusRequest(), timeout).ConfigureAwait(false) is StatusReply reply
             ? NodeStatus.FromJson(reply.Json)!
-            : throw new FirecloudException($"{node} did not return its status. Check that the node runs a compatible version.");
+            : throw new FirecloudRefusedException($"{node} did not return its status. Check that the node runs a compatible version.");
 
     /// <summary>Sends an admin command to a node.</summary>
     public Task<AdminReply> ExecuteCommandAsync(
@@ -84,19 +75,17 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         }
         catch (Exception e) when (changesState && e is FirecloudException or OperationCanceledException)
         {
-            throw new FirecloudException(
-                $"The command was sent to {node}, but no response arrived. The command may have taken effect. Run 'firecloud status' to check.",
-                isOutcomeUnknown: true
+            throw new FirecloudOutcomeUnknownException(
+                $"The command was sent to {node}, but no response arrived. The command may have taken effect. Run 'firecloud status' to check."
             );
         }
+        var unexpected = $"{node} sent an unexpected response. Check that the node runs a compatible version.";
         return response switch
         {
-            AdminReply { IsUnknown: true } unknown => throw new FirecloudException(unknown.Message, isOutcomeUnknown: true),
+            AdminReply { IsUnknown: true } unknown => throw new FirecloudOutcomeUnknownException(unknown.Message),
             AdminReply reply => reply,
-            _ => throw new FirecloudException(
-                $"{node} sent an unexpected response. Check that the node runs a compatible version.",
-                changesState
-            ),
+            _ when changesState => throw new FirecloudOutcomeUnknownException(unexpected),
+            _ => throw new FirecloudRefusedException(unexpected),
         };
     }
 
@@ -117,7 +106,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         }
         catch (MalformedBytesException e)
         {
-            throw new FirecloudException(
+            throw new FirecloudRefusedException(
                 $"The response of {node} cannot be decoded. Check that the node runs a compatible version. {e.Message}",
                 e
             );
@@ -148,7 +137,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         {
             var needsSecret = options.Secret is not null && (actor == AdminActor || message is ScanRequest);
             var requestKind = message is ScanRequest ? "Backups" : "Admin commands";
-            throw new FirecloudException(
+            throw new FirecloudRefusedException(
                 $"{node} did not respond within {timeout.TotalMilliseconds:0} ms."
                     + (needsSecret ? $" {requestKind} require the members' secret." : ""),
                 e

@@ -50,10 +50,10 @@ internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeo
                 LastError = e.Message;
             }
             if (clock.Elapsed > timeout)
-                throw new FirecloudException($"No node could serve the request. {LastError}");
+                throw new FirecloudRefusedException($"No node could serve the request. {LastError}");
             await SkipNodeAsync(stop).ConfigureAwait(false);
         }
-        throw new FirecloudException("The client was closed.");
+        throw new FirecloudRefusedException("The client was closed.");
     }
 
     // Selects the node for the next attempt. The member list is read again each time, so that a long-running watch follows

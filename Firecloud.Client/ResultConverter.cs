@@ -2,62 +2,82 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 
-/// <summary>Converts the gateway's <see cref="OperationResult"/> to the result types of the public API.</summary>
+/// <summary>Converts the gateway's <see cref="OperationResult"/> to the results and exceptions of the public API.</summary>
 internal static class ResultConverter
 {
-    // The delegates are cached in static fields so that operations do not allocate them.
-    public static readonly Func<OperationResult, OperationResult> Identity = r => r;
-    public static readonly Func<OperationResult, FirecloudResult<Entry?>> ToEntry = r => ToResult(r, CreateEntry);
-    public static readonly Func<OperationResult, FirecloudResult<RecordVersion>> ToVersion = r =>
-        ToResult(r, done => done.Version);
-    public static readonly Func<OperationResult, FirecloudResult<ReplaceResult>> ToReplaceResult = r =>
-        ToResult(r, CreateReplaceResult);
-    public static readonly Func<OperationResult, FirecloudResult<CompareAndSetResult>> ToCompareAndSetResult = r =>
-        ToResult(r, CreateCompareAndSetResult);
-    public static readonly Func<OperationResult, FirecloudResult<bool>> ToDone = r => ToResult(r, _ => true);
-    public static readonly Func<OperationResult, FirecloudResult<bool>> ToApplied = r =>
-        ToResult(r, done => done.Outcome == Outcome.Applied);
-    public static readonly Func<OperationResult, FirecloudResult<long>> ToSum = r =>
-        r is { Kind: ResultKind.Done, Outcome: Outcome.NotANumber }
-            ? new Refused<long>(
-                RefusalCode.BadRequest,
-                "The stored value is not a 64-bit integer, or the increment would overflow. Nothing was written.",
-                0,
-                0
-            )
-            : ToResult(r, done => done.Number);
+    // The last millisecond of the year 9999, which is the latest time that DateTimeOffset can represent.
+    private const long MaxUnixTimeMs = 253_402_300_799_999;
 
-    public static FirecloudResult<T> ToResult<T>(in OperationResult result, Func<OperationResult, T> getValue) =>
-        result.Kind switch
+    /// <summary>Returns the exception that reports a result, or null if the operation succeeded.</summary>
+    /// <param name="result">The result of the operation.</param>
+    /// <param name="cancellationToken">The caller's token, which a cancellation exception refers to.</param>
+    public static Exception? GetException(in OperationResult result, CancellationToken cancellationToken) =>
+        result switch
         {
-            ResultKind.Done => new Done<T>(getValue(result)),
-            ResultKind.Refused => new Refused<T>(result.Reason, result.Message ?? "", result.VotesReachable, result.VotesNeeded),
-            _ => new Unknown<T>(result.Message ?? ""),
+            { Kind: ResultKind.Refused, Reason: RefusalCode.Cancelled } => new OperationCanceledException(cancellationToken),
+            { Kind: ResultKind.Unknown } when cancellationToken.IsCancellationRequested => new FirecloudOutcomeUnknownException(
+                result.Message ?? "",
+                new OperationCanceledException(cancellationToken)
+            ),
+            _ => GetFailure(result),
         };
 
-    public static Entry? CreateEntry(OperationResult result) =>
+    /// <summary>Converts a result to the three-way result type.</summary>
+    public static FirecloudResult<T> ToResult<T>(in OperationResult result, Func<OperationResult, T> getValue) =>
+        GetFailure(result) is { } failure ? FirecloudResult<T>.From(failure) : new Done<T>(getValue(result));
+
+    public static bool IsApplied(OperationResult result) => result.Outcome == Outcome.Applied;
+
+    public static EntryVersion ToVersion(OperationResult result) => new(result.Version);
+
+    public static Entry? ToEntry(OperationResult result) =>
         result.Value is null
             ? null
-            : new Entry(result.Value, result.Version)
+            : new Entry(result.Value, ToVersion(result))
             {
-                // Times after the end of the year 9999 cannot be represented as a DateTimeOffset and are reported as no
-                // expiration.
-                ExpiresAt = result.ExpiresAt is 0 or > 253_402_300_799_999
+                ExpiresAt = result.ExpiresAt is 0 or > MaxUnixTimeMs
                     ? null
                     : DateTimeOffset.FromUnixTimeMilliseconds(result.ExpiresAt),
             };
 
-    public static ReplaceResult CreateReplaceResult(OperationResult result) =>
-        // Use default instead of a null literal, because the implicit conversion from an array would turn null into an empty
-        // value.
-        new(
-            result.Value is null ? default(ReadOnlyMemory<byte>?) : new ReadOnlyMemory<byte>(result.Value),
-            result.ValueKnown,
-            result.Version
-        );
+    public static ReplaceResult ToReplaceResult(OperationResult result) =>
+        new(result.Value is null ? default(StoreValue?) : new StoreValue([.. result.Value]), result.ValueKnown, ToVersion(result));
 
-    public static CompareAndSetResult CreateCompareAndSetResult(OperationResult result) =>
-        result.Outcome == Outcome.Applied
-            ? new CompareAndSetResult(true, result.Version, null)
-            : new CompareAndSetResult(false, RecordVersion.None, result.ValueKnown ? CreateEntry(result) : null);
+    public static CompareAndSetResult ToCompareAndSetResult(OperationResult result) =>
+        IsApplied(result)
+            ? new CompareAndSetResult(true, ToVersion(result), null)
+            : new CompareAndSetResult(false, EntryVersion.None, result.ValueKnown ? ToEntry(result) : null);
+
+    private static FirecloudException? GetFailure(in OperationResult result) =>
+        result switch
+        {
+            { Kind: ResultKind.Done, Outcome: Outcome.NotANumber } => new FirecloudRefusedException(
+                RefusalReason.WrongType,
+                "The stored value has the wrong type, or the sum would overflow. An increment requires a 64-bit integer, and a "
+                    + "hash operation requires a hash. Nothing was written."
+            ),
+            { Kind: ResultKind.Done, Outcome: Outcome.TooLarge } => new FirecloudRefusedException(
+                RefusalReason.InvalidRequest,
+                "The resulting value would exceed the size limit (firecloud.limits.value). Nothing was written. Split the value, "
+                    + "or raise the limit on every node."
+            ),
+            { Kind: ResultKind.Done } => null,
+            { Kind: ResultKind.Refused } => new FirecloudRefusedException(ToReason(result.Reason), result.Message ?? "")
+            {
+                VotesReachable = result.VotesReachable,
+                VotesNeeded = result.VotesNeeded,
+            },
+            _ => new FirecloudOutcomeUnknownException(result.Message ?? ""),
+        };
+
+    private static RefusalReason ToReason(RefusalCode code) =>
+        code switch
+        {
+            RefusalCode.NoQuorum => RefusalReason.NoQuorum,
+            RefusalCode.Busy => RefusalReason.Busy,
+            RefusalCode.TimedOut => RefusalReason.TimedOut,
+            RefusalCode.DiskFull => RefusalReason.DiskFull,
+            RefusalCode.BadRequest => RefusalReason.InvalidRequest,
+            _ => RefusalReason.Unavailable,
+        };
 }

@@ -32,7 +32,7 @@ internal sealed class StallMonitor(FirecloudClient client, WatchRequest watch, A
                 onStall?.Invoke(message);
                 client.Watches.Stalled[this] = message;
                 if (stalls == 1)
-                    client.Nodes.Log($"{message} The client keeps retrying.");
+                    client.Log.Error($"{message} The client keeps retrying.");
             }
         }
         finally

@@ -3,23 +3,33 @@ using System.Text;
 
 namespace Firecloud.Client;
 
-/// <summary>
-/// A key, which converts implicitly from a string (encoded as UTF-8) or a byte array. An operation on a key that is empty or too
-/// long is refused with an error message.
-/// </summary>
+/// <summary>A key, lock name or hash field name, which converts implicitly from a string or a byte array.</summary>
 /// <param name="Bytes">The bytes of the key.</param>
 public readonly record struct StoreKey(byte[] Bytes)
 {
-    /// <summary>Converts a string to a key by encoding it as UTF-8.</summary>
-    public static implicit operator StoreKey(string text) => new(Encoding.UTF8.GetBytes(text));
-
-    /// <summary>Converts a byte array to a key without copying the array.</summary>
-    public static implicit operator StoreKey(byte[] bytes) => new(bytes);
+    // The default encoding replaces unpaired surrogates, which would map different strings to the same key.
+    private static readonly UTF8Encoding StrictUtf8 = new(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true);
 
     /// <summary>Gets the key decoded as UTF-8 text.</summary>
     public string Text => Encoding.UTF8.GetString(Bytes ?? []);
 
+    /// <summary>Converts a string to a key by encoding it as UTF-8.</summary>
+    /// <exception cref="ArgumentException">The string is null or contains an unpaired surrogate.</exception>
+    public static implicit operator StoreKey(string key) =>
+        new(StrictUtf8.GetBytes(key ?? throw new ArgumentNullException(nameof(key))));
+
+    /// <summary>Converts a byte array to a key without copying the array.</summary>
+    /// <exception cref="ArgumentNullException">The array is null.</exception>
+    public static implicit operator StoreKey(byte[] key) => new(key ?? throw new ArgumentNullException(nameof(key)));
+
+    /// <inheritdoc cref="op_Implicit(string)"/>
+    public static StoreKey FromString(string key) => key;
+
+    /// <inheritdoc cref="op_Implicit(byte[])"/>
+    public static StoreKey FromByteArray(byte[] key) => key;
+
     /// <summary>Returns true if both keys consist of the same bytes.</summary>
+    /// <param name="other">The key to compare with.</param>
     public bool Equals(StoreKey other) => Bytes.AsSpan().SequenceEqual(other.Bytes);
 
     /// <inheritdoc/>
@@ -33,68 +43,63 @@ public readonly record struct StoreKey(byte[] Bytes)
     /// <summary>Returns the key decoded as UTF-8 text.</summary>
     public override string ToString() => Text;
 
-    /// <summary>Creates a key from a string by encoding it as UTF-8.</summary>
-    public static StoreKey FromString(string text) => text;
-
-    /// <summary>Creates a key from a byte array without copying the array.</summary>
-    public static StoreKey FromByteArray(byte[] bytes) => bytes;
+    internal StoreKey RequireNotEmpty(string parameterName) =>
+        Bytes is { Length: > 0 }
+            ? this
+            : throw new ArgumentException($"The {parameterName} is empty. It must have at least one byte.", parameterName);
 }
 
-/// <summary>A value to write, which converts implicitly from a string (encoded as UTF-8) or from bytes.</summary>
+/// <summary>A value, which converts implicitly from a string or from bytes. A value may be empty, but not null.</summary>
 /// <param name="Bytes">The bytes of the value.</param>
 public readonly record struct StoreValue(byte[] Bytes)
 {
+    /// <summary>Gets the value decoded as UTF-8 text.</summary>
+    public string Text => Encoding.UTF8.GetString(Bytes ?? []);
+
     /// <summary>Converts a string to a value by encoding it as UTF-8.</summary>
-    public static implicit operator StoreValue(string text) => new(Encoding.UTF8.GetBytes(text));
+    /// <exception cref="ArgumentNullException">The string is null.</exception>
+    public static implicit operator StoreValue(string value) => new(Encoding.UTF8.GetBytes(value ?? throw CreateNullError()));
 
     /// <summary>Converts a byte array to a value without copying the array.</summary>
     /// <exception cref="ArgumentNullException">The array is null.</exception>
-    public static implicit operator StoreValue(byte[] bytes)
-    {
-        ArgumentNullException.ThrowIfNull(bytes);
-        return new StoreValue(bytes);
-    }
+    public static implicit operator StoreValue(byte[] value) => new(value ?? throw CreateNullError());
 
     /// <summary>Converts a block of memory to a value by copying the bytes.</summary>
-    public static implicit operator StoreValue(ReadOnlyMemory<byte> bytes) => new(bytes.ToArray());
-
-    /// <summary>Converts a string to an optional value. A null string converts to null, which means "no value".</summary>
-    public static implicit operator StoreValue?(string? text) => text is null ? default(StoreValue?) : FromString(text);
-
-    /// <summary>Converts a byte array to an optional value. A null array converts to null, which means "no value".</summary>
-    public static implicit operator StoreValue?(byte[]? bytes) => bytes is null ? default(StoreValue?) : new StoreValue(bytes);
-
-    /// <summary>Converts a block of memory to an optional value by copying the bytes.</summary>
-    /// <exception cref="ArgumentException">
-    /// <paramref name="bytes"/> is <c>default</c>, which could mean either "no value" or "an empty value". The ambiguity arises
-    /// because C# converts the null in <c>condition ? null : memory</c> to <c>default</c>.
-    /// </exception>
-    public static implicit operator StoreValue?(ReadOnlyMemory<byte> bytes) => FromUnambiguous(bytes);
+    public static implicit operator StoreValue(ReadOnlyMemory<byte> value) => new(value.ToArray());
 
     /// <summary>Creates a value from the bytes that a callback writes to a buffer.</summary>
     /// <param name="write">A callback that writes the bytes of the value, for example by calling a serializer.</param>
-    public static StoreValue Written(Action<IBufferWriter<byte>> write)
+    /// <exception cref="ArgumentNullException">The callback is null.</exception>
+    public static StoreValue Create(Action<IBufferWriter<byte>> write)
     {
+        ArgumentNullException.ThrowIfNull(write);
         var buffer = new ArrayBufferWriter<byte>();
         write(buffer);
-        return new StoreValue(buffer.WrittenSpan.ToArray());
+        return buffer.WrittenMemory;
     }
 
-    /// <summary>Creates a value from a string by encoding it as UTF-8.</summary>
-    public static StoreValue FromString(string text) => text;
+    /// <inheritdoc cref="op_Implicit(string)"/>
+    public static StoreValue FromString(string value) => value;
 
-    /// <summary>Creates a value from a byte array without copying the array.</summary>
-    public static StoreValue FromByteArray(byte[] bytes) => bytes;
+    /// <inheritdoc cref="op_Implicit(byte[])"/>
+    public static StoreValue FromByteArray(byte[] value) => value;
 
-    /// <summary>Creates a value from a block of memory by copying the bytes.</summary>
-    public static StoreValue FromReadOnlyMemory(ReadOnlyMemory<byte> bytes) => bytes;
+    /// <inheritdoc cref="op_Implicit(ReadOnlyMemory{byte})"/>
+    public static StoreValue FromReadOnlyMemory(ReadOnlyMemory<byte> value) => value;
 
-    private static StoreValue FromUnambiguous(ReadOnlyMemory<byte> bytes) =>
-        bytes.Equals(ReadOnlyMemory<byte>.Empty)
-            ? throw new ArgumentException(
-                "A default ReadOnlyMemory<byte> is ambiguous here, because C# compiles 'condition ? null : memory' to it. "
-                    + "Use default(StoreValue?) for no value, or an empty array for an empty value.",
-                nameof(bytes)
-            )
-            : new StoreValue(bytes.ToArray());
+    /// <summary>Returns true if both values consist of the same bytes.</summary>
+    /// <param name="other">The value to compare with.</param>
+    public bool Equals(StoreValue other) => Bytes.AsSpan().SequenceEqual(other.Bytes);
+
+    /// <inheritdoc/>
+    public override int GetHashCode() => new StoreKey(Bytes).GetHashCode();
+
+    /// <summary>Returns the value decoded as UTF-8 text.</summary>
+    public override string ToString() => Text;
+
+    /// <summary>Returns the bytes, or throws if this is the default value, whose array is null.</summary>
+    internal byte[] RequireBytes() => Bytes ?? throw CreateNullError();
+
+    private static ArgumentNullException CreateNullError(string parameterName = "value") =>
+        new(parameterName, "A value must not be null. Delete the key to remove its value, or store an empty value.");
 }

@@ -25,7 +25,7 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
         var responses = await Task.WhenAll(client.Nodes.Contacts.Select(QueryAsync)).ConfigureAwait(false);
         cancellationToken.ThrowIfCancellationRequested();
         return responses.Select(r => r.View).OfType<ClusterView>().MaxBy(v => v.Configuration.Epoch)
-            ?? throw new FirecloudException(string.Join(" ", responses.Select(r => r.Error)));
+            ?? throw new FirecloudRefusedException(string.Join(" ", responses.Select(r => r.Error)));
 
         async Task<(ClusterView? View, string? Error)> QueryAsync(string node)
         {

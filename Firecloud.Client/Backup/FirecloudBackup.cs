@@ -127,7 +127,7 @@ public static class FirecloudBackup
         CheckSizeLimits(summary, cluster);
         if (!force && await CountKeysAsync(client, cluster, limit: 1, cancellationToken).ConfigureAwait(false) > 0)
         {
-            throw new FirecloudException(
+            throw new FirecloudRefusedException(
                 "The cluster already contains keys, so nothing was written. Restore into an empty cluster, or use --force to overwrite existing keys."
             );
         }
@@ -144,7 +144,7 @@ public static class FirecloudBackup
         }
         catch (Exception e) when (e is FirecloudException { IsOutcomeUnknown: false } or BackupFileException or IOException)
         {
-            throw new FirecloudException(e.Message, isOutcomeUnknown: true);
+            throw new FirecloudOutcomeUnknownException(e.Message);
         }
     }
 
@@ -182,10 +182,9 @@ public static class FirecloudBackup
         var keyCount = await CountKeysAsync(client, cluster, long.MaxValue, cancellationToken).ConfigureAwait(false);
         return keyCount >= nonExpiringCount
             ? summary
-            : throw new FirecloudException(
+            : throw new FirecloudOutcomeUnknownException(
                 $"The restore wrote {nonExpiringCount} keys without an expiration, but the cluster contains only {keyCount} keys. "
-                    + "If no other client deleted keys during the restore, please report this as a bug.",
-                isOutcomeUnknown: true
+                    + "If no other client deleted keys during the restore, please report this as a bug."
             );
     }
 
@@ -197,7 +196,7 @@ public static class FirecloudBackup
         var limits = cluster.Limits;
         if (summary.LongestKey > limits.MaxKeyBytes || summary.LongestValue > limits.MaxValueBytes)
         {
-            throw new FirecloudException(
+            throw new FirecloudRefusedException(
                 $"The backup contains keys of up to {summary.LongestKey} bytes and values of up to {summary.LongestValue} bytes, but the cluster's limits are "
                     + $"{limits.MaxKeyBytes} and {limits.MaxValueBytes} bytes. Nothing was written. Raise firecloud.limits on every node."
             );

@@ -125,11 +125,11 @@ public static class FirecloudLines
         }
         catch (FirecloudException e) when (hasWritten && !e.IsOutcomeUnknown)
         {
-            throw new FirecloudException(e.Message, isOutcomeUnknown: true);
+            throw new FirecloudOutcomeUnknownException(e.Message);
         }
         catch (IOException e)
         {
-            throw new FirecloudException($"Reading the input failed: {e.Message}", isOutcomeUnknown: true);
+            throw new FirecloudOutcomeUnknownException($"Reading the input failed: {e.Message}");
         }
         await puts.CompleteAsync().ConfigureAwait(false);
         reporter.ReportCompleted("import", puts.CompletedCount, puts.Bytes);

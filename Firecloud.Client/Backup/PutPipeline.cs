@@ -110,9 +110,8 @@ internal sealed class PutPipeline : IAsyncDisposable
             _stop.Token.ThrowIfCancellationRequested();
             if (result.Reason == RefusalCode.BadRequest || clock.Elapsed > RetryTimeout)
             {
-                throw new FirecloudException(
-                    $"The key {FormatKey(record.Key)} could not be written: {result.Message}",
-                    isOutcomeUnknown: true
+                throw new FirecloudOutcomeUnknownException(
+                    $"The key {FormatKey(record.Key)} could not be written: {result.Message}"
                 );
             }
             await Task.Delay(RetryDelay, _stop.Token).ConfigureAwait(false);

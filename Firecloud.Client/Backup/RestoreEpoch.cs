@@ -48,7 +48,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         }
         catch (FirecloudException e) when (_mayHaveChanged)
         {
-            throw new FirecloudException(e.Message, isOutcomeUnknown: true);
+            throw new FirecloudOutcomeUnknownException(e.Message);
         }
 
         // The new epoch is computed from the start time of this restore, in whole seconds. Wait for the next second, so that
@@ -58,7 +58,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         _raisedEpoch = target;
     }
 
-    private static FirecloudException CreateError(long epoch, string? reason) =>
+    private static FirecloudRefusedException CreateError(long epoch, string? reason) =>
         new(
             $"The epoch could not be raised to {epoch}, which is required to keep fencing tokens increasing. {reason} "
                 + "If no client relies on tokens or versions of the old cluster, use --ignore-versions."

@@ -205,7 +205,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         if (sinceLastPage.Elapsed > QuorumTimeout)
         {
             var missing = Enumerable.Range(0, votes.Members).Where(m => !_scan.Members.Contains(m)).Select(m => _memberErrors[m]);
-            throw new FirecloudException(
+            throw new FirecloudRefusedException(
                 $"The scan has no quorum: the responding members have {votes.CountVotes(_scan.Members)} of the {votes.Quorum} required votes. {string.Join(" ", missing)}"
             );
         }
@@ -293,7 +293,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             }
             stop.ThrowIfCancellationRequested();
             if (clock.Elapsed > QuorumTimeout)
-                throw new FirecloudException(
+                throw new FirecloudRefusedException(
                     $"The key {PutPipeline.FormatKey(key.Key.Bytes)} could not be read: {result.Message}"
                 );
             await Task.Delay(RetryDelay, stop).ConfigureAwait(false);

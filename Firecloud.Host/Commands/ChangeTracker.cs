@@ -128,7 +128,7 @@ internal static class ChangeTracker
                         if (state == ChangeState.Completed)
                             return status;
                         if (state == ChangeState.Abandoned)
-                            throw new FirecloudException(detail!, isOutcomeUnknown: true);
+                            throw new FirecloudOutcomeUnknownException(detail!);
                     }
                     await Task.Delay(PollInterval, deadline.Token);
                 }

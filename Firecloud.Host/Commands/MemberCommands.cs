@@ -270,7 +270,7 @@ internal static class MemberCommands
                     ? $"{n.Node} is not serving requests. {status.NotVotingReason}".TrimEnd()
                     : $"{n.Node} is not responding."
             );
-            throw new FirecloudException(
+            throw new FirecloudRefusedException(
                 $"No member is serving requests. Run 'firecloud doctor' for a diagnosis. {string.Join(' ', states)}"
             );
         }

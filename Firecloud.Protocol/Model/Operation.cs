@@ -68,7 +68,8 @@ public sealed record Operation
 
     /// <summary>
     /// Gets the expiration time that a put or update sets, in Unix milliseconds, or 0 for no expiration. If
-    /// <see cref="ExpiresFromNow"/> is true, this property is a duration in milliseconds instead.
+    /// <see cref="ExpiresFromNow"/> is true, this property is a duration in milliseconds instead. An increment sets this
+    /// expiration only if the key has none.
     /// </summary>
     public long ExpiresAt { get; init; }
 
@@ -224,7 +225,7 @@ public sealed record Operation
                     ? Decision.Write(Value, 0, false)
                     : Decision.NoChange(Outcome.NotMatched);
             case OperationKind.Increment:
-                return DecideIncrement(record);
+                return DecideIncrement(record, wallMs);
             case OperationKind.Update:
                 return Update!.Decide(
                     this,
@@ -245,12 +246,14 @@ public sealed record Operation
         : ExpiresAt > long.MaxValue - wallMs ? long.MaxValue
         : wallMs + ExpiresAt;
 
-    private Decision DecideIncrement(Record record)
+    private Decision DecideIncrement(Record record, long wallMs)
     {
         if (!TryAdd(record.Value, Delta, out var sum))
             return Decision.NoChange(Outcome.NotANumber);
         var text = Encoding.ASCII.GetBytes(sum.ToString(CultureInfo.InvariantCulture));
-        return Decision.Write(text, record.ExpiresAt, false) with { Number = sum, LeaseMs = record.LeaseMs };
+        var (expiresAt, leaseMs) =
+            ExpiresAt != 0 && record.EffectiveExpiresAt == 0 ? (ResolveExpiry(wallMs), LeaseMs) : (record.ExpiresAt, record.LeaseMs);
+        return Decision.Write(text, expiresAt, false) with { Number = sum, LeaseMs = leaseMs };
     }
 
     /// <summary>Adds to a 64-bit integer that is stored as decimal text.</summary>

@@ -18,7 +18,8 @@ internal static class GatewayCodec
     private const byte ExpiresFromNow = 8;
     private const byte IsLease = 16;
     private const byte FailsOnHash = 32;
-    private const byte OperationFlags = ReturnsOld | ReturnsExpiry | ReturnsNew | ExpiresFromNow | IsLease | FailsOnHash;
+    private const byte HasInitialExpiry = 64;
+    private const byte OperationFlags = HasInitialExpiry | ReturnsOld | ReturnsExpiry | ReturnsNew | ExpiresFromNow | IsLease | FailsOnHash;
 
     // The flag that marks a request with a trace context. It is stored in the same byte as the RequestMode flags.
     private const byte HasTrace = 128;
@@ -140,6 +141,7 @@ internal static class GatewayCodec
                 | (operation.ExpiresFromNow ? ExpiresFromNow : 0)
                 | (operation.IsLease ? IsLease : 0)
                 | (operation.Update is { FailsOnHash: true } ? FailsOnHash : 0)
+                | (operation is { Kind: OperationKind.Increment, ExpiresAt: not 0 } ? HasInitialExpiry : 0)
             )
         );
         writer.WriteOptionalBytes(operation.Value);
@@ -155,6 +157,8 @@ internal static class GatewayCodec
                 writer.WriteVersion(operation.ExpectedVersion);
                 break;
             case OperationKind.Increment:
+                if (operation.ExpiresAt != 0)
+                    writer.WriteSigned(operation.ExpiresAt);
                 writer.WriteSigned(operation.Delta);
                 break;
             case OperationKind.Update:
@@ -242,15 +246,16 @@ internal static class GatewayCodec
         out string? validationError
     )
     {
+        var hasExpiry = kind == OperationKind.Put || (kind == OperationKind.Increment && (flags & HasInitialExpiry) != 0);
         var operation = new Operation
         {
             Kind = kind,
             ReturnsOld = (flags & ReturnsOld) != 0 && kind is OperationKind.Put or OperationKind.Delete,
             ReturnsExpiry = (flags & ReturnsExpiry) != 0 && kind == OperationKind.Get,
             Value = kind is OperationKind.Get or OperationKind.Delete or OperationKind.Increment ? null : value,
-            ExpiresFromNow = (flags & ExpiresFromNow) != 0 && kind == OperationKind.Put,
-            IsLease = (flags & IsLease) != 0 && kind == OperationKind.Put,
-            ExpiresAt = kind == OperationKind.Put ? reader.ReadSigned() : 0,
+            ExpiresFromNow = (flags & ExpiresFromNow) != 0 && hasExpiry,
+            IsLease = (flags & IsLease) != 0 && hasExpiry,
+            ExpiresAt = hasExpiry ? reader.ReadSigned() : 0,
             Expected = kind == OperationKind.CompareAndSet ? reader.ReadOptionalBytes() : null,
             ExpectedVersion = kind == OperationKind.CompareVersionAndSet ? ReadExpectedVersion(ref reader) : RecordVersion.None,
             Delta = kind == OperationKind.Increment ? reader.ReadSigned() : 0,

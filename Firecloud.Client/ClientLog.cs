@@ -1,0 +1,71 @@
+using Firecloud.Protocol.Model;
+using Microsoft.Extensions.Logging;
+
+namespace Firecloud.Client;
+
+/// <summary>Logs the errors of a client, and each change in the availability of a node or of the quorum.</summary>
+/// <param name="factory">The application's logger factory, or null to write only errors, to standard error.</param>
+internal sealed partial class ClientLog(ILoggerFactory? factory)
+{
+    private readonly ILogger? _logger = factory?.CreateLogger(ClientTelemetry.Name);
+
+    // The last logged reachability of each member that the client has reached at least once.
+    private readonly Dictionary<string, bool> _isReachable = [];
+    private volatile bool _hasNoQuorum;
+
+    /// <summary>Logs an error that no operation reports to its caller. This method is thread-safe.</summary>
+    public void Error(string message, Exception? cause = null)
+    {
+        if (_logger is null)
+            Console.Error.WriteLine($"Firecloud: {message}");
+        else
+            LogError(_logger, cause, message);
+    }
+
+    /// <summary>Logs the first refusal of an outage and the first success after it. This method is thread-safe.</summary>
+    public void OnResult(in OperationResult result)
+    {
+        if (_logger is null)
+            return;
+        if (result.Reason == RefusalCode.NoQuorum && !Interlocked.Exchange(ref _hasNoQuorum, true))
+            LogQuorumLost(_logger, result.VotesReachable, result.VotesNeeded);
+        else if (_hasNoQuorum && result.Kind == ResultKind.Done && Interlocked.Exchange(ref _hasNoQuorum, false))
+            LogQuorumRestored(_logger);
+    }
+
+    /// <summary>Logs the members whose reachability has changed. Only the client actor may call this method.</summary>
+    public void OnReachability(IReadOnlyList<Member> members, MemberSet reachable)
+    {
+        for (var i = 0; i < members.Count && _logger is not null; i++)
+        {
+            var (node, isReachable) = (members[i].ToString(), reachable.Contains(i));
+            if (members[i] == Member.Vacant || _isReachable.GetValueOrDefault(node) == isReachable)
+                continue;
+            _isReachable[node] = isReachable;
+            if (isReachable)
+                LogNodeReachable(_logger, node);
+            else
+                LogNodeUnreachable(_logger, node, reachable.Count);
+        }
+    }
+
+    [LoggerMessage(1, LogLevel.Error, "{Message}")]
+    private static partial void LogError(ILogger logger, Exception? cause, string message);
+
+    [LoggerMessage(2, LogLevel.Information, "Connected to Firecloud node {Node}.")]
+    private static partial void LogNodeReachable(ILogger logger, string node);
+
+    [LoggerMessage(3, LogLevel.Warning, "Firecloud node {Node} is unreachable. The client can reach {NodeCount} other nodes.")]
+    private static partial void LogNodeUnreachable(ILogger logger, string node, int nodeCount);
+
+    [LoggerMessage(
+        4,
+        LogLevel.Error,
+        "The Firecloud cluster has no quorum: {VotesReachable} votes are reachable, but {VotesNeeded} are required. "
+            + "Operations are refused until enough nodes are reachable."
+    )]
+    private static partial void LogQuorumLost(ILogger logger, int votesReachable, int votesNeeded);
+
+    [LoggerMessage(5, LogLevel.Information, "The Firecloud cluster has a quorum again.")]
+    private static partial void LogQuorumRestored(ILogger logger);
+}

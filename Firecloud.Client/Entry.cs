@@ -1,0 +1,84 @@
+using System.Text;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client;
+
+/// <summary>
+/// The stored value of a key. Two entries are equal if they have the same bytes, version and expiration time.
+/// </summary>
+/// <param name="Value">The bytes of the value.</param>
+/// <param name="Version">
+/// The version of the value. The version increases with every write to the key, even if the key is deleted and recreated.
+/// </param>
+public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
+{
+    /// <summary>
+    /// Gets the time at which the value expires, or null if the value never expires. The time refers to the clock of the node
+    /// that owns the key.
+    /// </summary>
+    public DateTimeOffset? ExpiresAt { get; init; }
+
+    /// <summary>Gets the value decoded as UTF-8 text.</summary>
+    public string Text => Encoding.UTF8.GetString(Value.Span);
+
+    /// <summary>
+    /// Gets a value indicating whether the key holds a hash. <see cref="Value"/> is then an internal encoding of the fields; use
+    /// <see cref="IFirecloudClient.HashGetAllAsync"/> to read them.
+    /// </summary>
+    public bool IsHash => HashValue.IsHash(Value.Span);
+
+    /// <summary>Returns true if both entries have the same bytes, version and expiration time.</summary>
+    /// <param name="other">The entry to compare with.</param>
+    public bool Equals(Entry? other) =>
+        other is not null && Version == other.Version && ExpiresAt == other.ExpiresAt && Value.Span.SequenceEqual(other.Value.Span);
+
+    /// <inheritdoc/>
+    public override int GetHashCode() => HashCode.Combine(Version, Value.Length);
+
+    /// <summary>Returns the value decoded as UTF-8 text.</summary>
+    public override string ToString() => Text;
+}
+
+/// <summary>The result of a put or delete that returns the previous value of the key.</summary>
+/// <param name="PreviousValue">
+/// The value before the write, or null if the key did not exist or the previous value is unknown.
+/// </param>
+/// <param name="IsPreviousValueKnown">
+/// True if the previous value is known. The value can be unknown after an internal retry, if the first attempt applied the write
+/// and the cluster has since discarded the previous value.
+/// </param>
+/// <param name="Version">The version of the new value, or <see cref="EntryVersion.None"/> after a delete.</param>
+public sealed record ReplaceResult(StoreValue? PreviousValue, bool IsPreviousValueKnown, EntryVersion Version);
+
+/// <summary>The result of a compare-and-set or compare-and-delete operation.</summary>
+/// <param name="Swapped">True if the comparison succeeded and the write was applied.</param>
+/// <param name="Version">The version of the new value if one was written; otherwise <see cref="EntryVersion.None"/>.</param>
+/// <param name="Current">
+/// The entry that the key had when the comparison failed. Null if the write was applied, the key does not exist, or the cluster
+/// no longer retains that entry.
+/// </param>
+public sealed record CompareAndSetResult(bool Swapped, EntryVersion Version, Entry? Current);
+
+/// <summary>The change that the function passed to <see cref="IFirecloudClient.UpdateAsync"/> makes to a key.</summary>
+public readonly record struct EntryChange
+{
+    /// <summary>Gets the change that writes nothing. This is the default value.</summary>
+    public static EntryChange None => default;
+
+    /// <summary>Gets the change that deletes the key.</summary>
+    public static EntryChange Delete { get; } = new() { IsDelete = true };
+
+    /// <summary>Gets the new value, or null if the change does not set a value.</summary>
+    public StoreValue? Value { get; private init; }
+
+    /// <summary>Gets the expiration of the new value.</summary>
+    public Expiry Expiry { get; private init; }
+
+    /// <summary>Gets a value indicating whether the change deletes the key.</summary>
+    public bool IsDelete { get; private init; }
+
+    /// <summary>Creates a change that sets the value of the key.</summary>
+    /// <param name="value">The new value.</param>
+    /// <param name="expiry">The new expiration. By default, the key keeps its current expiration.</param>
+    public static EntryChange Set(StoreValue value, Expiry expiry = default) => new() { Value = value, Expiry = expiry };
+}

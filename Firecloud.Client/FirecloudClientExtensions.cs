@@ -1,0 +1,34 @@
+namespace Firecloud.Client;
+
+/// <summary>Provides shorter forms of common <see cref="IFirecloudClient"/> operations.</summary>
+public static class FirecloudClientExtensions
+{
+    /// <summary>Sets a key to a value that never expires.</summary>
+    /// <param name="client">The client that executes the operation.</param>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit.</param>
+    /// <param name="value">The value, up to the cluster's value size limit.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <inheritdoc cref="IFirecloudClient.PutAsync" path="/returns|/exception"/>
+    public static Task<EntryVersion> PutAsync(
+        this IFirecloudClient client,
+        StoreKey key,
+        StoreValue value,
+        CancellationToken cancellationToken
+    ) => client.PutAsync(key, value, default, cancellationToken);
+
+    /// <summary>Atomically sets a key if it does not exist.</summary>
+    /// <param name="client">The client that executes the operation.</param>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit.</param>
+    /// <param name="value">The value, up to the cluster's value size limit.</param>
+    /// <param name="expiry">The expiration of the value. By default, the value never expires.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>True if the key was created; false if it already exists.</returns>
+    /// <inheritdoc cref="IFirecloudClient.PutAsync" path="/exception"/>
+    public static async Task<bool> TryAddAsync(
+        this IFirecloudClient client,
+        StoreKey key,
+        StoreValue value,
+        Expiry expiry = default,
+        CancellationToken cancellationToken = default
+    ) => (await client.CompareAndSetAsync(key, EntryVersion.None, value, expiry, cancellationToken).ConfigureAwait(false)).Swapped;
+}
