@@ -179,9 +179,8 @@ internal static class ChangeTracker
         }
     }
 
-    private static FirecloudException CreateIncompleteException(string reason, string lastState) =>
+    private static FirecloudOutcomeUnknownException CreateIncompleteException(string reason, string lastState) =>
         new(
-            $"{reason} (last state: {lastState}). The change was accepted and may still complete. Run 'firecloud status' to check.",
-            isOutcomeUnknown: true
+            $"{reason} (last state: {lastState}). The change was accepted and may still complete. Run 'firecloud status' to check."
         );
 }

@@ -62,9 +62,9 @@ internal static class ClientCommands
         command.Options.Add(raw);
         command.SetAction(
             (parseResult, cancellationToken) =>
-                RunAsync(parseResult, async (client, timeout) =>
+                RunAsync(parseResult, async (client, _) =>
                     Printer.PrintEntry(
-                        await client.GetAsync(KeyValueArguments.GetKey(parseResult, key), timeout, cancellationToken),
+                        await client.GetAsync(KeyValueArguments.GetKey(parseResult, key), cancellationToken),
                         parseResult.GetValue(JsonOption),
                         parseResult.GetValue(raw)
                     )
@@ -80,7 +80,7 @@ internal static class ClientCommands
         var command = CreateKeyCommand("put", "Set the value of a key.", key, value);
         KeyValueArguments.AddValueOptions(command, value);
         command.Options.Add(printPrevious);
-        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, async (client, timeout) =>
+        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, async (client, _) =>
                 {
                     var (name, newValue) = (
                         KeyValueArguments.GetKey(parseResult, key),
@@ -88,11 +88,11 @@ internal static class ClientCommands
                     );
                     return parseResult.GetValue(printPrevious)
                         ? Printer.PrintPutResult(
-                            await client.GetAndPutAsync(name, newValue, timeout: timeout, cancellationToken: cancellationToken),
+                            await client.GetAndPutAsync(name, newValue, cancellationToken: cancellationToken),
                             parseResult.GetValue(JsonOption)
                         )
                         : Printer.PrintVersion(
-                            await client.PutAsync(name, newValue, timeout: timeout, cancellationToken: cancellationToken),
+                            await client.PutAsync(name, newValue, cancellationToken: cancellationToken),
                             parseResult.GetValue(JsonOption)
                         );
                 }));
@@ -110,21 +110,14 @@ internal static class ClientCommands
         command.Options.Add(printPrevious);
         command.SetAction(
             (parseResult, cancellationToken) =>
-                RunAsync(parseResult, async (client, timeout) =>
-                    parseResult.GetValue(printPrevious)
-                        ? Printer.PrintDeleteResult(
-                            await client.GetAndDeleteAsync(
-                                KeyValueArguments.GetKey(parseResult, key),
-                                timeout,
-                                cancellationToken
-                            ),
-                            parseResult.GetValue(JsonOption)
-                        )
-                        : Printer.PrintDone(
-                            await client.DeleteAsync(KeyValueArguments.GetKey(parseResult, key), timeout, cancellationToken),
-                            parseResult.GetValue(JsonOption)
-                        )
-                )
+                RunAsync(parseResult, async (client, _) =>
+                {
+                    var (name, json) = (KeyValueArguments.GetKey(parseResult, key), parseResult.GetValue(JsonOption));
+                    if (parseResult.GetValue(printPrevious))
+                        return Printer.PrintDeleteResult(await client.GetAndDeleteAsync(name, cancellationToken), json);
+                    await client.DeleteAsync(name, cancellationToken);
+                    return Printer.PrintDone(json);
+                })
         );
         return command;
     }
@@ -159,33 +152,25 @@ internal static class ClientCommands
             };
             if (conditions.Count(c => c) != 1)
                 result.AddError("Specify exactly one of --expected VALUE, --version-is VERSION and --absent.");
-            if (result.GetValue(version) is { } text && !RecordVersion.TryParse(text, out _))
+            if (result.GetValue(version) is { } text && !EntryVersion.TryParse(text, out _))
                 result.AddError($"'{text}' is not a valid version. Use the version that 'firecloud get --json' prints.");
         });
-        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, async (client, timeout) =>
+        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, async (client, _) =>
                 {
                     var (name, newValue) = (
                         KeyValueArguments.GetKey(parseResult, key),
                         await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken)
                     );
-                    var expectedValue = parseResult.GetValue(expected) is { } text
-                        ? StoreValue.FromString(text)
-                        : default(StoreValue?);
-                    var swapResult = RecordVersion.TryParse(parseResult.GetValue(version), out var expectedVersion)
-                        ? await client.CompareAndSetAsync(
-                            name,
-                            expectedVersion,
-                            newValue,
-                            timeout: timeout,
-                            cancellationToken: cancellationToken
-                        )
-                        : await client.CompareAndSetAsync(
-                            name,
-                            expectedValue,
-                            newValue,
-                            timeout: timeout,
-                            cancellationToken: cancellationToken
-                        );
+                    var expectedVersion = EntryVersion.Parse(parseResult.GetValue(version) ?? $"{EntryVersion.None}");
+                    var swapResult = await (
+                        (parseResult.GetValue(expected), newValue) switch
+                        {
+                            ({ } text, { } set) => client.CompareAndSetAsync(name, text, set, default, cancellationToken),
+                            ({ } text, null) => client.CompareAndDeleteAsync(name, text, cancellationToken),
+                            (null, { } set) => client.CompareAndSetAsync(name, expectedVersion, set, default, cancellationToken),
+                            (null, null) => client.CompareAndDeleteAsync(name, expectedVersion, cancellationToken),
+                        }
+                    );
                     return Printer.PrintCompareAndSetResult(swapResult, parseResult.GetValue(JsonOption));
                 }));
         return command;
@@ -207,13 +192,12 @@ internal static class ClientCommands
         );
         command.SetAction(
             (parseResult, cancellationToken) =>
-                RunAsync(parseResult, async (client, timeout) =>
+                RunAsync(parseResult, async (client, _) =>
                     Printer.PrintNumber(
                         await client.IncrementAsync(
                             KeyValueArguments.GetKey(parseResult, key),
                             parseResult.GetValue(delta),
-                            timeout,
-                            cancellationToken
+                            cancellationToken: cancellationToken
                         ),
                         parseResult.GetValue(JsonOption)
                     )
@@ -232,9 +216,9 @@ internal static class ClientCommands
         );
         command.SetAction(
             (parseResult, cancellationToken) =>
-                RunAsync(parseResult, async (client, timeout) =>
+                RunAsync(parseResult, async (client, _) =>
                     Printer.PrintTimeToLive(
-                        await client.GetAsync(KeyValueArguments.GetKey(parseResult, key), timeout, cancellationToken),
+                        await client.GetAsync(KeyValueArguments.GetKey(parseResult, key), cancellationToken),
                         parseResult.GetValue(JsonOption),
                         client.Time
                     )
@@ -283,10 +267,6 @@ internal static class ClientCommands
         catch (BadInputException e)
         {
             return Printer.PrintFailure("refused", e.Message, parseResult.GetValue(JsonOption), ExitCodes.BadInput);
-        }
-        catch (FirecloudException e) when (e.IsOutcomeUnknown)
-        {
-            return Printer.PrintFailure("unknown", e.Message, parseResult.GetValue(JsonOption), ExitCodes.Unknown);
         }
         catch (FirecloudException e)
         {

@@ -63,10 +63,14 @@ internal static class KeyValueArguments
         });
     }
 
+    /// <exception cref="FirecloudRefusedException">The key is empty.</exception>
     public static StoreKey GetKey(ParseResult parseResult, Argument<string> key)
     {
         var text = parseResult.GetValue(key)!;
-        return parseResult.GetValue(KeyBase64Option) ? TryDecodeBase64(text)! : text;
+        StoreKey parsed = parseResult.GetValue(KeyBase64Option) ? TryDecodeBase64(text)! : text;
+        return parsed.Bytes.Length > 0
+            ? parsed
+            : throw new FirecloudRefusedException(RefusalReason.InvalidRequest, "The key is empty. A key must have at least one byte.");
     }
 
     /// <summary>

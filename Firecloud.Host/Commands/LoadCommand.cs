@@ -35,20 +35,20 @@ internal static class LoadCommand
                     var expiry = Expiry.After(duration + KeyRetention);
                     var mayHaveWritten = false;
                     var allSucceeded = await MeasureAsync("put", PutAsync);
-                    allSucceeded &= await MeasureAsync("get", key => client.GetAsync(key, cancellationToken: cancellationToken));
+                    allSucceeded &= await MeasureAsync("get", key => client.GetAsync(key, CancellationToken.None).AsResult());
                     return allSucceeded && !cancellationToken.IsCancellationRequested ? ExitCodes.Success
                         : mayHaveWritten ? ExitCodes.Unknown
                         : ExitCodes.Refused;
 
-                    async ValueTask<FirecloudResult<RecordVersion>> PutAsync(StoreKey key)
+                    async Task<FirecloudResult<EntryVersion>> PutAsync(StoreKey key)
                     {
-                        var result = await client.PutAsync(key, value, expiry, cancellationToken: cancellationToken);
-                        if (result is not Refused<RecordVersion>)
+                        var result = await client.PutAsync(key, value, expiry, CancellationToken.None).AsResult();
+                        if (result is not Refused<EntryVersion>)
                             mayHaveWritten = true;
                         return result;
                     }
 
-                    Task<bool> MeasureAsync<T>(string name, Func<StoreKey, ValueTask<FirecloudResult<T>>> run) =>
+                    Task<bool> MeasureAsync<T>(string name, Func<StoreKey, Task<FirecloudResult<T>>> run) =>
                         RunAsync(name, run, parseResult.GetValue(callers), duration, cancellationToken);
                 }));
         return command;
@@ -56,7 +56,7 @@ internal static class LoadCommand
 
     private static async Task<bool> RunAsync<T>(
         string name,
-        Func<StoreKey, ValueTask<FirecloudResult<T>>> run,
+        Func<StoreKey, Task<FirecloudResult<T>>> run,
         int callers,
         TimeSpan duration,
         CancellationToken cancellationToken

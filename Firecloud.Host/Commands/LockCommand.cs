@@ -76,8 +76,7 @@ internal static class LockCommand
                 };
                 return await ClientCommands.RunAsync(parseResult, async (client, _) =>
                 {
-                    var result = await client.LockUnlessCancelledAsync(parseResult.GetValue(name)!, options, cancellationToken);
-                    await using var heldLock = result.Result;
+                    await using var heldLock = await client.TryLockAsync(parseResult.GetValue(name)!, options, cancellationToken);
                     return heldLock is null
                         ? Fail("held", "The lock is held by another client.", ExitCodes.NegativeResult)
                         : await RunAsync(path, commandLine, heldLock, TimeSpan.FromSeconds(parseResult.GetValue(grace)));
@@ -87,7 +86,7 @@ internal static class LockCommand
         return command;
     }
 
-    private static async Task<int> RunAsync(string path, string[] commandLine, FirecloudLock heldLock, TimeSpan grace)
+    private static async Task<int> RunAsync(string path, string[] commandLine, IFirecloudLock heldLock, TimeSpan grace)
     {
         // Write warnings on another thread, so that a full standard error pipe cannot block the thread that supervises the job.
         var job = new Job(grace, () => heldLock.IsHeld, warning => _ = Task.Run(() => Printer.PrintError(warning)));

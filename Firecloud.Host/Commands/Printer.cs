@@ -33,7 +33,7 @@ internal static class Printer
     /// <summary>Formats a number with a singular or plural noun, for example "1 key" or "2 keys".</summary>
     public static string FormatCount(long number, string singularNoun) => $"{number} {singularNoun}{(number == 1 ? "" : "s")}";
 
-    public static int PrintEntry(FirecloudResult<Entry?> outcome, bool json, bool raw) => Print(outcome, json, entry =>
+    public static int PrintEntry(Entry? entry, bool json, bool raw)
         {
             var bytesOnly = raw && !json;
             if (entry is null)
@@ -52,10 +52,9 @@ internal static class Printer
                     ("version", $"{entry.Version}")
                 );
             return ExitCodes.Success;
-        });
+        }
 
-    public static int PrintTimeToLive(FirecloudResult<Entry?> outcome, bool json, TimeProvider clock) =>
-        Print(outcome, json, entry =>
+    public static int PrintTimeToLive(Entry? entry, bool json, TimeProvider clock)
         {
             if (entry is null)
                 return PrintResult(json, ExitCodes.NegativeResult, "absent");
@@ -63,44 +62,35 @@ internal static class Printer
                 return PrintResult(json, ExitCodes.Success, "never", ("seconds", null));
             var seconds = Math.Round((time - clock.GetUtcNow()).TotalSeconds, 3);
             return PrintResult(json, ExitCodes.Success, seconds.ToString(CultureInfo.InvariantCulture), ("seconds", seconds));
-        });
+        }
 
-    public static int PrintVersion(FirecloudResult<RecordVersion> outcome, bool json) =>
-        Print(outcome, json, version => PrintResult(json, ExitCodes.Success, "done", ("version", $"{version}")));
+    public static int PrintVersion(EntryVersion version, bool json) =>
+        PrintResult(json, ExitCodes.Success, "done", ("version", $"{version}"));
 
-    public static int PrintDone(FirecloudResult<bool> outcome, bool json) =>
-        Print(outcome, json, _ => PrintResult(json, ExitCodes.Success, "done"));
+    public static int PrintDone(bool json) => PrintResult(json, ExitCodes.Success, "done");
 
-    public static int PrintPutResult(FirecloudResult<ReplaceResult> outcome, bool json) =>
-        Print(outcome, json, replaceResult => PrintPreviousValue(replaceResult, json, ExitCodes.Success));
+    public static int PrintPutResult(ReplaceResult result, bool json) => PrintPreviousValue(result, json, ExitCodes.Success);
 
-    public static int PrintDeleteResult(FirecloudResult<ReplaceResult> outcome, bool json) =>
-        Print(outcome, json, replaceResult =>
-            PrintPreviousValue(
-                replaceResult,
+    public static int PrintDeleteResult(ReplaceResult result, bool json) =>
+        PrintPreviousValue(
+            result,
+            json,
+            result is { IsPreviousValueKnown: true, PreviousValue: null } ? ExitCodes.NegativeResult : ExitCodes.Success
+        );
+
+    public static int PrintCompareAndSetResult(CompareAndSetResult swap, bool json) =>
+        swap.Swapped
+            ? PrintResult(json, ExitCodes.Success, "swapped", ("swapped", true), ("version", $"{swap.Version}"))
+            : PrintResult(
                 json,
-                replaceResult is { IsPreviousValueKnown: true, PreviousValue: null }
-                    ? ExitCodes.NegativeResult
-                    : ExitCodes.Success
-            )
-        );
+                ExitCodes.NegativeResult,
+                (byte[])[.. "not swapped; current value: "u8, .. EscapeValue(swap.Current?.Value, NoValue)],
+                ("swapped", false),
+                CreateJsonField("value", swap.Current?.Value),
+                ("version", swap.Current?.Version.ToString())
+            );
 
-    public static int PrintCompareAndSetResult(FirecloudResult<CompareAndSetResult> outcome, bool json) =>
-        Print(outcome, json, swap =>
-            swap.Swapped
-                ? PrintResult(json, ExitCodes.Success, "swapped", ("swapped", true), ("version", $"{swap.Version}"))
-                : PrintResult(
-                    json,
-                    ExitCodes.NegativeResult,
-                    (byte[])[.. "not swapped; current value: "u8, .. EscapeValue(swap.Current?.Value, NoValue)],
-                    ("swapped", false),
-                    CreateJsonField("value", swap.Current?.Value),
-                    ("version", swap.Current?.Version.ToString())
-                )
-        );
-
-    public static int PrintNumber(FirecloudResult<long> outcome, bool json) =>
-        Print(outcome, json, number => PrintResult(json, ExitCodes.Success, $"{number}", ("number", number)));
+    public static int PrintNumber(long number, bool json) => PrintResult(json, ExitCodes.Success, $"{number}", ("number", number));
 
     /// <summary>
     /// Prints a failure. The status is "unknown" if the operation may have taken effect, and "refused" otherwise.
@@ -211,25 +201,17 @@ internal static class Printer
 
     private static int PrintPreviousValue(ReplaceResult replaceResult, bool json, int code)
     {
+        ReadOnlyMemory<byte>? previous = replaceResult.PreviousValue?.Bytes.AsMemory();
         var text = replaceResult.IsPreviousValueKnown
-            ? EscapeValue(replaceResult.PreviousValue, Absent)
+            ? EscapeValue(previous, Absent)
             : Encoding.UTF8.GetBytes(PreviousValueUnknown);
         return PrintResult(
             json,
             code,
             text,
-            CreateJsonField("old", replaceResult.PreviousValue),
+            CreateJsonField("old", previous),
             ("oldKnown", replaceResult.IsPreviousValueKnown),
             ("version", $"{replaceResult.Version}")
         );
     }
-
-    private static int Print<T>(FirecloudResult<T> outcome, bool json, Func<T, int> onDone) =>
-        outcome switch
-        {
-            Done<T> result => onDone(result.Value),
-            Refused<T> refused => PrintFailure("refused", refused.Message, json, ExitCodes.Refused),
-            Unknown<T> unknown => PrintFailure("unknown", unknown.Message, json, ExitCodes.Unknown),
-            _ => throw new InvalidOperationException("Unexpected result type. A result must be Done, Refused or Unknown."),
-        };
 }

@@ -119,6 +119,14 @@ internal sealed class KeyEndpoints
         {
             await run(context, key);
         }
+        catch (FirecloudException e)
+        {
+            await WriteFailureAsync(context, e);
+        }
+        catch (ObjectDisposedException) when (!_client.IsOpen)
+        {
+            await WriteFailureAsync(context, new FirecloudRefusedException("The node is shutting down. Retry at another node."));
+        }
         finally
         {
             _requestSlots.Release();
@@ -127,12 +135,7 @@ internal sealed class KeyEndpoints
 
     private async Task GetAsync(HttpContext context, byte[] key)
     {
-        var result = await _client.GetAsync(key, cancellationToken: context.RequestAborted);
-        if (result is not Done<Entry?>(var entry))
-        {
-            await WriteFailureAsync(context, result);
-            return;
-        }
+        var entry = await _client.GetAsync(key, context.RequestAborted);
         if (entry is null)
         {
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status404NotFound, "The key does not exist.");
@@ -158,7 +161,7 @@ internal sealed class KeyEndpoints
         var text = request.Query["expiresMs"].ToString();
         if (text == "keep")
         {
-            expiry = Expiry.Same;
+            expiry = Expiry.Keep;
         }
         else if (text.Length > 0)
         {
@@ -179,16 +182,13 @@ internal sealed class KeyEndpoints
             return;
         if (expected is null)
         {
-            var put = await _client.PutAsync(key, value.ToArray(), expiry);
-            await (
-                put is Done<RecordVersion>(var version) ? WriteVersionAsync(context, version) : WriteFailureAsync(context, put)
-            );
+            await WriteVersionAsync(context, await _client.PutAsync(key, value.ToArray(), expiry));
         }
         else
         {
             await WriteCompareAndSetResultAsync(
                 context,
-                await _client.CompareAndSetAsync(key, expected.Value, (StoreValue)value.ToArray(), expiry)
+                await _client.CompareAndSetAsync(key, expected.Value, value.ToArray(), expiry)
             );
         }
     }
@@ -199,23 +199,23 @@ internal sealed class KeyEndpoints
             return;
         if (expected is null)
         {
-            var result = await _client.DeleteAsync(key);
-            await (result.IsDone ? WriteVersionAsync(context, RecordVersion.None) : WriteFailureAsync(context, result));
+            await _client.DeleteAsync(key);
+            await WriteVersionAsync(context, EntryVersion.None);
         }
         else
         {
-            await WriteCompareAndSetResultAsync(context, await _client.CompareAndSetAsync(key, expected.Value, null));
+            await WriteCompareAndSetResultAsync(context, await _client.CompareAndDeleteAsync(key, expected.Value));
         }
     }
 
     // Parses the expected version from the If-Match header. The version is null if the header is absent. If the header is
     // invalid, this method sends an error response and returns false.
-    private static async Task<(bool, RecordVersion?)> ParseExpectedVersionAsync(HttpContext context)
+    private static async Task<(bool, EntryVersion?)> ParseExpectedVersionAsync(HttpContext context)
     {
         var text = context.Request.Headers.IfMatch.ToString();
         if (text.Length == 0)
             return (true, null);
-        if (RecordVersion.TryParse(text.Trim('"'), out var version))
+        if (EntryVersion.TryParse(text.Trim('"'), out var version))
             return (true, version);
         await JsonResponses.WriteErrorAsync(
             context,
@@ -225,38 +225,23 @@ internal sealed class KeyEndpoints
         return (false, null);
     }
 
-    private static Task WriteCompareAndSetResultAsync(HttpContext context, FirecloudResult<CompareAndSetResult> result) =>
-        result is not Done<CompareAndSetResult>(var done) ? WriteFailureAsync(context, result)
-        : done.Swapped ? WriteVersionAsync(context, done.Version)
+    private static Task WriteCompareAndSetResultAsync(HttpContext context, CompareAndSetResult result) =>
+        result.Swapped ? WriteVersionAsync(context, result.Version)
         : JsonResponses.WriteErrorAsync(
             context,
             StatusCodes.Status412PreconditionFailed,
             "The key was modified and no longer has the expected version. Read the key again and retry."
         );
 
-    private static Task WriteVersionAsync(HttpContext context, RecordVersion version) =>
+    private static Task WriteVersionAsync(HttpContext context, EntryVersion version) =>
         JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json => json.WriteString("version", version.ToString()));
 
-    private static Task WriteFailureAsync<T>(HttpContext context, FirecloudResult<T> result) =>
-        result switch
+    private static Task WriteFailureAsync(HttpContext context, FirecloudException failure) =>
+        failure switch
         {
-            Refused<T> { Reason: RefusalCode.BadRequest } refused => JsonResponses.WriteErrorAsync(
-                context,
-                StatusCodes.Status400BadRequest,
-                refused.Message
-            ),
-            Refused<T> refused => JsonResponses.WriteErrorAsync(
-                context,
-                StatusCodes.Status503ServiceUnavailable,
-                refused.Message
-            ),
-            Unknown<T> unknown => JsonResponses.WriteErrorAsync(
-                context,
-                StatusCodes.Status504GatewayTimeout,
-                unknown.Message,
-                "unknown"
-            ),
-            _ => throw new InvalidOperationException("A successful result cannot be reported as an error."),
+            FirecloudRefusedException { Reason: RefusalReason.InvalidRequest } => JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, failure.Message),
+            FirecloudRefusedException => JsonResponses.WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, failure.Message),
+            _ => JsonResponses.WriteErrorAsync(context, StatusCodes.Status504GatewayTimeout, failure.Message, "unknown"),
         };
 
     /// <summary>Returns the undecoded request path, or null if the path does not refer to a key.</summary>
