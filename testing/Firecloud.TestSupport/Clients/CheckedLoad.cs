@@ -164,52 +164,53 @@ internal sealed class CheckedLoad
         switch (random.Next(13))
         {
             case < 4:
-                var get = _recorder.Call(Operation.Get(number, key));
-                _recorder.Return(
-                    get,
-                    ToResponse(await client.GetAsync(key), e =>
-                        Response.Read(e?.Text, e is null ? null : ToHistoryVersion(e.Version))
-                    )
+                await RecordAsync(
+                    Operation.Get(number, key),
+                    () => client.GetAsync(key),
+                    e => Response.Read(e?.Text, e?.Version.ToHistoryVersion())
                 );
                 break;
             case < 6:
-                var put = _recorder.Call(Operation.Put(number, key, value));
-                _recorder.Return(put, ToResponse(await client.PutAsync(key, value), v => Response.Written(ToHistoryVersion(v))));
+                await RecordAsync(
+                    Operation.Put(number, key, value),
+                    () => client.PutAsync(key, value),
+                    v => Response.Written(v.ToHistoryVersion())
+                );
                 break;
             case 6:
-                var getAndPut = _recorder.Call(Operation.PutReturningOld(number, key, value));
-                _recorder.Return(getAndPut, ToResponse(await client.GetAndPutAsync(key, value), FromReplaceResult));
+                await RecordAsync(
+                    Operation.PutReturningOld(number, key, value),
+                    () => client.GetAndPutAsync(key, value),
+                    FromReplaceResult
+                );
                 break;
             case 7:
-                var delete = _recorder.Call(Operation.Delete(number, key));
-                _recorder.Return(delete, ToResponse(await client.DeleteAsync(key), _ => Response.Written()));
+                await RecordAsync(Operation.Delete(number, key), () => client.DeleteAsync(key), _ => Response.Written());
                 break;
             case 8:
-                var expected = (await client.GetAsync(key)) is Done<Entry?> { Value: { } entry } ? entry.Text : null;
-                var cas = _recorder.Call(Operation.CompareAndSet(number, key, expected, value));
-                _recorder.Return(
-                    cas,
-                    ToResponse(
-                        await client.CompareAndSetAsync(
-                            key,
-                            expected is null ? default(StoreValue?) : StoreValue.FromString(expected),
-                            StoreValue.FromString(value)
-                        ),
-                        s => s.Swapped ? Response.Swapped(ToHistoryVersion(s.Version)) : Response.NotSwapped()
-                    )
+                var expected = (await TryReadAsync(client, key))?.Text;
+                await RecordAsync(
+                    Operation.CompareAndSet(number, key, expected, value),
+                    () =>
+                        expected is null
+                            ? client.CompareAndSetAsync(key, EntryVersion.None, value)
+                            : client.CompareAndSetAsync(key, expected, value),
+                    s => s.Swapped ? Response.Swapped(s.Version.ToHistoryVersion()) : Response.NotSwapped()
                 );
                 break;
             case 9:
-                var getAndDelete = _recorder.Call(Operation.DeleteReturningOld(number, key));
-                var deleted = await client.GetAndDeleteAsync(key);
-                _recorder.Return(getAndDelete, ToResponse(deleted, r => FromReplaceResult(r) with { Version = null }));
+                await RecordAsync(
+                    Operation.DeleteReturningOld(number, key),
+                    () => client.GetAndDeleteAsync(key),
+                    r => FromReplaceResult(r) with { Version = null }
+                );
                 break;
             case 10:
-                var known = (await client.GetAsync(key)) is Done<Entry?> { Value: { } read } ? read.Version : default;
-                var casByVersion = _recorder.Call(Operation.CompareAndSetByVersion(number, key, ToHistoryVersion(known), value));
-                _recorder.Return(
-                    casByVersion,
-                    ToResponse(await client.CompareAndSetAsync(key, known, value), FromCompareAndSetResult)
+                var known = (await TryReadAsync(client, key))?.Version ?? EntryVersion.None;
+                await RecordAsync(
+                    Operation.CompareAndSetByVersion(number, key, known.ToHistoryVersion(), value),
+                    () => client.CompareAndSetAsync(key, known, value),
+                    FromCompareAndSetResult
                 );
                 break;
             default:
@@ -217,44 +218,54 @@ internal sealed class CheckedLoad
                     CultureInfo.InvariantCulture,
                     $"{_prefix}counter{random.Next(Math.Max(3, _keys / 10))}"
                 );
-                var add = _recorder.Call(Operation.Increment(number, counter, 1));
-                _recorder.Return(add, ToResponse(await client.IncrementAsync(counter), n => Response.Incremented(n)));
+                await RecordAsync(
+                    Operation.Increment(number, counter, 1),
+                    () => client.IncrementAsync(counter),
+                    n => Response.Incremented(n)
+                );
                 break;
         }
     }
 
-    private static Response FromReplaceResult(ReplaceResult replaced)
+    // Adds the operation to the history before the call starts, and adds the response after the call ends.
+    private async Task RecordAsync<T>(Operation operation, Func<Task<T>> call, Func<T, Response> toResponse)
     {
-        var version = ToHistoryVersion(replaced.Version);
-        if (!replaced.IsPreviousValueKnown)
-            return Response.PreviousValueUnknown(version);
-        return Response.WithPreviousValue(
-            replaced.PreviousValue is { } old ? System.Text.Encoding.UTF8.GetString(old.Span) : null,
-            version
+        var pending = _recorder.Call(operation);
+        _recorder.Return(
+            pending,
+            await CallAsync(call) switch
+            {
+                Done<T> done => toResponse(done.Value),
+                Unknown<T> => Response.Unknown,
+                _ => Response.Refused,
+            }
         );
     }
 
-    private static Response FromCompareAndSetResult(CompareAndSetResult swap) =>
-        swap.Swapped ? Response.Swapped(ToHistoryVersion(swap.Version))
-        : swap.Current is { } current ? Response.NotSwappedWithCurrent(current.Text, ToHistoryVersion(current.Version))
-        : Response.NotSwapped();
+    // Reads a key without recording the read. Returns null if the key does not exist or the read failed.
+    private static async Task<Entry?> TryReadAsync(FirecloudClient client, string key) =>
+        (await CallAsync(() => client.GetAsync(key)) as Done<Entry?>)?.Value;
 
-    private static Response ToResponse<T>(FirecloudResult<T> response, Func<T, Response> done) =>
-        response switch
+    // A fault may close a client at any time. A closed client sends nothing, so the operation counts as refused.
+    private static async Task<FirecloudResult<T>> CallAsync<T>(Func<Task<T>> call)
+    {
+        try
         {
-            Done<T> result => done(result.Value),
-            Refused<T> => Response.Refused,
-            _ => Response.Unknown,
-        };
+            return await call().AsResult();
+        }
+        catch (ObjectDisposedException e)
+        {
+            return new Refused<T>(RefusalReason.Unavailable, e.Message, 0, 0);
+        }
+    }
 
-    private static HistoryVersion? ToHistoryVersion(Firecloud.Protocol.Model.RecordVersion version) =>
-        version.IsNone
-            ? null
-            : new HistoryVersion(
-                version.Ballot.Epoch,
-                version.Ballot.Round,
-                (ulong)version.Ballot.Node,
-                version.Ballot.Boot,
-                version.Sequence
-            );
+    private static Response FromReplaceResult(ReplaceResult replaced) =>
+        replaced.IsPreviousValueKnown
+            ? Response.WithPreviousValue(replaced.PreviousValue?.Text, replaced.Version.ToHistoryVersion())
+            : Response.PreviousValueUnknown(replaced.Version.ToHistoryVersion());
+
+    private static Response FromCompareAndSetResult(CompareAndSetResult swap) =>
+        swap.Swapped ? Response.Swapped(swap.Version.ToHistoryVersion())
+        : swap.Current is { } current ? Response.NotSwappedWithCurrent(current.Text, current.Version.ToHistoryVersion())
+        : Response.NotSwapped();
 }
