@@ -154,7 +154,7 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
     public async Task Web_sample_serves_its_health_counter_and_cache_endpoints()
     {
         // Reset the counter, because the README example increments the same key.
-        Assert.True((await shared.Cluster.Client.DeleteAsync("visits")).IsDone);
+        await shared.Cluster.Client.DeleteAsync("visits");
         var url = $"http://127.0.0.1:{FreePorts.Tcp(1)[0]}";
         await using var app = ServerProcess.Start(
             PackedSamples.Dotnet(

@@ -28,10 +28,10 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
 
         // The C library and the .NET client access the same keys. If a value violates the C API's restrictions, kv739_get must
         // fail instead of returning a truncated value.
-        Assert.Equal("mine", (await cluster.Client.GetAsync("calls both")).Result!.Text);
+        Assert.Equal("mine", (await cluster.Client.GetAsync("calls both"))!.Text);
         var values = new[] { "a\0b", "a[b", new string('v', 2049) };
         for (var i = 0; i < values.Length; i++)
-            Assert.True((await cluster.Client.PutAsync($"other {i}", values[i])).IsDone);
+            await cluster.Client.PutAsync($"other {i}", values[i]);
         var python = await RunPythonAsync(
             $"""
             {CreatePythonPreamble(cluster)}

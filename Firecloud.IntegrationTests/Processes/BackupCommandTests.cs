@@ -15,7 +15,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
     public async Task Backup_and_export_files_round_trip_all_keys()
     {
         for (var i = 0; i < 50; i++)
-            Assert.True((await node.Client.PutAsync($"key {i}", $"välue {i}")).IsDone);
+            await node.Client.PutAsync($"key {i}", $"välue {i}");
         var saved = await RunAsync(0, "backup", _directory, "--json");
         var summary = JsonNode.Parse(saved.Output)!;
         Assert.Equal(("done", 50), ((string?)summary["status"], (int)summary["keys"]!));
@@ -31,23 +31,23 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
             StringComparison.Ordinal
         );
         for (var i = 0; i < 50; i++)
-            Assert.True((await node.Client.DeleteAsync($"key {i}")).IsDone);
+            await node.Client.DeleteAsync($"key {i}");
         Assert.Contains("50 keys", (await RunAsync(0, "restore", file)).Output, StringComparison.Ordinal);
-        Assert.Equal("välue 7", (await node.Client.GetAsync("key 7")).Result!.Text);
+        Assert.Equal("välue 7", (await node.Client.GetAsync("key 7"))!.Text);
         await RunAsync(0, "restore", file, "--force");
 
         var lines = await RunAsync(0, "export", "-");
         Assert.Equal(50, lines.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries).Length);
-        var version = (await node.Client.GetAsync("key 7")).Result!.Version;
+        var version = (await node.Client.GetAsync("key 7"))!.Version;
         Assert.Contains(
             $$"""{"key":"key 7","value":"välue 7","version":"{{version}}"}""",
             lines.Output,
             StringComparison.Ordinal
         );
-        Assert.True((await node.Client.DeleteAsync("key 7")).IsDone);
+        await node.Client.DeleteAsync("key 7");
         var imported = await RunAsync(0, lines.Output, ["import", "-"]);
         Assert.Contains("Imported 50 lines", imported.Output, StringComparison.Ordinal);
-        Assert.Equal("välue 7", (await node.Client.GetAsync("key 7")).Result!.Text);
+        Assert.Equal("välue 7", (await node.Client.GetAsync("key 7"))!.Text);
         var exportFile = Path.Combine(_directory, "lines");
         await RunAsync(0, "export", exportFile);
         Assert.All([file, exportFile], f => Assert.Equal(FileModes.OwnerOnlyFile, FileModes.Get(f)));
@@ -59,7 +59,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
     public async Task Backup_commands_reject_unusable_files_with_an_error_message()
     {
         var client = node.Client;
-        Assert.True((await client.PutAsync("stays", "as it is")).IsDone);
+        await client.PutAsync("stays", "as it is");
         var file = Path.Combine(_directory, "b");
         await RunAsync(0, "backup", file);
         Assert.Contains("already exists", (await RunAsync(2, "backup", file)).Errors, StringComparison.Ordinal);
@@ -68,7 +68,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
             (await RunAsync(2, "backup", _directory + "/none/b")).Errors,
             StringComparison.Ordinal
         );
-        Assert.True((await client.PutAsync("stays", "newer")).IsDone);
+        await client.PutAsync("stays", "newer");
 
         var bytes = await File.ReadAllBytesAsync(file);
         await File.WriteAllBytesAsync(file, bytes[..^1]);
@@ -95,14 +95,14 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
             (await RunAsync(2, "import", file)).Errors,
             StringComparison.Ordinal
         );
-        Assert.Equal("newer", (await client.GetAsync("stays")).Result!.Text);
+        Assert.Equal("newer", (await client.GetAsync("stays"))!.Text);
         // Standard input cannot be read twice, so the import cannot validate all lines before it starts writing.
         var piped = await RunAsync(4, "{\"key\":\"piped\",\"value\":\"v\"}\nnonsense\n", ["import", "-"]);
         Assert.Contains("Line 2: The line is not valid JSON", piped.Errors, StringComparison.Ordinal);
         Assert.Contains("All preceding lines were imported.", piped.Errors, StringComparison.Ordinal);
-        Assert.Equal("v", (await client.GetAsync("piped")).Result!.Text);
+        Assert.Equal("v", (await client.GetAsync("piped"))!.Text);
         foreach (var key in new[] { "stays", "piped" })
-            Assert.True((await client.DeleteAsync(key)).IsDone);
+            await client.DeleteAsync(key);
     }
 
     private Task<ProcessResult> RunAsync(int exitCode, params string[] arguments) => RunAsync(exitCode, "", arguments);

@@ -136,18 +136,16 @@ public sealed class ChangeOutcomeTests
         using var work = new WorkDirectory();
         await using var cluster = await InProcessCluster.StartAsync([1]);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
-        Assert.True((await client.PutAsync("key", "value")).IsDone);
+        await client.PutAsync("key", "value");
         var backup = await FirecloudBackup.BackupAsync(client, work.Path);
-        var restore = await Assert.ThrowsAsync<FirecloudException>(() =>
+        await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() =>
             FirecloudBackup.RestoreAsync(client, backup.File, force: true, progress: new FailingStep("restore"))
         );
-        Assert.True(restore.IsOutcomeUnknown);
 
         using var lines = new MemoryStream("{\"key\":\"k\",\"value\":\"v\"}\n"u8.ToArray());
-        var import = await Assert.ThrowsAsync<FirecloudException>(() =>
+        await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() =>
             FirecloudLines.ImportAsync(client, lines, progress: new FailingStep("import"))
         );
-        Assert.True(import.IsOutcomeUnknown);
     }
 
     [Fact]
@@ -174,10 +172,9 @@ public sealed class ChangeOutcomeTests
         try
         {
             await using var client = FirecloudClient.Create([address]);
-            var notSent = await Assert.ThrowsAsync<FirecloudException>(() =>
+            await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
                 client.Nodes.ExecuteCommandAsync(address, AdminCommand.Bootstrap, TimeSpan.FromMilliseconds(100))
             );
-            Assert.False(notSent.IsOutcomeUnknown);
 
             system.ActorOf(Props.Create(() => new UnresponsiveNode()), ActorNames.Node);
             // Retry until the fake node responds. A request is lost if the fake master actor does not exist yet or the Akka
@@ -189,10 +186,9 @@ public sealed class ChangeOutcomeTests
                     break;
                 Assert.True(attempt < 20, $"{failure}");
             }
-            var sent = await Assert.ThrowsAsync<FirecloudException>(() =>
+            await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() =>
                 client.Nodes.ExecuteCommandAsync(address, AdminCommand.Bootstrap, TimeSpan.FromSeconds(3))
             );
-            Assert.True(sent.IsOutcomeUnknown);
         }
         finally
         {

@@ -16,7 +16,7 @@ public sealed class CliFixture : IAsyncLifetime
     public async Task InitializeAsync()
     {
         _cluster = await ProcessCluster.StartAsync(votes: [1]);
-        Assert.True((await Client.PutAsync("ready", "", timeout: TimeSpan.FromSeconds(60))).IsDone);
+        await Client.WithTimeout(TimeSpan.FromSeconds(60)).PutAsync("ready", "");
     }
 
     public async Task DisposeAsync()

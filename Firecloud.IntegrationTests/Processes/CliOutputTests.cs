@@ -14,7 +14,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     [InlineData("HUP", 129)]
     public async Task Watch_escapes_control_characters_and_exits_silently_on_a_signal(string signal, int code)
     {
-        Assert.True((await cli.Client.PutAsync("watched\tkey", "a\ndeleted\tother\u001b[2J\\")).IsDone);
+        await cli.Client.PutAsync("watched\tkey", "a\ndeleted\tother\u001b[2J\\");
         using var watch = cli.Start("exec $FC watch watched");
         var line = await watch.ReadAfterAsync("set\t");
         await watch.SignalAsync(signal);
@@ -25,7 +25,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     [Fact]
     public async Task Watch_command_prints_events_as_JSON_until_its_output_pipe_is_closed()
     {
-        Assert.True((await cli.Client.PutAsync((byte[])[.. "json"u8, 0xFF], "a\nb")).IsDone);
+        await cli.Client.PutAsync((byte[])[.. "json"u8, 0xFF], "a\nb");
         var result = await cli.RunAsync("$FC watch json --json | head -n 2; exit ${PIPESTATUS[0]}");
         Assert.True(result.ExitCode == 6, $"{result}");
         var lines = result.Output.Split('\n');
@@ -37,7 +37,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     [Fact]
     public async Task Scan_and_cas_commands_escape_special_characters_in_their_output()
     {
-        Assert.True((await cli.Client.PutAsync("scan\nkey", new byte[] { 0xFF, (byte)'\n' })).IsDone);
+        await cli.Client.PutAsync("scan\nkey", new byte[] { 0xFF, (byte)'\n' });
         var result = await cli.RunAsync(
             "$FC scan scan --values; $FC cas $'scan\\nkey' x --absent; $FC scan scan --values --json"
         );
@@ -83,7 +83,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     {
         var result = await cli.RunAsync("$FC put help /h; $FC put help -h; echo $?");
         Assert.Equal("done\n2\n", result.Output);
-        Assert.Equal("/h", (await cli.Client.GetAsync("help")).Result!.Text);
+        Assert.Equal("/h", (await cli.Client.GetAsync("help"))!.Text);
     }
 
     [Fact]
@@ -94,6 +94,6 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
         await put.TypeAsync(new string('x', 200_000));
         await put.SignalAsync("TERM");
         Assert.Equal((143, ""), (await put.ExitCodeAsync(), await put.ErrorsAsync()));
-        Assert.Null((await cli.Client.GetAsync("blocked")).Result);
+        Assert.Null(await cli.Client.GetAsync("blocked"));
     }
 }

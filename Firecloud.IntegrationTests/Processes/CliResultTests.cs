@@ -14,10 +14,10 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
     [Fact]
     public async Task Command_exits_with_code_6_when_its_result_cannot_be_written_to_standard_output()
     {
-        Assert.True((await node.Client.PutAsync("there", new string('x', 200_000))).IsDone);
+        await node.Client.PutAsync("there", new string('x', 200_000));
         await AssertOutputFailureAsync("get there > /dev/full");
         await AssertOutputFailureAsync("incr counted > /dev/full");
-        Assert.Equal("1", (await node.Client.GetAsync("counted")).Result!.Text);
+        Assert.Equal("1", (await node.Client.GetAsync("counted"))!.Text);
         await AssertOutputFailureAsync("export - | head -c 1000 > /dev/null; exit ${PIPESTATUS[0]}");
         // A refused command exits with code 3 even if it cannot write its output. Code 3 indicates to the caller that nothing was
         // changed.
@@ -37,14 +37,14 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
             StringComparison.Ordinal
         );
         Assert.Equal("done\n", (await node.RunAsync("put", "/w==", "value", "--key-base64")).Output);
-        Assert.Equal("value", (await node.Client.GetAsync(new byte[] { 0xFF })).Result!.Text);
+        Assert.Equal("value", (await node.Client.GetAsync(new byte[] { 0xFF }))!.Text);
         var invalidUtf8 = await RunInShellAsync("put broken $'\\xff'");
         Assert.True(
             invalidUtf8.ExitCode == 2
                 && invalidUtf8.Errors.Contains("is not valid UTF-8. Use --stdin for a binary value", StringComparison.Ordinal),
             $"{invalidUtf8}"
         );
-        Assert.Null((await node.Client.GetAsync("broken")).Result);
+        Assert.Null(await node.Client.GetAsync("broken"));
     }
 
     [Theory]
@@ -59,7 +59,7 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
     {
         var put = await node.RunAsync(["put", .. leadingArguments, "as it is", value]);
         Assert.True(put.ExitCode == 0, $"{put}");
-        Assert.Equal(value, (await node.Client.GetAsync("as it is")).Result!.Text);
+        Assert.Equal(value, (await node.Client.GetAsync("as it is"))!.Text);
     }
 
     [Fact]

@@ -53,7 +53,7 @@ public sealed class FailureTests(SharedCluster shared)
             foreach (var other in cluster.RunningNodes)
                 await cluster.AssertAtAsync(other, $"at {node}", $"v{node}");
         }
-        Assert.True((await cluster.Client.PutAsync("client", "v")).IsDone);
+        await cluster.Client.PutAsync("client", "v");
         var get = await cluster.RunAsync("get", "client", "--node", cluster.Addresses[cluster.RunningNodes.Last()]);
         Assert.True(get is { ExitCode: 0, Output: "v\n" }, $"{get}");
     }

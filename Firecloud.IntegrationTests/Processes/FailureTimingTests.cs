@@ -33,7 +33,7 @@ public sealed class FailureTimingTests
             }
         }
         var watch = Stopwatch.StartNew();
-        var refused = Assert.IsType<Refused<Entry?>>(await cluster.Client.GetAsync("before"));
+        var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(() => cluster.Client.GetAsync("before"));
         Assert.True(watch.ElapsedMilliseconds < 1000, $"The refusal took {watch.ElapsedMilliseconds} ms.");
         Assert.Equal((2, 3), (refused.VotesReachable, refused.VotesNeeded));
 
@@ -77,7 +77,7 @@ public sealed class FailureTimingTests
         Assert.Contains("has lost its state", status.NotVotingReason, StringComparison.Ordinal);
         Assert.Contains("does not vote until it has recovered", status.NotVotingReason, StringComparison.Ordinal);
         Assert.Equal((false, 0L), (status.Serving, status.Counters["keys"]));
-        var refused = Assert.IsType<Refused<Entry?>>(await cluster.Client.GetAsync("key"));
+        var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(() => cluster.Client.GetAsync("key"));
         Assert.Equal((2, 3), (refused.VotesReachable, refused.VotesNeeded));
         var run = await cluster.RunAsync("status", "--node", cluster.Addresses[1]);
         Assert.Equal(1, run.ExitCode);

@@ -52,7 +52,7 @@ public sealed class HealthyLeaseTests(SharedDiskCluster shared)
             .ToList();
         foreach (var lease in leases)
             Assert.True(await lease.Acquire(_ => Interlocked.Increment(ref lost)));
-        var locks = new List<FirecloudLock>();
+        var locks = new List<IFirecloudLock>();
         for (var i = 0; i < Holders; i++)
             locks.Add(await cluster.Client.LockAsync($"{prefix}healthy lock {i}"));
 
@@ -70,7 +70,10 @@ public sealed class HealthyLeaseTests(SharedDiskCluster shared)
         async Task CountAsync(string key)
         {
             for (; clock.Elapsed.TotalSeconds < seconds; await Task.Delay(DelayBetweenCalls))
-                Interlocked.Increment(ref (await cluster.Client.IncrementAsync(key)).IsDone ? ref counted : ref notDone);
+            {
+                var result = await cluster.Client.IncrementAsync(key).AsResult();
+                Interlocked.Increment(ref result.IsDone ? ref counted : ref notDone);
+            }
         }
     }
 }

@@ -49,7 +49,7 @@ public sealed class IncrementFailoverTests(SharedDiskCluster shared)
         var counted = 0L;
         for (var i = 0; i < 4; i++)
             counted += long.Parse(
-                (await cluster.Client.GetAsync($"{prefix}counter {i}")).Result!.Text,
+                (await cluster.Client.GetAsync($"{prefix}counter {i}"))!.Text,
                 System.Globalization.CultureInfo.InvariantCulture
             );
         Assert.InRange(counted, done, done + unknown);
@@ -59,7 +59,7 @@ public sealed class IncrementFailoverTests(SharedDiskCluster shared)
         {
             while (Interlocked.Decrement(ref remaining) >= 0)
             {
-                switch (await client.IncrementAsync(key, timeout: timeout))
+                switch (await client.WithTimeout(timeout).IncrementAsync(key).AsResult())
                 {
                     case Done<long>:
                         Interlocked.Increment(ref done);

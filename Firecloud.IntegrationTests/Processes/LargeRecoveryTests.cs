@@ -27,20 +27,11 @@ public sealed class LargeRecoveryTests(ITestOutputHelper output)
     {
         const int Node = 3;
         await using var cluster = await ProcessCluster.StartAsync(onDisk: true);
+        var client = cluster.Client.WithTimeout(TimeSpan.FromSeconds(30));
         var count = DataSizeMiB * ((1 << 20) / ValueLength);
         var clock = Stopwatch.StartNew();
         await Parallel.ForAsync(0, count, new ParallelOptions { MaxDegreeOfParallelism = 16 }, async (i, stop) =>
-            Assert.True(
-                (
-                    await cluster.Client.PutAsync(
-                        $"key {i}",
-                        CreateValue(i),
-                        timeout: TimeSpan.FromSeconds(30),
-                        cancellationToken: stop
-                    )
-                ).IsDone,
-                $"key {i}"
-            )
+            await client.PutAsync($"key {i}", CreateValue(i), cancellationToken: stop)
         );
         output.WriteLine($"{DataSizeMiB} MiB written in {clock.Elapsed.TotalSeconds:0.0} s");
         await cluster.Node(Node).KillAsync();
@@ -59,7 +50,7 @@ public sealed class LargeRecoveryTests(ITestOutputHelper output)
         await cluster.Node(0).KillAsync();
         for (var i = 0; i < count; i += 97)
         {
-            var entry = (await cluster.Client.GetAsync($"key {i}", TimeSpan.FromSeconds(30))).Result;
+            var entry = await client.GetAsync($"key {i}");
             Assert.True(entry is not null && entry.Value.Span.SequenceEqual(CreateValue(i)), $"key {i}");
         }
     }

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Firecloud.Client;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
@@ -22,15 +23,14 @@ public sealed class LargeValueTests(ITestOutputHelper output)
     public async Task Nodes_with_the_minimum_heap_serve_many_concurrent_reads_of_a_large_value()
     {
         await using var cluster = await ProcessCluster.StartAsync(onDisk: true, heapLimit: MinHeapBytes);
-        Assert.True((await cluster.Client.PutAsync("key", CreateValue(0), timeout: OperationTimeout)).IsDone);
+        var client = cluster.Client.WithTimeout(OperationTimeout);
+        await client.PutAsync("key", CreateValue(0));
         var clock = Stopwatch.StartNew();
-        var results = await Task.WhenAll(
-            Enumerable.Range(0, Count).Select(_ => cluster.Client.GetAsync("key", timeout: OperationTimeout).AsTask())
-        );
+        var results = await Task.WhenAll(Enumerable.Range(0, Count).Select(_ => client.GetAsync("key").AsResult()));
         PrintSummary(cluster, "read", clock, results.Count(a => a.IsDone), Count);
         Assert.True(cluster.RunningNodes.Count() == 4, Logs(cluster));
         Assert.All(results, a =>
-            Assert.True(a.IsDone && a.Result!.Value.Span.SequenceEqual(CreateValue(0)), $"{a}\n{Logs(cluster)}")
+            Assert.True(a.IsDone && a.GetValueOrThrow()!.Value.Span.SequenceEqual(CreateValue(0)), $"{a}\n{Logs(cluster)}")
         );
     }
 
@@ -38,11 +38,10 @@ public sealed class LargeValueTests(ITestOutputHelper output)
     public async Task Nodes_with_the_minimum_heap_serve_many_concurrent_writes_of_large_values()
     {
         await using var cluster = await ProcessCluster.StartAsync(onDisk: true, heapLimit: MinHeapBytes);
+        var client = cluster.Client.WithTimeout(OperationTimeout);
         var clock = Stopwatch.StartNew();
         var results = await Task.WhenAll(
-            Enumerable
-                .Range(0, 120)
-                .Select(i => cluster.Client.PutAsync($"key {i}", CreateValue(i), timeout: OperationTimeout).AsTask())
+            Enumerable.Range(0, 120).Select(i => client.PutAsync($"key {i}", CreateValue(i)).AsResult())
         );
         PrintSummary(cluster, "written", clock, results.Count(a => a.IsDone), results.Length);
         Assert.True(cluster.RunningNodes.Count() == 4, Logs(cluster));

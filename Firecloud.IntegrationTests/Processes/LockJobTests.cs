@@ -23,11 +23,11 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
         var step = await job.ReadAfterAsync("pid ");
         await job.SignalAsync(signal);
         await job.ReadAfterAsync("cleaning");
-        Assert.NotNull((await cli.Client.GetAsync("cleanup")).Result);
+        Assert.NotNull(await cli.Client.GetAsync("cleanup"));
         await job.TypeAsync("\n");
         Assert.Equal(code, await job.ExitCodeAsync());
         Assert.False(IsRunning(step));
-        Assert.Null((await cli.Client.GetAsync("cleanup")).Result);
+        Assert.Null(await cli.Client.GetAsync("cleanup"));
     }
 
     [Fact]
@@ -52,7 +52,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     {
         using var job = cli.Start("exec $FC lock lost --lease 3 -- sh -c '(setsid sleep 40 & echo pid $!); sleep 40'");
         var orphan = await job.ReadAfterAsync("pid ");
-        Assert.True((await cli.Client.DeleteAsync("lost")).IsDone);
+        await cli.Client.DeleteAsync("lost");
         var code = await job.ExitCodeAsync();
         Assert.Equal((4, false), (code, IsRunning(orphan)));
     }
@@ -128,7 +128,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
         Assert.Equal("130", await terminal.ReadAfterAsync("code "));
         await terminal.TypeAsync("two\n");
         Assert.Equal("two", await terminal.ReadAfterAsync("then "));
-        Assert.Null((await cli.Client.GetAsync("terminal")).Result);
+        Assert.Null(await cli.Client.GetAsync("terminal"));
     }
 
     private static bool IsRunning(string pid)

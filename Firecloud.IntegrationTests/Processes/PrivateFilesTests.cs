@@ -24,7 +24,7 @@ public sealed class PrivateFilesTests
                 [address],
                 new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(30) }
             );
-            Assert.True((await client.PutAsync("key", "value")).IsDone);
+            await client.PutAsync("key", "value");
             var files = new DirectoryInfo(data).EnumerateFileSystemInfos("*", SearchOption.AllDirectories).ToList();
             Assert.Contains(files, f => f.Name.EndsWith(".log", StringComparison.Ordinal));
             Assert.All(files, f =>

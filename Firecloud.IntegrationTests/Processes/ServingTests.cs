@@ -120,8 +120,8 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     public async Task Client_library_reads_and_writes_through_nodes_in_other_processes()
     {
         await using var client = await FirecloudClient.ConnectAsync(_cluster.Addresses[3]);
-        var version = (await client.PutAsync("library", "v")).Result;
-        Assert.Equal(version, (await _cluster.Client.GetAsync("library")).Result!.Version);
+        var version = await client.PutAsync("library", "v");
+        Assert.Equal(version, (await _cluster.Client.GetAsync("library"))!.Version);
         Assert.Equal("v", (await _cluster.RunAsync("get", "library")).Output.TrimEnd());
     }
 
@@ -129,8 +129,8 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     public async Task Readme_example_writes_the_expected_keys()
     {
         await QuickStart.RunAsync(_cluster.Addresses);
-        Assert.Equal("hello", (await _cluster.Client.GetAsync("greeting")).Result!.Text);
-        Assert.Equal("1", (await _cluster.Client.GetAsync("visits")).Result!.Text);
+        Assert.Equal("hello", (await _cluster.Client.GetAsync("greeting"))!.Text);
+        Assert.Equal("1", (await _cluster.Client.GetAsync("visits"))!.Text);
     }
 
     [Fact]
@@ -146,11 +146,11 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
             (3, "refused: The key is empty. A key must have at least one byte.\n"),
             (emptyKey.ExitCode, emptyKey.Errors)
         );
-        var longValue = Assert.IsType<Refused<Firecloud.Protocol.Model.RecordVersion>>(
-            await _cluster.Client.PutAsync("k", new byte[(1 << 20) + 1])
+        var longValue = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
+            _cluster.Client.PutAsync("k", new byte[(1 << 20) + 1])
         );
         Assert.Contains("The value has 1048577 bytes, but the limit is 1048576", longValue.Message, StringComparison.Ordinal);
-        Assert.True((await _cluster.Client.PutAsync(new string('k', 1024), new byte[1 << 20])).IsDone);
+        await _cluster.Client.PutAsync(new string('k', 1024), new byte[1 << 20]);
     }
 
     [Fact]

@@ -45,9 +45,9 @@ public sealed class WipedDiskTests(SharedDiskCluster shared, ITestOutputHelper o
             await cluster.UntilAsync(liveNode, s => s.Members.All(m => m.DifferingShards == 0) && s.Counters["divergent"] == 0);
         }
         // Restart the whole cluster to verify that the recovered nodes wrote their state to disk.
-        Assert.True((await cluster.Client.PutAsync($"{prefix}after", "value")).IsDone);
+        await cluster.Client.PutAsync($"{prefix}after", "value");
         await cluster.KillAllAsync();
         await shared.HealthyAsync();
-        Assert.Equal("value", (await cluster.Client.GetAsync($"{prefix}after")).Result?.Text);
+        Assert.Equal("value", (await cluster.Client.GetAsync($"{prefix}after"))?.Text);
     }
 }

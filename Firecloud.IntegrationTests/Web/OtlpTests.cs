@@ -44,7 +44,7 @@ public sealed partial class OtlpTests : IDisposable
             new ProcessClusterOptions { Votes = [1, 1], WrapCommand = (_, command) => command.WithEnvironment(environment) }
         );
         await WaitUntilAsync(() => cluster.Node(0).Log.Contains("Serving the web UI, metrics", StringComparison.Ordinal));
-        Assert.True((await cluster.Client.PutAsync("k", "v")).IsDone);
+        await cluster.Client.PutAsync("k", "v");
 
         using var http = new HttpClient();
         var baseUrl = WebAddress().Match(cluster.Node(0).Log).Value;

@@ -84,15 +84,15 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     public async Task Put_preserves_a_sliding_expiration_when_the_request_asks_to_keep_the_expiration()
     {
         await using var client = FirecloudClient.For(_cluster.System(0));
-        var version = (await client.PutAsync("sliding", "one", Expiry.Sliding(TimeSpan.FromMinutes(10)))).Result;
+        var version = await client.PutAsync("sliding", "one", Expiry.Sliding(TimeSpan.FromMinutes(10)));
         var edited = await PutAsync("/api/v1/keys/sliding?expiresMs=keep", "two", version.ToString());
 
         // Check that the key kept its sliding expiration by renewing it. A renewal writes a new version only if the expiration is
         // sliding.
-        var renewed = (await client.GetAndRenewAsync("sliding")).Result!;
+        var renewed = (await client.GetAndRenewAsync("sliding"))!;
         Assert.Equal("two", renewed.Text);
         Assert.NotEqual(edited, renewed.Version.ToString());
-        Assert.True((await client.DeleteAsync("sliding")).IsDone);
+        await client.DeleteAsync("sliding");
     }
 
     [Theory]

@@ -24,8 +24,8 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
         var slidingExpiration = TimeSpan.FromMilliseconds(50);
-        Assert.True((await client.PutAsync("live", "v", Expiry.Sliding(TimeSpan.FromHours(1)))).IsDone);
-        Assert.True((await client.PutAsync("expired", "v", Expiry.Sliding(slidingExpiration))).IsDone);
+        await client.PutAsync("live", "v", Expiry.Sliding(TimeSpan.FromHours(1)));
+        await client.PutAsync("expired", "v", Expiry.Sliding(slidingExpiration));
         await Task.Delay(2 * slidingExpiration);
         var summary = await FirecloudBackup.BackupAsync(client, _directory);
         Assert.Equal("live", Assert.Single(ReadRecords(summary.File)).Key);
@@ -77,14 +77,14 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         Assert.Equal(summary, await FirecloudBackup.RestoreAsync(restored, summary.File) with { Header = summary.Header });
         for (var i = 0; i < keys; i++)
         {
-            var entry = (await restored.GetAsync($"k{i}")).Result;
+            var entry = await restored.GetAsync($"k{i}");
             Assert.Equal(saved.TryGetValue($"k{i}", out var r) ? Encoding.UTF8.GetString(r.Value) : null, entry?.Text);
             // Every write to the restored cluster must get a higher epoch than any in the backup, even for a key that the backup
             // does not contain. Otherwise, a lock that was deleted before the backup could reissue an old fencing token.
-            Assert.True((await restored.PutAsync($"k{i}", "next")).Result.Ballot.Epoch > summary.HighestEpoch);
-            Assert.True(entry is null || entry.Version > highest);
+            Assert.True((await restored.PutAsync($"k{i}", "next")).Value.Ballot.Epoch > summary.HighestEpoch);
+            Assert.True(entry is null || entry.Version.Value > highest);
         }
-        Assert.True((await restored.PutAsync("never seen", "v")).Result > highest);
+        Assert.True((await restored.PutAsync("never seen", "v")).Value > highest);
     }
 
     [Fact]
@@ -96,15 +96,15 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         {
             await cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.MoveMaster, cluster.GetEndpoint(1), ""));
             await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
-            highest = (await client.PutAsync("key", "value")).Result;
+            highest = (await client.PutAsync("key", "value")).Value;
             Assert.Equal(3u, highest.Ballot.Epoch);
             summary = await FirecloudBackup.BackupAsync(client, Path.Combine(_directory, "changed"));
         }
         await using var second = await InProcessCluster.StartAsync();
         await using var restored = await FirecloudClient.ConnectAsync(second.GetEndpoint(2));
         await FirecloudBackup.RestoreAsync(restored, summary.File);
-        Assert.Equal("value", (await restored.GetAsync("key")).Result?.Text);
-        Assert.True((await restored.PutAsync("never seen", "v")).Result > highest);
+        Assert.Equal("value", (await restored.GetAsync("key"))?.Text);
+        Assert.True((await restored.PutAsync("never seen", "v")).Value > highest);
     }
 
     [Fact]
@@ -113,7 +113,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.frame-size = 1 KiB");
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
         for (var i = 0; i < 600; i++)
-            Assert.True((await client.PutAsync($"k{i}", $"v{i}")).IsDone);
+            await client.PutAsync($"k{i}", $"v{i}");
         var scan = new ScanReader(client, await ClusterView.FetchAsync(client, default), withValues: true);
         var found = new List<string>();
         await foreach (var record in scan.ReadAsync(default))
@@ -133,13 +133,13 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         );
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
         for (var i = 0; i < 300; i++)
-            Assert.True((await client.PutAsync($"k{i}", $"v{i}")).IsDone);
+            await client.PutAsync($"k{i}", $"v{i}");
         await cluster.PartitionAsync([3], [0, 1, 2]);
         await cluster.UntilAsync(0, s => !s.Members[3].Reachable);
         for (var i = 0; i < 100; i++)
-            Assert.True((await client.DeleteAsync($"k{i}")).IsDone);
+            await client.DeleteAsync($"k{i}");
         for (var i = 100; i < 200; i++)
-            Assert.True((await client.PutAsync($"k{i}", "new")).IsDone);
+            await client.PutAsync($"k{i}", "new");
         await cluster.PartitionAsync([3], [0, 1, 2], heal: true);
         await cluster.CrashAsync(1);
         await cluster.UntilAsync(0, s => s.Members[3].Reachable && !s.Members[1].Reachable);
@@ -154,7 +154,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         await using var survivorClient = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[2]}");
         var view = await ClusterView.FetchAsync(survivorClient, default);
         var scan = new ScanReader(survivorClient, view, withValues: true) { QuorumTimeout = TimeSpan.FromSeconds(1) };
-        var refused = await Assert.ThrowsAsync<FirecloudException>(async () =>
+        var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(async () =>
         {
             await foreach (var record in scan.ReadAsync(default))
                 Assert.Fail($"The scan returned {record} without a quorum.");
@@ -170,10 +170,10 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         byte[] binary = [0xFF, 0, 10, 13];
         var large = new byte[1 << 20];
         new Random(1).NextBytes(large);
-        Assert.True((await client.PutAsync(binary, binary)).IsDone);
-        Assert.True((await client.PutAsync("empty", Array.Empty<byte>())).IsDone);
+        await client.PutAsync(binary, binary);
+        await client.PutAsync("empty", Array.Empty<byte>());
         for (var i = 0; i < 5; i++)
-            Assert.True((await client.PutAsync($"large{i}", large)).IsDone);
+            await client.PutAsync($"large{i}", large);
         var progressReports = new List<BackupProgress>();
         var summary = await FirecloudBackup.BackupAsync(
             client,
@@ -183,16 +183,15 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         Assert.Equal((7, 1 << 20), (summary.Records, summary.LongestValue));
         Assert.Equal(("backup", 1.0, 7), (progressReports[^1].Step, progressReports[^1].Fraction, progressReports[^1].Records));
 
-        var notEmptyError = await Assert.ThrowsAsync<FirecloudException>(() =>
+        var notEmptyError = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
             FirecloudBackup.RestoreAsync(client, summary.File)
         );
         Assert.Contains("already contains keys, so nothing was written", notEmptyError.Message, StringComparison.Ordinal);
-        Assert.False(notEmptyError.IsOutcomeUnknown);
         await client.PutAsync("empty", "no longer empty");
         await client.PutAsync("other", "stays");
         await FirecloudBackup.RestoreAsync(client, summary.File, force: true);
-        Assert.Equal("", (await client.GetAsync("empty")).Result!.Text);
-        Assert.Equal("stays", (await client.GetAsync("other")).Result!.Text);
+        Assert.Equal("", (await client.GetAsync("empty"))!.Text);
+        Assert.Equal("stays", (await client.GetAsync("other"))!.Text);
 
         await using var small = await InProcessCluster.StartAsync(
             [1, 1, 1],
@@ -200,7 +199,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         );
         // A client that is embedded in a node can also run a restore.
         await using var local = FirecloudClient.For(small.System(0));
-        var sizeLimitError = await Assert.ThrowsAsync<FirecloudException>(() =>
+        var sizeLimitError = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
             FirecloudBackup.RestoreAsync(local, summary.File)
         );
         Assert.Contains(
@@ -208,14 +207,14 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
             sizeLimitError.Message,
             StringComparison.Ordinal
         );
-        Assert.Null((await local.GetAsync("empty")).Result);
+        Assert.Null(await local.GetAsync("empty"));
 
         foreach (var i in Enumerable.Range(0, 5))
             await client.DeleteAsync($"large{i}");
         var smallerBackup = await FirecloudBackup.BackupAsync(client, Path.Combine(_directory, "less"));
         await FirecloudBackup.RestoreAsync(local, smallerBackup.File);
-        Assert.Equal(binary, (await local.GetAsync(binary)).Result!.Value.ToArray());
-        Assert.True((await local.PutAsync("x", "y")).Result.Ballot.Epoch > smallerBackup.HighestEpoch);
+        Assert.Equal(binary, (await local.GetAsync(binary))!.Value.ToArray());
+        Assert.True((await local.PutAsync("x", "y")).Value.Ballot.Epoch > smallerBackup.HighestEpoch);
     }
 
     [Fact]
@@ -247,8 +246,8 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
             writer.Complete(DateTimeOffset.UnixEpoch, default);
         }
         Assert.Equal(6, (await FirecloudBackup.RestoreAsync(client, file)).Records);
-        Assert.Equal("v", (await client.GetAsync("lasts")).Result!.Text);
-        Assert.Null((await client.GetAsync(new byte[] { 3 })).Result);
+        Assert.Equal("v", (await client.GetAsync("lasts"))!.Text);
+        Assert.Null(await client.GetAsync(new byte[] { 3 }));
     }
 
     [Fact]
@@ -257,11 +256,9 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
         for (var i = 0; i < 500; i++)
-            Assert.True((await client.PutAsync($"k{i}", $"wörtlich {i}")).IsDone);
-        Assert.True((await client.PutAsync(new byte[] { 0xFF }, new byte[] { 0xFE })).IsDone);
-        Assert.True(
-            (await client.PutAsync("session", "v", Expiry.At(DateTimeOffset.FromUnixTimeMilliseconds(4_102_444_800_123)))).IsDone
-        );
+            await client.PutAsync($"k{i}", $"wörtlich {i}");
+        await client.PutAsync(new byte[] { 0xFF }, new byte[] { 0xFE });
+        await client.PutAsync("session", "v", Expiry.At(DateTimeOffset.FromUnixTimeMilliseconds(4_102_444_800_123)));
         using var lines = new MemoryStream();
         lines.Write("\uFEFF"u8); // Some Windows editors start a file with a byte order mark.
         Assert.Equal(502, await FirecloudLines.ExportAsync(client, lines));
@@ -287,14 +284,14 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
             .Single(l => l.Contains("\"session\"", StringComparison.Ordinal));
         Assert.EndsWith(",\"expiresAtMs\":4102444800123}", session, StringComparison.Ordinal);
         for (var i = 0; i < 500; i++)
-            Assert.Equal(i is 7 or 8 ? "last" : $"wörtlich {i}", (await client.GetAsync($"k{i}")).Result!.Text);
+            Assert.Equal(i is 7 or 8 ? "last" : $"wörtlich {i}", (await client.GetAsync($"k{i}"))!.Text);
 
         using var invalidLines = new MemoryStream(
             "{\"key\":\"a\",\"value\":\"b\"}\n\n{\"key\":\"\",\"value\":\"b\"}"u8.ToArray()
         );
         var refused = await Assert.ThrowsAsync<ImportLineException>(() => FirecloudLines.ImportAsync(client, invalidLines));
         Assert.Equal("Line 3: The key is empty. A key must have at least one byte.", refused.Message);
-        Assert.Null((await client.GetAsync("a")).Result); // The import validates all lines before it writes any key.
+        Assert.Null(await client.GetAsync("a")); // The import validates all lines before it writes any key.
     }
 
     private static Dictionary<string, BackupRecord> ReadRecords(string file)

@@ -50,7 +50,7 @@ public sealed class RestoreFencingTests : IDisposable
         {
             await using var client = FirecloudClient.For(cluster.System(0));
             await FirecloudBackup.RestoreAsync(client, backup);
-            epochs.Add((await client.PutAsync("key", "value")).Result.Ballot.Epoch);
+            epochs.Add((await client.PutAsync("key", "value")).Value.Ballot.Epoch);
         }
         Assert.True(
             epochs[1] > epochs[0],
@@ -66,7 +66,7 @@ public sealed class RestoreFencingTests : IDisposable
         await using (var source = await InProcessCluster.StartAsync([1, 1, 1]))
         {
             await using var exporter = await FirecloudClient.ConnectAsync(source.GetEndpoint(0));
-            Assert.True((await exporter.PutAsync("key", "value")).IsDone);
+            await exporter.PutAsync("key", "value");
             await FirecloudLines.ExportAsync(exporter, lines);
             await source.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.MoveMaster, source.GetEndpoint(1), ""));
             lastToken = await AcquireLockAndCheckTokenAsync(source, previousToken: "");
@@ -84,19 +84,18 @@ public sealed class RestoreFencingTests : IDisposable
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
         var exhausted = WriteBackup(Epochs.MaxRestored);
-        var refused = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(client, exhausted));
-        Assert.False(refused.IsOutcomeUnknown);
+        var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudBackup.RestoreAsync(client, exhausted));
         Assert.Contains("--ignore-versions", refused.Message, StringComparison.Ordinal);
-        Assert.Null((await client.GetAsync("key")).Result);
+        Assert.Null(await client.GetAsync("key"));
         await FirecloudBackup.RestoreAsync(client, exhausted, ignoreVersions: true);
-        Assert.Equal(1u, (await client.GetAsync("key")).Result!.Version.Ballot.Epoch);
+        Assert.Equal(1u, (await client.GetAsync("key"))!.Version.Value.Ballot.Epoch);
 
         const uint highEpoch = Epochs.MaxRestored - (2 * Epochs.RestoreJump);
         await cluster.CrashAsync(0);
         await FirecloudBackup.RestoreAsync(client, WriteBackup(highEpoch), force: true);
-        var restored = (await client.GetAsync("key")).Result!;
-        Assert.InRange(restored.Version.Ballot.Epoch, highEpoch + Epochs.RestoreJump, Epochs.MaxRestored);
-        Assert.True((await client.GetAndRenewAsync("key")).Result!.Version > restored.Version, "The lease was not restored.");
+        var restored = (await client.GetAsync("key"))!;
+        Assert.InRange(restored.Version.Value.Ballot.Epoch, highEpoch + Epochs.RestoreJump, Epochs.MaxRestored);
+        Assert.True((await client.GetAndRenewAsync("key"))!.Version > restored.Version, "The lease was not restored.");
     }
 
     [Fact]
@@ -105,14 +104,14 @@ public sealed class RestoreFencingTests : IDisposable
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], "firecloud.limits { key = 3 B, value = 1 B }");
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
         await FirecloudBackup.RestoreAsync(client, WriteBackup(epoch: 1));
-        var restored = (await client.GetAsync("key")).Result!.Version.Ballot.Epoch;
+        var restored = (await client.GetAsync("key"))!.Version.Value.Ballot.Epoch;
         Assert.True(restored > Epochs.RestoreJump, $"The restore raised the epoch only to {restored}.");
 
         using var lines = new MemoryStream();
         await FirecloudLines.ExportAsync(client, lines);
         lines.Position = 0;
         await FirecloudLines.ImportAsync(client, lines);
-        var imported = (await client.GetAsync("key")).Result!.Version.Ballot.Epoch;
+        var imported = (await client.GetAsync("key"))!.Version.Value.Ballot.Epoch;
         Assert.True(
             imported >= restored + Epochs.RestoreJump,
             $"The import raised the epoch only from {restored} to {imported}."

@@ -4,7 +4,6 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.TestSupport.Checker;
 using Xunit;
-using RecordVersion = Firecloud.Protocol.Model.RecordVersion;
 
 namespace Firecloud.Tests.Backup;
 
@@ -56,8 +55,8 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
             _recorder.Return(
                 calls[i],
                 exists
-                    ? TestSupport.Checker.Response.Read(Encoding.UTF8.GetString(record!.Value), ToHistoryVersion(record.Version))
-                    : TestSupport.Checker.Response.Read(null, null)
+                    ? Response.Read(Encoding.UTF8.GetString(record!.Value), new EntryVersion(record.Version).ToHistoryVersion())
+                    : Response.Read(null, null)
             );
         }
     }
@@ -72,8 +71,8 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
                 var put = _recorder.Call(Operation.Put(writer, key, value));
                 _recorder.Return(
                     put,
-                    ToCheckerResult(await client.PutAsync(key, value, cancellationToken: CancellationToken.None), v =>
-                        TestSupport.Checker.Response.Written(ToHistoryVersion(v))
+                    ToCheckerResult(await client.PutAsync(key, value, cancellationToken: CancellationToken.None).AsResult(), v =>
+                        Response.Written(v.ToHistoryVersion())
                     )
                 );
             }
@@ -82,8 +81,8 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
                 var delete = _recorder.Call(Operation.Delete(writer, key));
                 _recorder.Return(
                     delete,
-                    ToCheckerResult(await client.DeleteAsync(key, cancellationToken: CancellationToken.None), _ =>
-                        TestSupport.Checker.Response.Written()
+                    ToCheckerResult(await client.DeleteAsync(key, cancellationToken: CancellationToken.None).AsResult(), _ =>
+                        Response.Written()
                     )
                 );
             }
@@ -101,17 +100,14 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
         }
     }
 
-    private static TestSupport.Checker.Response ToCheckerResult<T>(
+    private static Response ToCheckerResult<T>(
         FirecloudResult<T> clientResult,
-        Func<T, TestSupport.Checker.Response> convert
+        Func<T, Response> convert
     ) =>
         clientResult switch
         {
             Done<T> result => convert(result.Value),
-            Refused<T> => TestSupport.Checker.Response.Refused,
-            _ => TestSupport.Checker.Response.Unknown,
+            Refused<T> => Response.Refused,
+            _ => Response.Unknown,
         };
-
-    private static HistoryVersion ToHistoryVersion(RecordVersion version) =>
-        new(version.Ballot.Epoch, version.Ballot.Round, (ulong)version.Ballot.Node, version.Ballot.Boot, version.Sequence);
 }

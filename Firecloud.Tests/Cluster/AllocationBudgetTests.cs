@@ -41,7 +41,7 @@ public sealed class AllocationBudgetTests(ITestOutputHelper output)
                 {
                     var value = new byte[100];
                     for (var i = 0; i < PutsPerCaller; i++)
-                        Assert.True((await client.PutAsync($"key-{caller}-{i}", value)).IsDone);
+                        await client.PutAsync($"key-{caller}-{i}", value);
                 })
         );
 }

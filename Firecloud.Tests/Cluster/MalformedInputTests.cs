@@ -136,7 +136,7 @@ public sealed class MalformedInputTests(ITestOutputHelper output)
         {
             // The timeout is expected. The test continues with the datagrams that it has received so far.
         }
-        await Assert.ThrowsAsync<FirecloudException>(() => connect);
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => connect);
         return captured;
     }
 

@@ -115,11 +115,10 @@ public sealed class RequestAttackTests
             [$"127.0.0.1:{cluster.Ports[0]}"],
             new FirecloudClientOptions { Secret = TestSecrets.Clients }
         );
-        Assert.Contains(
-            "refers to member 9",
-            Assert.IsType<Refused<CompareAndSetResult>>(await client.CompareAndSetAsync("k1", invalidVersion, "v")).Message,
-            StringComparison.Ordinal
+        var clientRefusal = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
+            client.CompareAndSetAsync("k1", new EntryVersion(invalidVersion), "v")
         );
+        Assert.Contains("refers to member 9", clientRefusal.Message, StringComparison.Ordinal);
         // The attacker sends raw frames to bypass the validation in the client library.
         await using var attacker = StartAttacker();
         Request[] requests =

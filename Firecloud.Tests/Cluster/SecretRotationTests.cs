@@ -24,10 +24,10 @@ public sealed class SecretRotationTests(ITestOutputHelper output)
         await RunUnderLoadAsync(cluster, newClients, () => RestartAllAsync(cluster, Secrets(NewSecret)));
         string[] nodes = [.. cluster.Ports.Select(p => $"127.0.0.1:{p}")];
         await using (var client = await ConnectAsync(nodes, newClients))
-            Assert.IsType<Done<Firecloud.Protocol.Model.RecordVersion>>(await client.PutAsync("k", "v"));
+            await client.PutAsync("k", "v");
         foreach (var secret in new[] { oldClients, OldSecret })
         {
-            await Assert.ThrowsAsync<FirecloudException>(() => ConnectAsync(nodes, secret, 1_000));
+            await Assert.ThrowsAsync<FirecloudRefusedException>(() => ConnectAsync(nodes, secret, 1_000));
         }
         foreach (var node in cluster.RunningNodes)
             Assert.True(

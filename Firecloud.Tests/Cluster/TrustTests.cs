@@ -36,10 +36,10 @@ public sealed class TrustTests
         var node = $"127.0.0.1:{cluster.Ports[1]}";
         await using (var client = await ConnectAsync(node, ClientSecret))
         {
-            Assert.IsType<Done<RecordVersion>>(await client.PutAsync("k", "v"));
-            Assert.Equal("v", Assert.IsType<Done<Entry?>>(await client.GetAsync("k")).Value!.Text);
+            await client.PutAsync("k", "v");
+            Assert.Equal("v", (await client.GetAsync("k"))!.Text);
             Assert.Equal(1, (await client.StatusAsync(node, TimeSpan.FromSeconds(5))).Node);
-            var refused = await Assert.ThrowsAsync<FirecloudException>(() =>
+            var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
                 client.Nodes.ExecuteCommandAsync(node, AdminCommand.Bootstrap, TimeSpan.FromSeconds(1))
             );
             Assert.Contains("Admin commands require the members' secret", refused.Message, StringComparison.Ordinal);
@@ -47,7 +47,7 @@ public sealed class TrustTests
             {
                 QuorumTimeout = TimeSpan.FromSeconds(1),
             };
-            refused = await Assert.ThrowsAsync<FirecloudException>(async () =>
+            refused = await Assert.ThrowsAsync<FirecloudRefusedException>(async () =>
             {
                 await foreach (var record in scan.ReadAsync(default))
                     Assert.Fail($"{record}");
@@ -60,8 +60,8 @@ public sealed class TrustTests
             Assert.Equal(1, await FirecloudLines.ExportAsync(member, lines));
             Assert.False((await member.Nodes.ExecuteCommandAsync(node, AdminCommand.Bootstrap, TimeSpan.FromSeconds(5))).Done);
         }
-        await Assert.ThrowsAsync<FirecloudException>(() => ConnectAsync(node, TestSecrets.Other, 500));
-        await Assert.ThrowsAsync<FirecloudException>(() => ConnectAsync(node, null, 3000));
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => ConnectAsync(node, TestSecrets.Other, 500));
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => ConnectAsync(node, null, 3000));
         var counts = (await UdpTransport.GetStatisticsAsync(cluster.System(1)))!;
         Assert.True(counts is { WrongKey: > 0, Unsealed: > 0, MessagesRefused: > 0, Forged: 0, InternalErrors: 0 }, $"{counts}");
         var status = await cluster.Node(1).StatusAsync(TimeSpan.FromSeconds(5));
@@ -106,8 +106,8 @@ public sealed class TrustTests
             $"akka.remote.firecloud-udp {{ secrets = [\"{MemberSecret}\"], derived-client-secret = on }}"
         );
         await using var client = await ConnectAsync($"127.0.0.1:{cluster.Ports[0]}", Secrets.DeriveClientSecret(MemberSecret));
-        Assert.IsType<Done<RecordVersion>>(await client.PutAsync("k", "v"));
-        var refused = await Assert.ThrowsAsync<FirecloudException>(() =>
+        await client.PutAsync("k", "v");
+        var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
             client.Nodes.ExecuteCommandAsync($"127.0.0.1:{cluster.Ports[0]}", AdminCommand.Bootstrap, TimeSpan.FromSeconds(1))
         );
         Assert.Contains("Admin commands require", refused.Message, StringComparison.Ordinal);
@@ -191,7 +191,7 @@ public sealed class TrustTests
             "deployed"
         );
         await using var client = await ConnectAsync($"127.0.0.1:{cluster.Ports[1]}", null);
-        Assert.IsType<Done<RecordVersion>>(await client.PutAsync("k", "v"));
+        await client.PutAsync("k", "v");
         foreach (var name in Actors)
             await cluster.System(1).ActorSelection($"/user/firecloud/{name}").ResolveOne(TimeSpan.FromSeconds(5));
         await AssertAllNodesServeAsync(cluster);

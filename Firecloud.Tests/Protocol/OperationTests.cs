@@ -110,6 +110,30 @@ public class OperationTests
         Assert.Equal(1234, Operation.Increment(1).Decide(record).ExpiresAt);
     }
 
+    [Theory]
+    [InlineData(false, false, 50, 0)]
+    [InlineData(true, false, 1050, 0)]
+    [InlineData(true, true, 1050, 50)]
+    public void Increment_sets_its_expiry_only_when_the_key_has_none(bool isRelative, bool isLease, long expiresAt, long leaseMs)
+    {
+        var increment = Operation.Increment(1) with { ExpiresAt = 50, ExpiresFromNow = isRelative, IsLease = isLease };
+        var (expiring, leased) = (CreateCounter(1234, 0), CreateCounter(1234, 77));
+        foreach (var record in new[] { Absent, Tombstone, CreateCounter(0, 0), expiring.AsExpired, leased.AsExpired })
+            Assert.Equal((expiresAt, leaseMs), GetExpiry(record));
+        Assert.Equal((1234, 0), GetExpiry(expiring));
+        Assert.Equal((1234, 77), GetExpiry(leased));
+        AssertFails(Outcome.NotANumber, increment.Decide(RecordA));
+
+        (long, long) GetExpiry(Record record)
+        {
+            var decision = increment.Decide(record, wallMs: 1000);
+            return (decision.ExpiresAt, decision.LeaseMs);
+        }
+
+        static Record CreateCounter(long time, long lease) =>
+            Record.ForBlindWrite(Make.Version(1, 1), Make.Id(1), Decision.Write(Make.Bytes("1"), time, false) with { LeaseMs = lease });
+    }
+
     [Fact]
     public void Operation_Decide_throws_when_the_operation_is_a_read()
     {

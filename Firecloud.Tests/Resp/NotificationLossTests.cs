@@ -27,7 +27,7 @@ public sealed class NotificationLossTests
         await using (var subscriber = await OpenAsync(cluster, 2, "SUBSCRIBE", "__keyspace@0__:short"))
         {
             await cluster.PartitionAsync([1], [0, 2]);
-            Assert.True((await writer.PutAsync("short", "v", timeout: Timeout)).IsDone);
+            await writer.WithTimeout(Timeout).PutAsync("short", "v");
             await cluster.PartitionAsync([1], [0, 2], heal: true);
             Assert.Matches("^(closed|.*:short\", \"set\"])$", await ObserveAsync(subscriber.ReadAsync()));
         }
@@ -51,7 +51,7 @@ public sealed class NotificationLossTests
         var next = library.MoveNextAsync().AsTask();
 
         await cluster.PartitionAsync([1], [0, 2]);
-        Assert.True((await writer.PutAsync("k", "v", timeout: Timeout)).IsDone);
+        await writer.WithTimeout(Timeout).PutAsync("k", "v");
         var observed = await Task.WhenAll(
             ObserveAsync(keyspace.ReadAsync()),
             ObserveAsync(keyevent.ReadAsync()),
@@ -144,7 +144,7 @@ public sealed class NotificationLossTests
         await using var writer = FirecloudClient.For(cluster.System(0));
         var value = new string('x', 100_000);
         for (var i = 0; i < keys; i++)
-            Assert.True((await writer.PutAsync($"{i}", value)).IsDone);
+            await writer.PutAsync($"{i}", value);
         var received = new HashSet<string>();
         while (received.Count < keys && await ObserveAsync(slow.ReadAsync()) is var message and not "closed")
         {

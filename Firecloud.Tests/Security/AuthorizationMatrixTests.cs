@@ -133,7 +133,7 @@ public sealed class AuthorizationMatrixTests
         foreach (var (secret, isDenied) in new[] { (TestSecrets.Clients, true), (TestSecrets.Members, false) })
         {
             await using var client = await FirecloudClient.ConnectAsync([node], new FirecloudClientOptions { Secret = secret });
-            Assert.True((await client.PutAsync("k", "v")).IsDone);
+            await client.PutAsync("k", "v");
             AdminReply[] replies =
             [
                 await client.Nodes.ExecuteCommandAsync(node, AdminCommand.Bootstrap, timeout),
@@ -156,9 +156,9 @@ public sealed class AuthorizationMatrixTests
         cluster.StartNode(0, "akka.remote.firecloud-udp.client-secrets = []");
         await cluster.UntilAsync(0, status => status.Serving);
         await using var member = Connect(TestSecrets.Members);
-        Assert.True((await member.PutAsync("k", "v", timeout: TimeSpan.FromSeconds(30))).IsDone);
+        await member.WithTimeout(TimeSpan.FromSeconds(30)).PutAsync("k", "v");
         await using var derived = Connect(Secrets.DeriveClientSecret(TestSecrets.Members));
-        Assert.False((await derived.GetAsync("k", TimeSpan.FromSeconds(1))).IsDone);
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => derived.WithTimeout(TimeSpan.FromSeconds(1)).GetAsync("k"));
         await cluster.UntilAsync(0, status => status.Counters["datagramsWrongKey"] > 0);
 
         FirecloudClient Connect(string secret) =>

@@ -199,7 +199,7 @@ public sealed class FastPathTests
         await cluster.UntilAsync(1, s => s.Members[0].Route == "direct");
         await cluster.CrashAsync(2);
         await AssertTransfersAsync(fast, slow, "after");
-        Assert.True((await slow.GetAsync("before-1000000")).Result!.Value.Span.SequenceEqual(CreateValue(1_000_000)));
+        Assert.True((await slow.GetAsync("before-1000000"))!.Value.Span.SequenceEqual(CreateValue(1_000_000)));
     }
 
     [Theory]
@@ -215,9 +215,8 @@ public sealed class FastPathTests
     {
         foreach (var size in (int[])[1, 1_000, 100_000, 1_000_000])
         {
-            var put = await writer.PutAsync($"{prefix}-{size}", CreateValue(size));
-            Assert.True(put.IsDone, $"{put}");
-            var entry = (await reader.GetAsync($"{prefix}-{size}")).Result!;
+            await writer.PutAsync($"{prefix}-{size}", CreateValue(size));
+            var entry = (await reader.GetAsync($"{prefix}-{size}"))!;
             Assert.True(entry.Value.Span.SequenceEqual(CreateValue(size)), $"{size} bytes");
         }
     }

@@ -111,6 +111,22 @@ internal static class GoldenMessages
                 + "01AC0202 0102030405060708 0502676F030000 0530302D3031"
         ),
         (
+            "increments with an absolute expiration, a relative expiration and a lease",
+            new RequestBatch(
+                Boot,
+                77,
+                [
+                    Request(Operation.Increment(-1) with { ExpiresAt = 3 }),
+                    Request(Operation.Increment(-1) with { ExpiresAt = 3, ExpiresFromNow = true }),
+                    Request(Operation.Increment(-1) with { ExpiresAt = 3, ExpiresFromNow = true, IsLease = true }),
+                ]
+            ),
+            "0103 0000000000000000 0102030405060708 4D03 "
+                + "1112131415161718 09020901AC0202 0102030405060708 01AC0202 0102030405060708 0502676F 0640000601 "
+                + "1112131415161718 09020901AC0202 0102030405060708 01AC0202 0102030405060708 0502676F 0648000601 "
+                + "1112131415161718 09020901AC0202 0102030405060708 01AC0202 0102030405060708 0502676F 0658000601"
+        ),
+        (
             "replies: done, ballot mismatch, no quorum",
             new ReplyBatch(
                 1,

@@ -310,7 +310,7 @@ internal sealed class RandomMessages(Random random)
         };
 
     private Operation Operation() =>
-        random.Next(9) switch
+        random.Next(10) switch
         {
             0 => Firecloud.Protocol.Model.Operation.Get with { ReturnsExpiry = NextBool() },
             7 => UpdateOperation(),
@@ -329,6 +329,11 @@ internal sealed class RandomMessages(Random random)
             3 => Firecloud.Protocol.Model.Operation.Delete(NextBool()),
             4 => Firecloud.Protocol.Model.Operation.CompareAndSet(NextBool() ? Bytes(20) : null, NextBool() ? Bytes(20) : null),
             5 => Firecloud.Protocol.Model.Operation.CompareAndSet(Version(), NextBool() ? Bytes(20) : null),
+            9 => Firecloud.Protocol.Model.Operation.Increment((long)NextUInt64()) with
+            {
+                ExpiresAt = random.NextInt64(1, long.MaxValue),
+                ExpiresFromNow = NextBool(),
+            },
             _ => Firecloud.Protocol.Model.Operation.Increment((long)NextUInt64()),
         };
 

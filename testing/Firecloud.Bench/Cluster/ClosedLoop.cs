@@ -63,17 +63,18 @@ internal static class ClosedLoop
         while (!stop.IsCancellationRequested)
         {
             var clock = Stopwatch.StartNew();
-            var result = await client.PutAsync(
-                string.Create(CultureInfo.InvariantCulture, $"k{random.Next(keys)}"),
-                value,
-                cancellationToken: CancellationToken.None
-            );
-            if (!measuring.IsSet)
-                continue;
-            if (result.IsDone)
-                times.Add(clock.Elapsed.TotalMilliseconds);
-            else
-                failedCount++;
+            try
+            {
+                var key = string.Create(CultureInfo.InvariantCulture, $"k{random.Next(keys)}");
+                await client.PutAsync(key, value, cancellationToken: CancellationToken.None);
+                if (measuring.IsSet)
+                    times.Add(clock.Elapsed.TotalMilliseconds);
+            }
+            catch (FirecloudException)
+            {
+                if (measuring.IsSet)
+                    failedCount++;
+            }
         }
         return (times, failedCount);
     }

@@ -76,7 +76,7 @@ internal sealed class InProcessServers : IAsyncDisposable
         var options = new FirecloudClientOptions { ConnectTimeout = timeout, OperationTimeout = timeout };
         var client = await FirecloudClient.ConnectAsync([.. _cluster.RunningNodes.Select(_cluster.GetEndpoint)], options);
         _clients.Add(client);
-        while (!(await client.PutAsync("start", "v")).IsDone)
+        while (!(await client.PutAsync("start", "v").AsResult()).IsDone)
             await Task.Delay(50);
     }
 

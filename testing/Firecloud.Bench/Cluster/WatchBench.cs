@@ -117,20 +117,15 @@ internal static class WatchBench
     private static async Task<string[]> MeasureAsync(FirecloudClient writer, Watcher[] watchers, WriteLoad writes)
     {
         var delays = new LongHistogram(Watcher.MaxMicros, 2);
-        var (clock, used, puts) = (
-            Stopwatch.StartNew(),
-            Environment.CpuUsage.TotalTime,
-            new List<Task<FirecloudResult<Firecloud.Protocol.Model.RecordVersion>>>()
-        );
+        var (clock, used, puts) = (Stopwatch.StartNew(), Environment.CpuUsage.TotalTime, new List<Task>());
         while (clock.Elapsed < writes.Time)
         {
             for (var due = clock.Elapsed.TotalSeconds * writes.PerSecond; puts.Count < due; )
-                puts.Add(
-                    writer.PutAsync($"w/{puts.Count % writes.Keys}", BitConverter.GetBytes(Stopwatch.GetTimestamp())).AsTask()
-                );
+                puts.Add(writer.PutAsync($"w/{puts.Count % writes.Keys}", BitConverter.GetBytes(Stopwatch.GetTimestamp())));
             await Task.Delay(1);
         }
-        var done = (await Task.WhenAll(puts)).Count(p => p.IsDone);
+        await Task.WhenAll(puts).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var done = puts.Count(p => p.IsCompletedSuccessfully);
         var (seconds, cpu) = (clock.Elapsed.TotalSeconds, 100 * (Environment.CpuUsage.TotalTime - used) / clock.Elapsed);
         foreach (var watcher in watchers)
             watcher.AddDelaysTo(delays);

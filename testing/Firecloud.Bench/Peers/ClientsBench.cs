@@ -56,9 +56,9 @@ internal static class ClientsBench
         var keys = Enumerable.Range(0, Keys).Select(i => string.Create(CultureInfo.InvariantCulture, $"key {i}")).ToArray();
         (string Name, Func<string, Task> Call)[] workloads =
         [
-            ("put, Firecloud.Client", async key => EnsureSucceeded((await firecloud.PutAsync(key, value)).IsDone)),
+            ("put, Firecloud.Client", async key => await firecloud.PutAsync(key, value)),
             ("SET, StackExchange.Redis", async key => EnsureSucceeded(await database.StringSetAsync(key, value))),
-            ("get, Firecloud.Client", async key => EnsureSucceeded((await firecloud.GetAsync(key)).IsDone)),
+            ("get, Firecloud.Client", async key => EnsureSucceeded(await firecloud.GetAsync(key) is not null)),
             ("GET, StackExchange.Redis", async key => EnsureSucceeded((await database.StringGetAsync(key)).HasValue)),
         ];
         foreach (var key in keys)

@@ -163,15 +163,10 @@ internal sealed class FirecloudLibrary(FirecloudNodes nodes) : IBenchmarkStore
             {
                 done = call.Kind switch
                 {
-                    Kind.Get => await client.GetAsync(data.Key(call.Key)) is Done<Entry?> { Value.Value.Length: var length }
-                        && length == data.Bytes,
-                    Kind.Put => (await client.PutAsync(data.Key(call.Key), data.Value(call.Key))).IsDone,
-                    _ => await client.CompareAndSetAsync(
-                        data.Key(call.Key),
-                        (StoreValue)data.Value(call.Key),
-                        data.Value(call.Key)
-                    )
-                        is Done<CompareAndSetResult> { Value.Swapped: true },
+                    Kind.Get => (await client.GetAsync(data.Key(call.Key)))?.Value.Length == data.Bytes,
+                    Kind.Put => !(await client.PutAsync(data.Key(call.Key), data.Value(call.Key))).IsNone,
+                    _ => await client.CompareAndSetAsync(data.Key(call.Key), data.Value(call.Key), data.Value(call.Key))
+                        is { Swapped: true },
                 };
             }
             catch (Exception)

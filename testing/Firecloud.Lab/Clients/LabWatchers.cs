@@ -115,7 +115,7 @@ internal sealed class LabWatchers : IAsyncDisposable
             if (watchEvent.Kind == WatchEventKind.CaughtUp)
                 continue;
             var key = watchEvent.Kind == WatchEventKind.Gap ? null : watchEvent.Key.Text;
-            var version = LibraryLabClient.VersionOf(watchEvent.Entry?.Version ?? default) ?? default;
+            var version = watchEvent.Entry?.Version.ToHistoryVersion() ?? default;
             _events[number].Enqueue(new WatchObservation(_recorder.Now(), key, watchEvent.Entry?.Text, version));
         }
     }

@@ -1,43 +1,37 @@
 using Firecloud.Client;
 using Firecloud.TestSupport.Checker;
-using RecordVersion = Firecloud.Protocol.Model.RecordVersion;
 
 namespace Firecloud.Lab.Clients;
 
 /// <summary>A test client that uses the Firecloud client library and can reach every node.</summary>
 internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient
 {
-    public async Task<LabResult> RunAsync(Operation operation, TimeSpan timeout) =>
+    public Task<LabResult> RunAsync(Operation operation, TimeSpan timeout) => RunAsync(client.WithTimeout(timeout), operation);
+
+    public ValueTask DisposeAsync() => client.DisposeAsync();
+
+    private static Task<LabResult> RunAsync(FirecloudClient store, Operation operation) =>
         operation.Kind switch
         {
-            OperationKind.Get => ToLabResult(await client.GetAsync(operation.Key, timeout), e =>
-                Response.Read(e?.Text, e is null ? null : VersionOf(e.Version))
+            OperationKind.Get => ToLabResultAsync(store.GetAsync(operation.Key), e =>
+                Response.Read(e?.Text, e?.Version.ToHistoryVersion())
             ),
-            OperationKind.Put => ToLabResult(await client.PutAsync(operation.Key, operation.Value!, timeout: timeout), v =>
-                Response.Written(VersionOf(v))
+            OperationKind.Put => ToLabResultAsync(store.PutAsync(operation.Key, operation.Value!), v =>
+                Response.Written(v.ToHistoryVersion())
             ),
-            OperationKind.CompareAndSetByVersion => ToLabResult(
-                await client.CompareAndSetAsync(
-                    operation.Key,
-                    VersionOf(operation.ExpectedVersion),
-                    StoreValue.FromString(operation.Value!),
-                    timeout: timeout
-                ),
-                s => s.Swapped ? Response.Swapped(VersionOf(s.Version)) : Response.NotSwapped()
+            OperationKind.CompareAndSetByVersion => ToLabResultAsync(
+                store.CompareAndSetAsync(operation.Key, ToEntryVersion(operation.ExpectedVersion), operation.Value!),
+                s => s.Swapped ? Response.Swapped(s.Version.ToHistoryVersion()) : Response.NotSwapped()
             ),
-            OperationKind.Delete => ToLabResult(await client.DeleteAsync(operation.Key, timeout: timeout), _ =>
-                Response.Written()
-            ),
-            OperationKind.Increment => ToLabResult(await client.IncrementAsync(operation.Key, operation.Delta, timeout), n =>
+            OperationKind.Delete => ToLabResultAsync(store.DeleteAsync(operation.Key), _ => Response.Written()),
+            OperationKind.Increment => ToLabResultAsync(store.IncrementAsync(operation.Key, operation.Delta), n =>
                 Response.Incremented(n)
             ),
             _ => throw new ArgumentException($"The test client does not support {operation.Kind}.", nameof(operation)),
         };
 
-    public ValueTask DisposeAsync() => client.DisposeAsync();
-
-    private static LabResult ToLabResult<T>(FirecloudResult<T> outcome, Func<T, Response> convert) =>
-        outcome switch
+    private static async Task<LabResult> ToLabResultAsync<T>(Task<T> call, Func<T, Response> convert) =>
+        await call.AsResult() switch
         {
             Done<T> result => LabResult.Done(convert(result.Value)),
             Refused<T> refused => LabResult.Refused(refused.Reason.ToString(), refused.Message),
@@ -45,17 +39,6 @@ internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient
             _ => throw new InvalidOperationException("Unexpected result type. A result must be Done, Refused or Unknown."),
         };
 
-    public static HistoryVersion? VersionOf(RecordVersion version) =>
-        version.IsNone
-            ? null
-            : new HistoryVersion(
-                version.Ballot.Epoch,
-                version.Ballot.Round,
-                (ulong)version.Ballot.Node,
-                version.Ballot.Boot,
-                version.Sequence
-            );
-
-    private static RecordVersion VersionOf(HistoryVersion? version) =>
-        version is { } v && RecordVersion.TryParse(v.ToString(), out var parsed) ? parsed : RecordVersion.None;
+    private static EntryVersion ToEntryVersion(HistoryVersion? version) =>
+        version is { } v && EntryVersion.TryParse(v.ToString(), out var parsed) ? parsed : EntryVersion.None;
 }

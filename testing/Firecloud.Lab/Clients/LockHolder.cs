@@ -49,8 +49,15 @@ internal static class LockHolder
         await using var client = await FirecloudClient.ConnectAsync(arguments[1..], options, stop.Token);
         Console.WriteLine(ReadyMessage);
         var random = new Random(int.Parse(arguments[0], CultureInfo.InvariantCulture));
-        while (!stop.IsCancellationRequested)
-            await HoldAsync(client, random, stop.Token);
+        try
+        {
+            while (!stop.IsCancellationRequested)
+                await HoldAsync(client, random, stop.Token);
+        }
+        catch (OperationCanceledException) when (stop.IsCancellationRequested)
+        {
+            // SIGTERM arrived while the client was waiting for the lock.
+        }
         return 0;
     }
 
@@ -58,9 +65,9 @@ internal static class LockHolder
     // One in four acquisitions holds the lock for up to two seconds, so that some faults occur while it is held.
     private static async Task HoldAsync(FirecloudClient client, Random random, CancellationToken stop)
     {
-        var result = await client.TryLockAsync("contended-lock", Options, stop);
+        var result = await client.TryLockAsync("contended-lock", Options, stop).AsResult();
         var from = Stopwatch.GetTimestamp();
-        if (result is not Done<FirecloudLock?>({ } held))
+        if (result is not Done<IFirecloudLock?>({ } held))
         {
             await Task.Delay(random.Next(50), CancellationToken.None);
             return;
