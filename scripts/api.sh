@@ -8,9 +8,13 @@ require_sdk
 cd "$root"
 
 # The projects are listed in dependency order, because a project builds only after its dependencies have built without errors.
-for name in Protocol Transport Actors Client Extensions Akka.Hosting; do
-    file="Firecloud.$name/PublicAPI.Unshipped.txt"
-    diagnostics="$(dotnet build "Firecloud.$name" -v q --nologo < /dev/null | grep -E 'RS001[67]: Symbol ' | sort -u || true)"
+projects=(
+    Firecloud.{Protocol,Transport,Storage,Actors,Client,Server}
+    integrations/Firecloud.{Extensions,Akka.Hosting,Testing}
+)
+for project in "${projects[@]}"; do
+    file="$project/PublicAPI.Unshipped.txt"
+    diagnostics="$(dotnet build "$project" -v q --nologo < /dev/null | grep -E 'RS001[67]: Symbol ' | sort -u || true)"
     sed -nE "s/.*RS0016: Symbol '(.*)' is not part of .*/\1/p" <<< "$diagnostics" > "$file.added"
     sed -nE "s/.*RS0017: Symbol '(.*)' is part of .*/\1/p" <<< "$diagnostics" > "$file.removed"
     { echo '#nullable enable'; tail -n +2 "$file" | cat - "$file.added" | grep -vxFf "$file.removed" | LC_ALL=C sort -u || true; } > "$file.new"
