@@ -9,25 +9,15 @@ internal static class QuickStart
 {
     public static async Task RunAsync(string[] nodes)
     {
-        // Start of the code sample in README.
+        // Start of the code sample in README.md.
         await using var store = await FirecloudClient.ConnectAsync(nodes);
 
-        var version = (await store.PutAsync("greeting", "hello")).Result; // Result throws if the operation failed.
-        var entry = (await store.GetAsync("greeting")).Result;
+        var version = await store.PutAsync("greeting", "hello"); // Throws if the write fails.
+        var entry = await store.GetAsync("greeting"); // Returns null if the key does not exist.
         Console.WriteLine($"{entry?.Text}, version {version}");
 
-        switch (await store.IncrementAsync("visits"))
-        {
-            case Done<long> visits:
-                Console.WriteLine($"visit {visits.Value}");
-                break;
-            case Refused<long> refused:
-                Console.WriteLine($"not counted: {refused.Message}");
-                break;
-            case Unknown<long> unknown:
-                Console.WriteLine($"perhaps counted: {unknown.Message}");
-                break;
-        }
-        // End of the code sample in README.
+        var visits = await store.IncrementAsync("visits");
+        Console.WriteLine($"visit {visits}");
+        // End of the code sample in README.md.
     }
 }

@@ -40,17 +40,12 @@ internal static class HowTo
         return page;
     }
 
-    public static async Task<string> CountAsync(FirecloudClient client)
+    public static async Task<long> CountAsync(IFirecloudClient client)
     {
         // Start of the code sample in counter.md.
-        var text = await client.IncrementAsync("visits") switch
-        {
-            Done<long>(var count) => $"visit {count}",
-            Refused<long> refused => $"not counted: {refused.Message}",
-            var unknown => $"outcome unknown: {((Unknown<long>)unknown).Message}",
-        };
+        var visits = await client.IncrementAsync("visits");
         // End of the code sample in counter.md.
-        return text;
+        return visits;
     }
 
     public static IActorRef SubscribeToNodeEvents(ActorSystem system, Action<string> log)
@@ -77,7 +72,7 @@ internal static class HowTo
         // End of the code sample in embedded-servers.md.
     }
 
-    public static async Task LockAsync(FirecloudClient client, Func<string, CancellationToken, Task> write)
+    public static async Task LockAsync(IFirecloudClient client, Func<string, CancellationToken, Task> write)
     {
         // Start of the code sample in lock.md.
         await using var lockHandle = await client.LockAsync("report");
@@ -86,15 +81,16 @@ internal static class HowTo
     }
 
     public static async Task LeadAsync(
-        FirecloudClient client,
+        IFirecloudClient client,
         Func<CancellationToken, Task> lead,
         CancellationToken cancellationToken
     )
     {
         // Start of the code sample in leader.md.
+        var options = new LockOptions { Wait = Timeout.InfiniteTimeSpan }; // Keep trying during an outage of the cluster.
         while (!cancellationToken.IsCancellationRequested)
         {
-            await using var leadership = await client.LockAsync("leader of my-service", cancellationToken: cancellationToken);
+            await using var leadership = await client.LockAsync("leader of my-service", options, cancellationToken);
             using var linked = CancellationTokenSource.CreateLinkedTokenSource(leadership.Lost, cancellationToken);
             try
             {
@@ -108,10 +104,10 @@ internal static class HowTo
         // End of the code sample in leader.md.
     }
 
-    public static async Task<string> ConfigureAsync(FirecloudClient client)
+    public static async Task<string> ConfigureAsync(IFirecloudClient client)
     {
         // Start of the code sample in configuration.md.
-        await client.UpdateAsync("settings:colour", current => current?.Text == "green" ? "blue" : "green");
+        await client.UpdateAsync("settings:colour", current => EntryChange.Set(current?.Text == "green" ? "blue" : "green"));
         var settings = new Dictionary<string, string>();
         await foreach (var (key, entry) in client.EntriesAsync("settings:"))
             settings[key.Text["settings:".Length..]] = entry.Text;
@@ -120,7 +116,7 @@ internal static class HowTo
     }
 
     public static async Task WatchSettingsAsync(
-        FirecloudClient client,
+        IFirecloudClient client,
         IDictionary<string, string> settings,
         CancellationToken cancellationToken
     )

@@ -14,7 +14,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Docs;
 
-/// <summary>Verifies that the code samples in the how-to guides match HowTo.cs and work against a running cluster.</summary>
+/// <summary>Verifies that the code samples in the guides match their source files, and runs the samples in HowTo.cs.</summary>
 public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     private readonly FirecloudClient _client = fixture.Remote;
@@ -22,22 +22,11 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     [Fact]
     public void HowTo_pages_contain_exactly_the_tested_code_samples()
     {
-        var lines = File.ReadAllLines(Path.Combine(Command.Root, "Firecloud.Tests", "Docs", "HowTo.cs"));
         foreach (var path in Directory.GetFiles(Path.Combine(Command.Root, "docs", "guides"), "*.md"))
         {
-            var (name, blocks, isInside) = (Path.GetFileName(path), new List<string>(), false);
-            foreach (var line in lines)
-            {
-                if (line.EndsWith($"Start of the code sample in {name}.", StringComparison.Ordinal))
-                    (isInside, blocks) = (true, [.. blocks, ""]);
-                else if (line.EndsWith($"End of the code sample in {name}.", StringComparison.Ordinal))
-                    isInside = false;
-                else if (isInside)
-                    blocks[^1] += $"{(line.Length > 8 ? line[8..] : "")}\n";
-            }
-            var pageSamples = File.ReadAllText(path).Split("```csharp\n").Skip(1).Select(b => b.Split("```")[0]);
-            Assert.NotEmpty(blocks);
-            Assert.Equal(blocks, pageSamples);
+            var blocks = CodeSamples.ReadMarked("Firecloud.Tests", Path.GetFileName(path));
+            Assert.True(blocks.Count > 0, $"No source file in Firecloud.Tests/Docs has a code sample for {path}.");
+            Assert.Equal(blocks, CodeSamples.ReadMarkdown(path));
         }
     }
 
@@ -84,9 +73,8 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     [Fact]
     public async Task Counter_sample_increments_on_each_call()
     {
-        var first = await HowTo.CountAsync(_client);
-        Assert.StartsWith("visit ", first, StringComparison.Ordinal);
-        Assert.NotEqual(first, await HowTo.CountAsync(_client));
+        Assert.Equal(1, await HowTo.CountAsync(_client));
+        Assert.Equal(2, await HowTo.CountAsync(_client));
     }
 
     [Fact]

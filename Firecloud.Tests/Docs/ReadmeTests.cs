@@ -8,17 +8,15 @@ namespace Firecloud.Tests.Docs;
 /// <summary>Verifies that the documentation is consistent with the code.</summary>
 public sealed partial class ReadmeTests
 {
-    [Fact]
-    public void Readme_contains_the_tested_quick_start_example()
+    [Theory]
+    [InlineData("Firecloud.IntegrationTests", "README.md")]
+    [InlineData("Firecloud.Tests", "Firecloud.Client/README.md")]
+    public void Readme_contains_the_tested_quick_start_example(string project, string page)
     {
-        var lines = File.ReadAllLines(Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Docs", "QuickStart.cs"));
-        var example = lines
-            .SkipWhile(l => !l.Contains("Start of the code sample", StringComparison.Ordinal))
-            .Skip(1)
-            .TakeWhile(l => !l.Contains("End of the code sample", StringComparison.Ordinal))
-            .Select(l => l.Length > 8 ? l[8..] : "");
-        var readme = File.ReadAllText(Path.Combine(Command.Root, "README.md"));
-        Assert.Contains(string.Join('\n', example), readme, StringComparison.Ordinal);
+        // The README's code block starts with a using directive and the node addresses, which the test supplies itself.
+        var example = Assert.Single(CodeSamples.ReadMarked(project, page));
+        var block = Assert.Single(CodeSamples.ReadMarkdown(Path.Combine(Command.Root, page)));
+        Assert.EndsWith(example, block, StringComparison.Ordinal);
     }
 
     [Fact]

@@ -1,3 +1,5 @@
+- name: Using the .NET client
+  href: client.md
 - name: Distributed caching
   href: cache.md
 - name: Counters
@@ -14,5 +16,9 @@
   href: sessions.md
 - name: Data Protection keys
   href: data-protection.md
+- name: Testing your application
+  href: testing.md
 - name: Events of an embedded node
   href: node-events.md
+- name: Serving clients from an embedded node
+  href: embedded-servers.md

@@ -7,8 +7,8 @@ builder.Services.AddFirecloudCache();
 builder.Services.AddHealthChecks().AddFirecloud();
 var app = builder.Build();
 app.MapHealthChecks("/health");
-app.MapGet("/visits", async (FirecloudClient store) => (await store.IncrementAsync("visits")).Result);
-app.MapGet("/time", async (IDistributedCache cache, FirecloudClient store) =>
+app.MapGet("/visits", (IFirecloudClient store) => store.IncrementAsync("visits"));
+app.MapGet("/time", async (IDistributedCache cache, IFirecloudClient store) =>
 {
     if (await cache.GetStringAsync("time") is { } known)
         return known;
