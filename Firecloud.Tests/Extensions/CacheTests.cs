@@ -121,7 +121,7 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
             async key =>
             {
                 await _cache.RefreshAsync(key);
-                return (await _client.GetAsync($"cache:{key}")).Result is not null;
+                return await _client.GetAsync($"cache:{key}") is not null;
             },
         ];
         var options = new DistributedCacheEntryOptions
@@ -136,12 +136,12 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
 
             // Overwrite the entry so that its absolute expiration has passed but its sliding expiration has not. The cluster
             // still stores the key, so the cache itself must detect the expiration.
-            var record = (await _client.GetAsync($"cache:{_key}")).Result!.Value.ToArray();
+            var record = (await _client.GetAsync($"cache:{_key}"))!.Value.ToArray();
             BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(1), DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - 1);
             await _client.PutAsync($"cache:{_key}", record, Expiry.Sliding(TimeSpan.FromHours(1)));
 
             Assert.False(await isHit(_key));
-            Assert.Null((await _client.GetAsync($"cache:{_key}")).Result);
+            Assert.Null(await _client.GetAsync($"cache:{_key}"));
         }
     }
 
@@ -173,9 +173,9 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
             .AddFirecloudCache()
             .BuildServiceProvider();
         var cache = unreachableServices.GetRequiredService<IDistributedCache>();
-        await Assert.ThrowsAsync<FirecloudException>(() => cache.GetAsync(_key));
-        await Assert.ThrowsAsync<FirecloudException>(() => cache.SetAsync(_key, [1], new DistributedCacheEntryOptions()));
-        await Assert.ThrowsAsync<FirecloudException>(() => cache.RemoveAsync(_key));
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => cache.GetAsync(_key));
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => cache.SetAsync(_key, [1], new DistributedCacheEntryOptions()));
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => cache.RemoveAsync(_key));
     }
 
     [Fact]

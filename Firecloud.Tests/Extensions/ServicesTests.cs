@@ -27,10 +27,10 @@ public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientF
         using var host = builder.Build();
         await host.StartAsync();
         var client = host.Services.GetRequiredService<FirecloudClient>();
-        Assert.True((await client.PutAsync("from the host", "v")).IsDone);
+        await client.PutAsync("from the host", "v");
         var other = host.Services.GetRequiredKeyedService<FirecloudClient>("other");
         Assert.NotSame(client, other);
-        Assert.Equal("v", (await other.GetAsync("from the host")).Result!.Text);
+        Assert.Equal("v", (await other.GetAsync("from the host"))!.Text);
         await host.StopAsync();
     }
 

@@ -75,7 +75,7 @@ public sealed class FirecloudLease : Lease, IDisposable
             {
                 Refused<FirecloudLock?> refused => throw new LeaseTimeoutException($"{Settings.LeaseName}: {refused.Message}"),
                 Unknown<FirecloudLock?> unknown => throw new LeaseTimeoutException($"{Settings.LeaseName}: {unknown.Message}"),
-                _ => result.Result,
+                _ => result.GetValueOrThrow(),
             };
             if (heldLock is null)
                 return false;

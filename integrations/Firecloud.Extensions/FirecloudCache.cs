@@ -11,7 +11,7 @@ using Microsoft.Extensions.Caching.Distributed;
 
 namespace Firecloud.Extensions;
 
-internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IBufferDistributedCache
+internal sealed class FirecloudCache(IFirecloudClient client, string prefix, TimeProvider time) : IBufferDistributedCache
 {
     private const byte PlainTag = 0;
     private const byte AbsoluteExpirationTag = 1;
@@ -22,14 +22,18 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
 
     public async ValueTask<bool> TryGetAsync(string key, IBufferWriter<byte> destination, CancellationToken token = default)
     {
+        ArgumentNullException.ThrowIfNull(destination);
         if (await ReadAsync(key, token).ConfigureAwait(false) is not { } value)
             return false;
         destination.Write(value.Span);
         return true;
     }
 
-    public Task SetAsync(string key, byte[] value, DistributedCacheEntryOptions options, CancellationToken token = default) =>
-        SetAsync(key, new ReadOnlySequence<byte>(value), options, token).AsTask();
+    public Task SetAsync(string key, byte[] value, DistributedCacheEntryOptions options, CancellationToken token = default)
+    {
+        ArgumentNullException.ThrowIfNull(value);
+        return SetAsync(key, new ReadOnlySequence<byte>(value), options, token).AsTask();
+    }
 
     public async ValueTask SetAsync(
         string key,
@@ -38,9 +42,10 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
         CancellationToken token = default
     )
     {
-        var now = client.Time.GetUtcNow();
+        ArgumentNullException.ThrowIfNull(options);
+        var now = time.GetUtcNow();
         var absoluteExpiration = options.AbsoluteExpirationRelativeToNow is { } lifetime
-            ? now + lifetime
+            ? (lifetime < DateTimeOffset.MaxValue - now ? now + lifetime : DateTimeOffset.MaxValue)
             : options.AbsoluteExpiration;
         if (absoluteExpiration <= now)
             throw new ArgumentOutOfRangeException(
@@ -64,19 +69,13 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
             : options.AbsoluteExpirationRelativeToNow is { } relative ? Expiry.After(relative)
             : absoluteExpiration is { } expiresAt ? Expiry.At(expiresAt)
             : Expiry.Never;
-        var put = await client.PutAsync(prefix + key, bytes, expires, cancellationToken: token).ConfigureAwait(false);
-        token.ThrowIfCancellationRequested();
-        _ = put.Result;
+        await WaitForWriteAsync(client.PutAsync(GetKey(key), bytes, expires, token), token).ConfigureAwait(false);
     }
 
     public Task RefreshAsync(string key, CancellationToken token = default) => ReadAsync(key, token);
 
-    public async Task RemoveAsync(string key, CancellationToken token = default)
-    {
-        var delete = await client.DeleteAsync(prefix + key, cancellationToken: token).ConfigureAwait(false);
-        token.ThrowIfCancellationRequested();
-        _ = delete.Result;
-    }
+    public async Task RemoveAsync(string key, CancellationToken token = default) =>
+        await WaitForWriteAsync(client.DeleteAsync(GetKey(key), token), token).ConfigureAwait(false);
 
     public byte[]? Get(string key) => GetAsync(key).GetAwaiter().GetResult();
 
@@ -93,12 +92,26 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
 
     public void Remove(string key) => RemoveAsync(key).GetAwaiter().GetResult();
 
+    // The client reports a write that was cancelled in flight as an unknown outcome, but the callers of IDistributedCache expect
+    // OperationCanceledException. The inner exception preserves the outcome.
+    private static async Task WaitForWriteAsync(Task write, CancellationToken token)
+    {
+        try
+        {
+            await write.ConfigureAwait(false);
+        }
+        catch (FirecloudOutcomeUnknownException e) when (token.IsCancellationRequested)
+        {
+            throw new OperationCanceledException("The cache write was cancelled, but may still be applied.", e, token);
+        }
+    }
+
+    private string GetKey(string key) => prefix + (key ?? throw new ArgumentNullException(nameof(key)));
+
     // Reads an entry and resets its sliding expiration in a single operation.
     private async Task<ReadOnlyMemory<byte>?> ReadAsync(string key, CancellationToken token)
     {
-        var result = await client.GetAndRenewAsync(prefix + key, cancellationToken: token).ConfigureAwait(false);
-        token.ThrowIfCancellationRequested();
-        if (result.Result is not { } entry)
+        if (await client.GetAndRenewAsync(GetKey(key), token).ConfigureAwait(false) is not { } entry)
             return null;
         var headerSize = entry.Value.Span switch
         {
@@ -110,10 +123,10 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
             return entry.Value[headerSize..];
         // The absolute expiration has passed, so delete the entry. Otherwise each read would renew its sliding expiration and
         // keep it stored. If the delete fails, the next read retries it.
-        _ = await client.CompareAndSetAsync(prefix + key, entry.Version, null, cancellationToken: token).ConfigureAwait(false);
+        _ = await client.CompareAndDeleteAsync(GetKey(key), entry.Version, token).AsResult().ConfigureAwait(false);
         return null;
     }
 
     private bool IsExpired(ReadOnlySpan<byte> absoluteExpiration) =>
-        BinaryPrimitives.ReadInt64LittleEndian(absoluteExpiration) <= client.Time.GetUtcNow().ToUnixTimeMilliseconds();
+        BinaryPrimitives.ReadInt64LittleEndian(absoluteExpiration) <= time.GetUtcNow().ToUnixTimeMilliseconds();
 }

@@ -121,7 +121,7 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
             {
                 var failure = $"The configuration '{prefix}' is no longer reloaded. {e.Message}";
                 _failure = failure;
-                client.Nodes.Log(failure, e);
+                client.Log.Error(failure, e);
                 _initialLoad.Set();
             }
             finally

@@ -1,5 +1,4 @@
 using Firecloud.Client;
-using Firecloud.Protocol.Model;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 
@@ -9,7 +8,7 @@ namespace Firecloud.Extensions;
 /// A health check that verifies that a key can be read from a quorum. It also reports stalled watches, both of the client and of
 /// Firecloud configuration sources.
 /// </summary>
-internal sealed class FirecloudHealth(FirecloudClient client, IConfiguration? configuration) : IHealthCheck
+internal sealed class FirecloudHealth(IFirecloudClient client, IConfiguration? configuration) : IHealthCheck
 {
     private static readonly TimeSpan ReadTimeout = TimeSpan.FromSeconds(2);
 
@@ -17,10 +16,10 @@ internal sealed class FirecloudHealth(FirecloudClient client, IConfiguration? co
         HealthCheckContext context,
         CancellationToken cancellationToken = default
     ) =>
-        await client.GetAsync("health", ReadTimeout, cancellationToken).ConfigureAwait(false) switch
+        await client.WithTimeout(ReadTimeout).GetAsync("health", cancellationToken).AsResult().ConfigureAwait(false) switch
         {
             Done<Entry?> => CheckWatches(),
-            Refused<Entry?> { Reason: RefusalCode.NoQuorum } refused => new HealthCheckResult(
+            Refused<Entry?> { Reason: RefusalReason.NoQuorum } refused => new HealthCheckResult(
                 context.Registration.FailureStatus,
                 $"{refused.Message} Reachable votes: {refused.VotesReachable} of {refused.VotesNeeded} required."
             ),
@@ -30,7 +29,8 @@ internal sealed class FirecloudHealth(FirecloudClient client, IConfiguration? co
 
     private HealthCheckResult CheckWatches()
     {
-        string[] errors = [.. client.Watches.Stalled.Values, .. FirecloudConfigurationSource.GetErrors(configuration)];
+        var stalls = (client as FirecloudClient)?.Watches.Stalled.Values ?? [];
+        string[] errors = [.. stalls, .. FirecloudConfigurationSource.GetErrors(configuration)];
         return errors.Length == 0
             ? HealthCheckResult.Healthy("A quorum is reachable.")
             : HealthCheckResult.Degraded(

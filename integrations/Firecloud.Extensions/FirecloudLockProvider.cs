@@ -4,11 +4,15 @@ using Medallion.Threading;
 namespace Firecloud.Extensions;
 
 /// <summary>Adapts Firecloud locks to the interfaces of the DistributedLock library.</summary>
-internal sealed class FirecloudLockProvider(FirecloudClient client, LockOptions? options) : IDistributedLockProvider
+internal sealed class FirecloudLockProvider(IFirecloudClient client, LockOptions? options) : IDistributedLockProvider
 {
-    public IDistributedLock CreateLock(string name) => new Lock(client, name, options ?? new LockOptions());
+    public IDistributedLock CreateLock(string name)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(name);
+        return new Lock(client, name, options ?? new LockOptions());
+    }
 
-    private sealed class Lock(FirecloudClient client, string name, LockOptions options) : IDistributedLock
+    private sealed class Lock(IFirecloudClient client, string name, LockOptions options) : IDistributedLock
     {
         public string Name => name;
 
@@ -17,10 +21,10 @@ internal sealed class FirecloudLockProvider(FirecloudClient client, LockOptions?
             CancellationToken cancellationToken = default
         )
         {
-            var result = await client
-                .LockUnlessCancelledAsync(name, options with { Wait = timeout }, cancellationToken)
+            var heldLock = await client
+                .TryLockAsync(name, options with { Wait = timeout }, cancellationToken)
                 .ConfigureAwait(false);
-            return result.Result is { } heldLock ? new Handle(heldLock) : null;
+            return heldLock is null ? null : new Handle(heldLock);
         }
 
         public async ValueTask<IDistributedSynchronizationHandle> AcquireAsync(
@@ -41,7 +45,7 @@ internal sealed class FirecloudLockProvider(FirecloudClient client, LockOptions?
         ) => AcquireAsync(timeout, cancellationToken).AsTask().GetAwaiter().GetResult();
     }
 
-    private sealed class Handle(FirecloudLock heldLock) : IDistributedSynchronizationHandle
+    private sealed class Handle(IFirecloudLock heldLock) : IDistributedSynchronizationHandle
     {
         public CancellationToken HandleLostToken => heldLock.Lost;
 

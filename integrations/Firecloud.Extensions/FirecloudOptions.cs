@@ -9,7 +9,7 @@ namespace Firecloud.Extensions;
 /// The options with which an application connects to a Firecloud cluster. By default, the options are bound from the "Firecloud"
 /// configuration section.
 /// </summary>
-public sealed partial class FirecloudOptions
+public sealed class FirecloudOptions
 {
     /// <summary>
     /// Gets the addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically.
@@ -25,7 +25,7 @@ public sealed partial class FirecloudOptions
     /// <inheritdoc cref="FirecloudClientOptions.OperationTimeout"/>
     public TimeSpan OperationTimeout { get; set; } = TimeSpan.FromSeconds(5);
 
-    internal FirecloudClient CreateClient(ILogger<FirecloudClient>? logger) =>
+    internal FirecloudClient CreateClient(ILoggerFactory? loggerFactory) =>
         FirecloudClient.Create(
             [.. Nodes],
             new FirecloudClientOptions
@@ -33,7 +33,7 @@ public sealed partial class FirecloudOptions
                 Secret = Secret,
                 AllowInsecure = AllowInsecure,
                 OperationTimeout = OperationTimeout,
-                Log = logger is null ? null : (text, cause) => LogClientError(logger, cause, text),
+                LoggerFactory = loggerFactory,
             }
         );
 
@@ -54,9 +54,6 @@ public sealed partial class FirecloudOptions
                 throw new InvalidOperationException($"{setting.Path} is a list or a section: expected a single value.");
         }
     }
-
-    [LoggerMessage(1, LogLevel.Error, "{Text}")]
-    private static partial void LogClientError(ILogger logger, Exception? cause, string text);
 
     /// <summary>
     /// Validates the options at application startup, so that invalid settings are reported before the first request.

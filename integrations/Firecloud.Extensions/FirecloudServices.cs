@@ -59,7 +59,7 @@ public static class FirecloudServices
     /// <param name="services">The service collection, in which a client must also be registered with <c>AddFirecloud</c>.</param>
     /// <param name="prefix">The prefix that is added to every cache key.</param>
     public static IServiceCollection AddFirecloudCache(this IServiceCollection services, string prefix = "cache:") =>
-        services.AddSingleton<IDistributedCache>(s => new FirecloudCache(s.GetRequiredService<FirecloudClient>(), prefix));
+        services.AddSingleton<IDistributedCache>(s => new FirecloudCache(s.GetRequiredService<FirecloudClient>(), prefix, TimeProvider.System));
 
     /// <summary>
     /// Registers a background service that evicts an entry from HybridCache's in-memory cache as soon as another instance changes
@@ -158,7 +158,7 @@ public static class FirecloudServices
         services
             .GetRequiredService<IOptionsMonitor<FirecloudOptions>>()
             .Get(name)
-            .CreateClient(services.GetService<ILogger<FirecloudClient>>());
+            .CreateClient(services.GetService<ILoggerFactory>());
 
     private static void AddClientOptions(
         IServiceCollection services,

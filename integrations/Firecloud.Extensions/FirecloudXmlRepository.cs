@@ -11,7 +11,7 @@ using Microsoft.AspNetCore.DataProtection.Repositories;
 
 namespace Firecloud.Extensions;
 
-internal sealed class FirecloudXmlRepository(FirecloudClient client, string name) : IXmlRepository
+internal sealed class FirecloudXmlRepository(IFirecloudClient client, string name) : IXmlRepository
 {
     private volatile HashSet<string>? _knownIds;
 
@@ -21,7 +21,7 @@ internal sealed class FirecloudXmlRepository(FirecloudClient client, string name
 
     private async Task<List<XElement>> ReadAsync()
     {
-        var elements = ParseElements((await client.GetAsync(name).ConfigureAwait(false)).Result);
+        var elements = ParseElements(await client.GetAsync(name).ConfigureAwait(false));
         _knownIds = [.. elements.Select(GetId)];
         return elements;
     }
@@ -30,15 +30,16 @@ internal sealed class FirecloudXmlRepository(FirecloudClient client, string name
     {
         if (_knownIds is null)
             await ReadAsync().ConfigureAwait(false);
-        var stored = await client
+        await client
             .UpdateAsync(name, existing =>
             {
                 var elements = ParseElements(existing);
                 var hasNewerKey = IsKey(element) && elements.Any(e => IsKey(e) && !_knownIds!.Contains(GetId(e)));
-                return new XElement("elements", elements, hasNewerKey ? null : element).ToString(SaveOptions.DisableFormatting);
+                return hasNewerKey
+                    ? EntryChange.None
+                    : EntryChange.Set(new XElement("elements", elements, element).ToString(SaveOptions.DisableFormatting));
             })
             .ConfigureAwait(false);
-        _ = stored.Result;
     }
 
     private static List<XElement> ParseElements(Entry? entry) => entry is null ? [] : [.. XElement.Parse(entry.Text).Elements()];
