@@ -108,7 +108,11 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
     {
         // A node in this process keeps the arrays that it receives, so it must not receive arrays that the caller may reuse.
         if (connection is LocalConnection)
-            (key, operation) = (key.Bytes.ToArray(), operation.Value is { } value ? operation with { Value = [.. value] } : operation);
+        {
+            key = key.Bytes.ToArray();
+            if (operation is not { Value: null, Expected: null })
+                operation = operation with { Value = operation.Value?.ToArray(), Expected = operation.Expected?.ToArray() };
+        }
         var call = new ClientCall<T>(new Key(key.Bytes), operation, (int)timeout.TotalMilliseconds, convert, throwingToken, this);
         _inFlightCalls.TryAdd(call, true);
         return call;

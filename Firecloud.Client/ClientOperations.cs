@@ -37,10 +37,7 @@ internal static class ClientOperations
         CreateConditional(UpdateCondition.ValueEquals, value, expiry) with { Expected = expected.RequireBytes() };
 
     public static Operation CreateCompareAndDelete(EntryVersion expected) =>
-        // An update would report a failed condition for an absent key, although an absent key is what the caller expects.
-        expected.IsNone
-            ? Operation.CompareAndSet(RecordVersion.None, null)
-            : CreateConditional(UpdateCondition.VersionEquals, default(StoreValue?), default) with { ExpectedVersion = expected.Value };
+        CreateConditional(UpdateCondition.VersionEquals, default(StoreValue?), default) with { ExpectedVersion = expected.Value };
 
     public static Operation CreateCompareAndDelete(StoreValue expected) =>
         CreateConditional(UpdateCondition.ValueEquals, default(StoreValue?), default) with { Expected = expected.RequireBytes() };

@@ -1,4 +1,5 @@
 using System.Globalization;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Client;
 
@@ -12,7 +13,7 @@ internal static class ConnectionString
         ArgumentNullException.ThrowIfNull(connectionString);
         options ??= new FirecloudClientOptions();
         var items = connectionString.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
-        string[] nodes = [.. items.TakeWhile(item => !item.Contains('=', StringComparison.Ordinal))];
+        string[] nodes = [.. items.TakeWhile(item => !MayContainSecret(item))];
         for (var i = nodes.Length; i < items.Length; i++)
         {
             var parts = items[i].Split('=', 2, StringSplitOptions.TrimEntries);
@@ -35,6 +36,11 @@ internal static class ConnectionString
         }
         return (nodes, options);
     }
+
+    // Errors quote node addresses, so "user:password@host:port" and a mistyped secret setting must not be treated as addresses.
+    private static bool MayContainSecret(string item) =>
+        item.AsSpan().ContainsAny('=', '@')
+        || (item.StartsWith("secret", StringComparison.OrdinalIgnoreCase) && HostPort.ParseOrGetError(item, out _, out _) is not null);
 
     private static TimeSpan? ParseDuration(string text)
     {

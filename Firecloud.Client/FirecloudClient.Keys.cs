@@ -84,7 +84,16 @@ public sealed partial class FirecloudClient
         StoreKey key,
         EntryVersion expected,
         CancellationToken cancellationToken = default
-    ) => CompareAsync(key, ClientOperations.CreateCompareAndDelete(expected), cancellationToken);
+    ) =>
+        // Deleting a key only if it is absent never changes anything, so a read decides the comparison.
+        expected.IsNone
+            ? CallAsync(
+                key,
+                ClientOperations.Get,
+                result => new CompareAndSetResult(result.Value is null, EntryVersion.None, ResultConverter.ToEntry(result)),
+                cancellationToken
+            )
+            : CompareAsync(key, ClientOperations.CreateCompareAndDelete(expected), cancellationToken);
 
     /// <inheritdoc/>
     public Task<CompareAndSetResult> CompareAndDeleteAsync(

@@ -1,3 +1,5 @@
+using System.Text;
+
 namespace Firecloud.Client;
 
 /// <summary>Provides a way to receive the failures of an operation as values instead of exceptions.</summary>
@@ -57,6 +59,10 @@ public abstract record FirecloudResult<T>
         failure is FirecloudRefusedException refused
             ? new Refused<T>(refused.Reason, refused.Message, refused.VotesReachable, refused.VotesNeeded)
             : new Unknown<T>(failure.Message);
+
+    /// <summary>Omits <see cref="IsDone"/> from the string representation, because the name of the type implies it.</summary>
+    /// <param name="builder">The builder of the string representation. This method appends nothing to it.</param>
+    protected virtual bool PrintMembers(StringBuilder builder) => false;
 }
 
 /// <summary>The result of an operation that succeeded. The operation took effect exactly once.</summary>

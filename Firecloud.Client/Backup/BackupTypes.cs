@@ -8,7 +8,7 @@ namespace Firecloud.Client.Backup;
 /// <param name="Value">The bytes of the value.</param>
 /// <param name="Version">The version that the value had in the source cluster.</param>
 /// <param name="ExpiresAt">The expiration time in milliseconds since the Unix epoch, or 0 if the value never expires.</param>
-public sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Version, long ExpiresAt)
+internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Version, long ExpiresAt)
 {
     /// <summary>
     /// Gets the duration of the sliding expiration or lock lease, in milliseconds. The value is 0 if the key expires at a fixed
