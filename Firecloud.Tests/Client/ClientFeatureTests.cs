@@ -1,8 +1,7 @@
-// Tests the client features that are built on single operations: expiration, updates, batches, scans, JSON values and telemetry.
+// Tests the client features that are built on single operations: expiration, updates, batches, scans and telemetry.
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Diagnostics.Metrics;
-using System.Text.Json.Serialization;
 using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Xunit;
@@ -10,7 +9,7 @@ using Xunit;
 namespace Firecloud.Tests.Client;
 
 [Collection("Exclusive")]
-public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFixture<ClientFixture>
+public sealed class ClientFeatureTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     private readonly FirecloudClient _client = fixture.Remote;
 
@@ -18,20 +17,20 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     public async Task Client_can_read_and_modify_the_expiration_of_a_key()
     {
         await _client.PutAsync("expiry", "v", Expiry.After(TimeSpan.FromHours(1)));
-        var entry = (await _client.GetAsync("expiry")).Result!;
+        var entry = (await _client.GetAsync("expiry"))!;
         Assert.InRange(entry.ExpiresAt!.Value - DateTimeOffset.UtcNow, TimeSpan.FromMinutes(59), TimeSpan.FromMinutes(61));
-        Assert.True((await _client.ExpireAsync("expiry", Expiry.After(TimeSpan.FromHours(3)))).Result);
-        await _client.PutAsync("expiry", "w", Expiry.Same);
-        await _client.CompareAndSetAsync("expiry", "w", "x", Expiry.Same);
-        entry = (await _client.GetAsync("expiry")).Result!;
+        Assert.True(await _client.ExpireAsync("expiry", Expiry.After(TimeSpan.FromHours(3))));
+        await _client.PutAsync("expiry", "w", Expiry.Keep);
+        await _client.CompareAndSetAsync("expiry", "w", "x", Expiry.Keep);
+        entry = (await _client.GetAsync("expiry"))!;
         Assert.Equal("x", entry.Text);
         Assert.InRange(entry.ExpiresAt!.Value - DateTimeOffset.UtcNow, TimeSpan.FromMinutes(179), TimeSpan.FromMinutes(181));
-        Assert.True((await _client.ExpireAsync("expiry", Expiry.Never)).Result);
-        Assert.Null((await _client.GetAsync("expiry")).Result!.ExpiresAt);
-        Assert.True((await _client.ExpireAsync("expiry", Expiry.After(TimeSpan.Zero))).Result);
-        Assert.Null((await _client.GetAsync("expiry")).Result);
+        Assert.True(await _client.ExpireAsync("expiry", Expiry.Never));
+        Assert.Null((await _client.GetAsync("expiry"))!.ExpiresAt);
+        Assert.True(await _client.ExpireAsync("expiry", Expiry.At(DateTimeOffset.UnixEpoch)));
+        Assert.Null(await _client.GetAsync("expiry"));
         Assert.False(
-            (await _client.ExpireAsync("expiry", Expiry.After(TimeSpan.FromHours(3)))).Result,
+            await _client.ExpireAsync("expiry", Expiry.After(TimeSpan.FromHours(3))),
             "ExpireAsync must return false for a key that does not exist."
         );
     }
@@ -45,57 +44,49 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
                 .Select(async _ =>
                 {
                     for (var i = 0; i < 10; i++)
-                        Assert.True((await _client.UpdateAsync("list", current => (current?.Text ?? "") + "x")).IsDone);
+                        await _client.UpdateAsync("list", current => EntryChange.Set($"{current?.Text}x"));
                 })
         );
-        var list = await _client.UpdateAsync("list", current => current!.Text + "!");
-        Assert.Equal(new string('x', 80) + "!", list.Result!.Text);
-        Assert.Equal(list.Result.Version, (await _client.GetAsync("list")).Result!.Version);
-        Assert.Null((await _client.UpdateAsync("list", _ => null)).Result);
-        Assert.Null((await _client.GetAsync("list")).Result);
-        Assert.Null((await _client.UpdateAsync("list", _ => null)).Result);
+        var list = await _client.UpdateAsync("list", current => EntryChange.Set($"{current!.Text}!"));
+        Assert.Equal(new string('x', 80) + "!", list!.Text);
+        Assert.Equal(list.Version, (await _client.GetAsync("list"))!.Version);
+        Assert.Null(await _client.UpdateAsync("list", _ => EntryChange.Delete));
+        Assert.Null(await _client.GetAsync("list"));
+        Assert.Null(await _client.UpdateAsync("list", _ => EntryChange.Delete));
     }
 
     [Fact]
-    public async Task Update_deletes_the_key_when_the_callback_returns_null_from_a_ternary_operator()
+    public async Task Update_sets_deletes_or_keeps_the_value_as_the_callback_specifies()
     {
-        Func<Entry?, StoreValue?>[] deletes =
+        var version = await _client.PutAsync("explicit", "v");
+        var kept = await _client.UpdateAsync("explicit", _ => EntryChange.None);
+        Assert.Equal(("v", version), (kept!.Text, kept.Version));
+        Assert.Equal(kept, await _client.UpdateAsync("explicit", _ => default));
+        Assert.Equal(kept, await _client.GetAsync("explicit"));
+
+        var emptied = await _client.UpdateAsync("explicit", current => EntryChange.Set(current!.Value[..0]));
+        Assert.Equal("", emptied!.Text);
+        Assert.Equal(emptied, await _client.GetAsync("explicit"));
+
+        Assert.Null(await _client.UpdateAsync("explicit", _ => EntryChange.Delete));
+        Assert.Null(await _client.UpdateAsync("explicit", _ => EntryChange.None));
+        Assert.Null(await _client.GetAsync("explicit"));
+    }
+
+    [Fact]
+    public async Task Update_writes_nothing_when_the_callback_throws_or_sets_a_null_value()
+    {
+        var version = await _client.PutAsync("null result", "v");
+        Func<Entry?, EntryChange>[] setsNull =
         [
-            current => current is null ? new byte[1] : null,
-            current => current is null ? "text" : null,
-            current => current is null ? StoreValue.FromString("text") : default(StoreValue?),
+            _ => EntryChange.Set(default(string)!),
+            _ => EntryChange.Set(default(byte[])!),
+            _ => EntryChange.Set(default),
         ];
-        foreach (var delete in deletes)
-        {
-            await _client.PutAsync("null result", "v");
-            Assert.Null((await _client.UpdateAsync("null result", delete)).Result);
-            Assert.Null((await _client.GetAsync("null result")).Result);
-        }
-    }
-
-    [Fact]
-    public async Task Update_throws_when_the_callback_returns_a_default_ReadOnlyMemory()
-    {
-        await _client.PutAsync("default memory", "v");
-        await Assert.ThrowsAsync<ArgumentException>(() =>
-            _client.UpdateAsync("default memory", _ => default(ReadOnlyMemory<byte>)).AsTask()
-        );
-        Assert.Equal("v", (await _client.GetAsync("default memory")).Result!.Text);
-        Assert.Equal("", (await _client.UpdateAsync("default memory", current => current!.Value[..0])).Result!.Text);
-        Assert.True((await _client.PutAsync("default memory", ReadOnlyMemory<byte>.Empty)).IsDone);
-        var absent = (await _client.GetAndPutAsync("lifted memory", "v")).Result.PreviousValue;
-        Assert.True((await _client.CompareAndSetAsync("lifted memory", "v", absent)).Result.Swapped);
-        Assert.Null((await _client.GetAsync("lifted memory")).Result);
-    }
-
-    [Fact]
-    public async Task Null_byte_array_is_valid_for_CompareAndSet_but_not_for_Put()
-    {
-        var (nullArray, oneHour) = (default(byte[])!, Expiry.After(TimeSpan.FromHours(1)));
-        Assert.True((await _client.CompareAndSetAsync("null array", nullArray, "v", oneHour)).Result.Swapped);
-        Assert.True((await _client.CompareAndSetAsync("null array", "v", nullArray, oneHour)).Result.Swapped);
-        await Assert.ThrowsAsync<ArgumentNullException>(() => _client.PutAsync("null array", nullArray).AsTask());
-        Assert.Null((await _client.GetAsync("null array")).Result);
+        foreach (var update in setsNull)
+            await Assert.ThrowsAsync<ArgumentNullException>(() => _client.UpdateAsync("null result", update));
+        await Assert.ThrowsAsync<FormatException>(() => _client.UpdateAsync("null result", _ => throw new FormatException()));
+        Assert.Equal(version, (await _client.GetAsync("null result"))!.Version);
     }
 
     [Fact]
@@ -105,13 +96,16 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
             .Range(0, 300)
             .Select(i => KeyValuePair.Create<StoreKey, StoreValue>($"many {i}", $"{i}"))
             .ToList();
-        Assert.All(await _client.PutManyAsync(entries), a => Assert.True(a.IsDone));
-        await _client.DeleteManyAsync(["many 7"]);
-        var results = await _client.GetManyAsync([.. entries.Select(e => e.Key), "", new byte[200]]);
+        var versions = await _client.PutManyAsync(entries);
+        Assert.Equal(1, await _client.DeleteManyAsync(["many 7", "many absent"]));
+        var results = await _client.GetManyAsync(entries.Select(e => e.Key));
+        Assert.Equal(300, results.Count);
         for (var i = 0; i < 300; i++)
-            Assert.Equal(i == 7 ? null : $"{i}", results[i].Result?.Text);
-        Assert.Contains("empty", Assert.IsType<Refused<Entry?>>(results[300]).Message, StringComparison.Ordinal);
-        Assert.Contains("200", Assert.IsType<Refused<Entry?>>(results[301]).Message, StringComparison.Ordinal);
+            Assert.Equal(i == 7 ? null : new Entry(entries[i].Value.Bytes, versions[i]), results[i]);
+        var empty = await Assert.ThrowsAsync<ArgumentException>(() => _client.GetManyAsync(["many 1", ""]));
+        Assert.Contains("empty", empty.Message, StringComparison.Ordinal);
+        var tooLong = await Assert.ThrowsAsync<FirecloudRefusedException>(() => _client.GetManyAsync(["many 1", new byte[200]]));
+        Assert.Contains("200", tooLong.Message, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -122,7 +116,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
             .Range(0, 600)
             .Select(i => KeyValuePair.Create<StoreKey, StoreValue>($"scan {i}", $"{i}"))
             .ToList();
-        Assert.All(await _client.PutManyAsync(entries), a => Assert.True(a.IsDone));
+        await _client.PutManyAsync(entries);
         await _client.PutAsync("scarf", "v");
         foreach (var client in (FirecloudClient[])[_client, local])
         {
@@ -136,15 +130,6 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
         }
         await foreach (var key in _client.KeysAsync("none of these"))
             Assert.Fail($"{key}");
-    }
-
-    [Fact]
-    public async Task PutJson_and_GetJson_round_trip_an_object()
-    {
-        var order = new Order("tea", 3);
-        await _client.PutJsonAsync("order", order, OrderJsonContext.Default.Order);
-        Assert.Equal(order, (await _client.GetJsonAsync("order", OrderJsonContext.Default.Order)).Result!.Value);
-        Assert.Null((await _client.GetJsonAsync("no order", OrderJsonContext.Default.Order)).Result);
     }
 
     [Fact]
@@ -170,7 +155,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
         };
         ActivitySource.AddActivityListener(activities);
         await _client.PutAsync("telemetry", "v");
-        await _client.GetAsync(new byte[200]);
+        await _client.GetAsync(new byte[200]).AsResult();
         Assert.Contains("db.client.operation.duration True firecloud Put", recorded);
         Assert.Contains("db.client.operation.duration True firecloud Get BadRequest", recorded);
         Assert.Contains("Client Put ", recorded);
@@ -227,9 +212,4 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
         await background;
         Assert.Single(activities, a => a.ParentSpanId == parent.SpanId);
     }
-
-    internal sealed record Order(string Product, int Count);
-
-    [JsonSerializable(typeof(Order))]
-    internal sealed partial class OrderJsonContext : JsonSerializerContext;
 }

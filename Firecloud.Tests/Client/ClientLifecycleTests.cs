@@ -5,8 +5,8 @@ using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Client;
-using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
+using Microsoft.Extensions.Logging;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -23,14 +23,14 @@ public sealed class ClientLifecycleTests
     [InlineData("")]
     public async Task Connect_rejects_an_invalid_address_and_quotes_the_address_in_the_error(string address)
     {
-        var e = await Assert.ThrowsAsync<ArgumentException>(() => FirecloudClient.ConnectAsync(address));
+        var e = await Assert.ThrowsAsync<ArgumentException>(() => FirecloudClient.ConnectAsync([address]));
         Assert.Contains($"'{address}'", e.Message, StringComparison.Ordinal);
     }
 
     [Fact]
     public async Task Connect_rejects_an_empty_address_list()
     {
-        var e = await Assert.ThrowsAsync<ArgumentException>(() => FirecloudClient.ConnectAsync());
+        var e = await Assert.ThrowsAsync<ArgumentException>(() => FirecloudClient.ConnectAsync([]));
         Assert.Contains("Specify at least one address as host:port", e.Message, StringComparison.Ordinal);
     }
 
@@ -40,7 +40,7 @@ public sealed class ClientLifecycleTests
         using var unresponsiveSocket = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         var address = $"127.0.0.1:{((IPEndPoint)unresponsiveSocket.Client.LocalEndPoint!).Port}";
         var stopwatch = Stopwatch.StartNew();
-        var e = await Assert.ThrowsAsync<FirecloudException>(() =>
+        var e = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
             FirecloudClient.ConnectAsync(
                 [address],
                 new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromMilliseconds(400) }
@@ -62,15 +62,12 @@ public sealed class ClientLifecycleTests
         Assert.Throws<ArgumentException>(() => FirecloudClient.For(system));
         var originalConfig = system.Settings.Config.ToString();
         var client = FirecloudClient.For(system, $"127.0.0.1:{cluster.Ports[0]}");
-        Assert.True((await client.PutAsync("k", "v")).IsDone);
+        await client.PutAsync("k", "v");
         Assert.Equal(originalConfig, system.Settings.Config.ToString());
         await system.Terminate();
-        var stopwatch = Stopwatch.StartNew();
-        while (await client.PutAsync("k", "v") is not Refused<RecordVersion> { Reason: RefusalCode.NotReady })
-            Assert.True(
-                stopwatch.Elapsed < TimeSpan.FromSeconds(10),
-                "The client still accepts operations after its ActorSystem terminated."
-            );
+        for (var stopwatch = Stopwatch.StartNew(); client.IsOpen; await Polling.DelayAsync(stopwatch.Elapsed))
+            Assert.True(stopwatch.Elapsed < TimeSpan.FromSeconds(10), "The client is still open after its ActorSystem terminated.");
+        await Assert.ThrowsAsync<ObjectDisposedException>(() => client.PutAsync("k", "v"));
     }
 
     [Fact]
@@ -80,15 +77,15 @@ public sealed class ClientLifecycleTests
         await cluster.CrashAsync(0);
         await using var client = FirecloudClient.Create([cluster.GetEndpoint(0)]);
         await using var unresolvableClient = FirecloudClient.Create(["no-such-host.invalid:1"]);
-        var put = client.PutAsync("early", "v", timeout: TimeSpan.FromSeconds(60)).AsTask();
-        var unresolvedResult = await unresolvableClient.PutAsync("early", "v", timeout: TimeSpan.FromMilliseconds(300));
+        var put = client.WithTimeout(TimeSpan.FromSeconds(60)).PutAsync("early", "v");
+        var unresolvedResult = await unresolvableClient.WithTimeout(TimeSpan.FromMilliseconds(300)).PutAsync("early", "v").AsResult();
         Assert.Contains(
             "no-such-host.invalid",
-            Assert.IsType<Refused<RecordVersion>>(unresolvedResult).Message,
+            Assert.IsType<Refused<EntryVersion>>(unresolvedResult).Message,
             StringComparison.Ordinal
         );
         cluster.StartNode(0);
-        Assert.True((await put).IsDone);
+        await put;
     }
 
     [Fact]
@@ -102,22 +99,22 @@ public sealed class ClientLifecycleTests
         {
             var client = FirecloudClient.For(system, address);
             var stopwatch = Stopwatch.StartNew();
-            var timedOut = Assert.IsType<Refused<RecordVersion>>(
-                await client.PutAsync("k", "v", timeout: TimeSpan.FromMilliseconds(300))
+            var timedOut = Assert.IsType<Refused<EntryVersion>>(
+                await client.WithTimeout(TimeSpan.FromMilliseconds(300)).PutAsync("k", "v").AsResult()
             );
-            Assert.Equal(RefusalCode.TimedOut, timedOut.Reason);
+            Assert.Equal(RefusalReason.TimedOut, timedOut.Reason);
             Assert.Contains($"None of the nodes {address} responded within 300 ms", timedOut.Message, StringComparison.Ordinal);
             Assert.InRange(stopwatch.ElapsedMilliseconds, 280, 3000);
 
             using var cancellation = new CancellationTokenSource();
-            var cancelled = client.PutAsync("k", "v", cancellationToken: cancellation.Token).AsTask();
+            var cancelled = client.PutAsync("k", "v", cancellation.Token);
             await cancellation.CancelAsync();
-            Assert.Equal(RefusalCode.Cancelled, Assert.IsType<Refused<RecordVersion>>(await cancelled).Reason);
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => cancelled);
 
-            var closed = client.PutAsync("k", "v").AsTask();
+            var closed = client.PutAsync("k", "v").AsResult();
             await client.DisposeAsync();
-            Assert.Equal(RefusalCode.NotReady, Assert.IsType<Refused<RecordVersion>>(await closed).Reason);
-            Assert.Equal(RefusalCode.NotReady, Assert.IsType<Refused<RecordVersion>>(await client.PutAsync("k", "v")).Reason);
+            Assert.Equal(RefusalReason.Unavailable, Assert.IsType<Refused<EntryVersion>>(await closed).Reason);
+            await Assert.ThrowsAsync<ObjectDisposedException>(() => client.PutAsync("k", "v"));
         }
         finally
         {
@@ -129,37 +126,45 @@ public sealed class ClientLifecycleTests
     public async Task Client_fails_over_to_other_members_when_its_only_seed_node_crashes()
     {
         await using var cluster = await InProcessCluster.StartAsync();
-        await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
-        Assert.Equal(1, (await client.IncrementAsync("counter")).Result);
+        using var log = new RecordingLog();
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0), new() { LoggerFactory = log });
+        await log.WaitForAsync(LogLevel.Information, $"Connected to Firecloud node {cluster.GetEndpoint(0)}.");
+        Assert.Equal(1, await client.IncrementAsync("counter"));
         await cluster.CrashAsync(0);
         for (var i = 2; i <= 20; i++)
-            Assert.Equal(i, (await client.IncrementAsync("counter")).Result);
-        Assert.Equal("20", (await client.GetAsync("counter")).Result!.Text);
+            Assert.Equal(i, await client.IncrementAsync("counter"));
+        Assert.Equal("20", (await client.GetAsync("counter"))!.Text);
+        await log.WaitForAsync(LogLevel.Warning, $"Firecloud node {cluster.GetEndpoint(0)} is unreachable.");
     }
 
     [Fact]
     public async Task Client_fails_fast_without_a_quorum_and_succeeds_after_the_quorum_is_restored()
     {
         await using var cluster = await InProcessCluster.StartAsync();
-        await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[3]}");
-        Assert.True((await client.PutAsync("k", "v")).IsDone);
+        using var log = new RecordingLog();
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(3), new() { LoggerFactory = log });
+        await client.PutAsync("k", "v");
         await cluster.PartitionAsync([0], [1, 2, 3]);
         await cluster.PartitionAsync([1], [2, 3]);
         for (var node = 0; node < 4; node++)
             await cluster.UntilAsync(node, s => !s.Serving);
         var stopwatch = Stopwatch.StartNew();
-        var refused = Assert.IsType<Refused<RecordVersion>>(await client.PutAsync("k", "w", timeout: TimeSpan.FromSeconds(30)));
+        var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
+            client.WithTimeout(TimeSpan.FromSeconds(30)).PutAsync("k", "w")
+        );
         Assert.True(
             stopwatch.ElapsedMilliseconds < 3000,
             $"The write was refused only after {stopwatch.ElapsedMilliseconds} ms."
         );
-        Assert.Equal((RefusalCode.NoQuorum, 3), (refused.Reason, refused.VotesNeeded));
+        Assert.Equal((RefusalReason.NoQuorum, 3), (refused.Reason, refused.VotesNeeded));
+        await log.WaitForAsync(LogLevel.Error, "The Firecloud cluster has no quorum");
         await cluster.PartitionAsync([0], [1, 2, 3], heal: true);
         await cluster.PartitionAsync([1], [2, 3], heal: true);
         for (var node = 0; node < 4; node++)
             await cluster.UntilAsync(node, s => s.VotesReachable == 5);
-        Assert.Equal("v", (await client.GetAsync("k")).Result!.Text);
-        Assert.True((await client.PutAsync("k", "x")).IsDone);
+        Assert.Equal("v", (await client.GetAsync("k"))!.Text);
+        await client.PutAsync("k", "x");
+        await log.WaitForAsync(LogLevel.Information, "has a quorum again");
     }
 
     [Fact]
@@ -167,22 +172,21 @@ public sealed class ClientLifecycleTests
     {
         await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[1]}");
-        Assert.True((await client.PutAsync("k", "v")).IsDone);
+        await client.PutAsync("k", "v");
         for (var node = 0; node < 4; node++)
             await cluster.CrashAsync(node);
         var stopwatch = Stopwatch.StartNew();
-        var put = client.PutAsync("k", "w", timeout: TimeSpan.FromMilliseconds(800)).AsTask();
-        var get = client.GetAsync("k", TimeSpan.FromMilliseconds(800)).AsTask();
+        var put = client.WithTimeout(TimeSpan.FromMilliseconds(800)).PutAsync("k", "w").AsResult();
+        var get = client.WithTimeout(TimeSpan.FromMilliseconds(800)).GetAsync("k").AsResult();
         using var cancellation = new CancellationTokenSource();
-        var cancelled = client
-            .PutAsync("k", "w", timeout: TimeSpan.FromSeconds(60), cancellationToken: cancellation.Token)
-            .AsTask();
+        var cancelled = client.WithTimeout(TimeSpan.FromSeconds(60)).PutAsync("k", "w", cancellation.Token);
         Assert.False((await put).IsDone);
         Assert.IsType<Refused<Entry?>>(await get);
         Assert.InRange(stopwatch.ElapsedMilliseconds, 700, 3000);
         await cancellation.CancelAsync();
-        Assert.False((await cancelled.WaitAsync(TimeSpan.FromSeconds(3))).IsDone);
-        var closed = client.PutAsync("k", "w", timeout: TimeSpan.FromSeconds(60)).AsTask();
+        var error = await Record.ExceptionAsync(() => cancelled.WaitAsync(TimeSpan.FromSeconds(3)));
+        Assert.True(error is OperationCanceledException or FirecloudException, $"{error}");
+        var closed = client.WithTimeout(TimeSpan.FromSeconds(60)).PutAsync("k", "w").AsResult();
         await client.DisposeAsync();
         Assert.False((await closed.WaitAsync(TimeSpan.FromSeconds(3))).IsDone);
     }
@@ -195,11 +199,13 @@ public sealed class ClientLifecycleTests
         await cluster.PartitionAsync([2], [0, 1, 3]);
         var calls = Enumerable
             .Range(0, 50)
-            .Select(i => client.PutAsync($"k{i}", "v", timeout: TimeSpan.FromMinutes(5)).AsTask())
+            .Select(i => client.WithTimeout(TimeSpan.FromMinutes(5)).PutAsync($"k{i}", "v").AsResult())
             .ToArray();
         await cluster.CrashAsync(2);
         var results = await Task.WhenAll(calls).WaitAsync(TimeSpan.FromSeconds(5));
         Assert.All(results, a => Assert.False(a.IsDone));
-        Assert.IsType<Refused<RecordVersion>>(await client.PutAsync("k", "v").AsTask().WaitAsync(TimeSpan.FromSeconds(5)));
+        // The client closes shortly after its node, and refuses operations until then.
+        var error = await Record.ExceptionAsync(() => client.PutAsync("k", "v").WaitAsync(TimeSpan.FromSeconds(5)));
+        Assert.True(error is ObjectDisposedException or FirecloudRefusedException, $"{error}");
     }
 }

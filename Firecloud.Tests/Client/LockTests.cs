@@ -43,14 +43,14 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         var lockHandle = await _client.LockAsync("renewed", options);
         for (var i = 0; i < 12; i++)
         {
-            Assert.Null((await fixture.Local.TryLockAsync("renewed", NoWait)).Result);
+            Assert.Null(await fixture.Local.TryLockAsync("renewed", NoWait));
             await Task.Delay(200);
         }
         Assert.True(lockHandle.IsHeld);
         await lockHandle.DisposeAsync();
         Assert.False(lockHandle.IsHeld);
         Assert.False(lockHandle.Lost.IsCancellationRequested, "Releasing a lock must not signal the Lost token.");
-        await using var next = (await fixture.Local.TryLockAsync("renewed", NoWait)).Result;
+        await using var next = await fixture.Local.TryLockAsync("renewed", NoWait);
         Assert.NotNull(next);
     }
 
@@ -113,7 +113,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
             new FirecloudClientOptions { OperationTimeout = TimeSpan.FromMilliseconds(300) }
         );
         await cluster.CrashAsync(0);
-        var waiting = client.LockAsync("outage");
+        var waiting = client.LockAsync("outage", new LockOptions { Wait = Timeout.InfiniteTimeSpan });
         await Task.Delay(1000);
         Assert.False(waiting.IsCompleted, "LockAsync must keep waiting while the node is down.");
         cluster.StartNode(0);
@@ -141,7 +141,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
     public async Task LockAsync_throws_when_the_wait_times_out_or_is_cancelled()
     {
         await using var lockHandle = await _client.LockAsync("waiting");
-        var e = await Assert.ThrowsAsync<FirecloudException>(() =>
+        var e = await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
             _client.LockAsync("waiting", new LockOptions { Wait = TimeSpan.FromMilliseconds(50) })
         );
         Assert.Contains("0.05 s", e.Message, StringComparison.Ordinal);

@@ -35,7 +35,7 @@ public sealed class LockTimingTests : IAsyncLifetime
         Assert.False(locking.IsCompleted);
         renewal.Complete(Applied(2));
 
-        var lockHandle = (await locking).Result!;
+        var lockHandle = (await locking)!;
         Assert.Equal(Applied(2).Version.ToToken(), lockHandle.FencingToken);
         _node.Time.Advance(TimeSpan.FromSeconds(8.9));
         Assert.True(lockHandle.IsHeld);
@@ -49,7 +49,7 @@ public sealed class LockTimingTests : IAsyncLifetime
         var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Applied(), 11);
         await _node.RespondAsync(NotMatched("another holder"));
-        Assert.Null((await locking).Result);
+        Assert.Null(await locking);
     }
 
     [Fact]
@@ -58,7 +58,7 @@ public sealed class LockTimingTests : IAsyncLifetime
         var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Applied(), 9.5);
         await _node.RespondAsync(Applied(2), 9.5);
-        Assert.IsType<Unknown<FirecloudLock?>>(await locking);
+        await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => locking);
         Assert.True((await _node.NextAsync()).Operation.DeletesKey);
     }
 
@@ -68,7 +68,7 @@ public sealed class LockTimingTests : IAsyncLifetime
         var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Unknown, 9.5);
         await _node.RespondAsync(Applied());
-        Assert.True((await locking).Result!.IsHeld);
+        Assert.True((await locking)!.IsHeld);
     }
 
     [Theory]
@@ -79,7 +79,7 @@ public sealed class LockTimingTests : IAsyncLifetime
         var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Unknown);
         await _node.RespondAsync(isRenewalRefused ? NoQuorum : NotMatched(null));
-        Assert.IsType<Unknown<FirecloudLock?>>(await locking);
+        await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => locking);
     }
 
     [Fact]
@@ -87,7 +87,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     {
         var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Applied(), 4);
-        var lockHandle = (await locking).Result!;
+        var lockHandle = (await locking)!;
         for (var i = 0; i < 5; i++)
             await _node.RespondAsync(Applied(), 4);
         await _node.NextAsync();

@@ -8,6 +8,7 @@ using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
+using Microsoft.Extensions.Logging;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -25,7 +26,7 @@ public sealed class MemberDiscoveryTests
         var configuration = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add(cluster.GetEndpoint(0))).Build();
         using var provider = (IDisposable)configuration;
         await cluster.CrashAsync(0);
-        Assert.True((await client.PutAsync("config:a", "2", timeout: Timeout)).IsDone);
+        await client.WithTimeout(Timeout).PutAsync("config:a", "2");
         using var cancellation = new CancellationTokenSource(Timeout);
         using var lines = new MemoryStream();
         var keys = client.KeysAsync("", cancellation.Token).ToListAsync(cancellation.Token).AsTask();
@@ -52,11 +53,11 @@ public sealed class MemberDiscoveryTests
     public async Task Client_reports_degraded_health_while_a_node_refuses_one_of_its_watches()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
-        var logged = new TaskCompletionSource<string>(TaskCreationOptions.RunContinuationsAsynchronously);
-        var options = new FirecloudClientOptions { Log = (text, _) => logged.TrySetResult(text) };
+        using var log = new RecordingLog();
+        var options = new FirecloudClientOptions { LoggerFactory = log };
         await using var client = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(0)], options);
         var configuration = new ConfigurationBuilder()
-            .AddFirecloud(o => o.Nodes.Add("127.0.0.1:1"), "unreachable:", TimeSpan.Zero)
+            .AddFirecloud(o => o.Nodes.Add("127.0.0.1:1"), "unreachable:", TimeSpan.Zero, optional: true)
             .Build();
         using var provider = (IDisposable)configuration;
         await using var services = BuildServices(client, new ConfigurationBuilder().AddConfiguration(configuration).Build());
@@ -68,8 +69,7 @@ public sealed class MemberDiscoveryTests
                 .Range(0, 513)
                 .Select(i => client.WatchAsync($"{i}:", changes, cancellation.Token).CountAsync(cancellation.Token).AsTask())
         );
-        var message = await logged.Task.WaitAsync(Timeout);
-        Assert.True(message.Contains("has 512 distinct watched keys and prefixes", StringComparison.Ordinal), message);
+        await log.WaitForAsync(LogLevel.Error, "has 512 distinct watched keys and prefixes");
         var (status, description) = await CheckHealthAsync(services);
         Assert.Equal(HealthStatus.Degraded, status);
         Assert.Contains("has 512 distinct watched keys and prefixes", description, StringComparison.Ordinal);
@@ -90,7 +90,7 @@ public sealed class MemberDiscoveryTests
         await using var cluster = await InProcessCluster.StartAsync([1]);
         await using var client = FirecloudClient.For(cluster.System(0));
         var configuration = new ConfigurationBuilder()
-            .AddFirecloud(o => o.Nodes.Add(cluster.GetEndpoint(0)), new string('x', 1025))
+            .AddFirecloud(o => o.Nodes.Add(cluster.GetEndpoint(0)), new string('x', 1025), optional: true)
             .Build();
         using var provider = (IDisposable)configuration;
         await using var services = BuildServices(client, configuration);

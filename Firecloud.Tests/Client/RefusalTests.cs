@@ -1,7 +1,6 @@
 using Akka.Actor;
 using Firecloud.Client;
 using Firecloud.Protocol.Messages;
-using Firecloud.Protocol.Model;
 using Firecloud.Tests.Protocol;
 using Xunit;
 
@@ -22,66 +21,54 @@ public sealed class RefusalTests : IAsyncLifetime
     [Fact]
     public async Task Client_reports_queued_writes_as_refused_and_sent_writes_as_unknown_on_shutdown()
     {
-        var sentPut = _node.Client.PutAsync("sent", "v").AsTask();
-        var sentGet = _node.Client.GetAsync("sent").AsTask();
-        var queuedPut = _node.Client.PutAsync("queued", "v").AsTask();
+        var sentPut = _node.Client.PutAsync("sent", "v").AsResult();
+        var sentGet = _node.Client.GetAsync("sent").AsResult();
+        var queuedPut = _node.Client.PutAsync("queued", "v").AsResult();
         _bench.Gateway.Submit(await _node.NextAsync());
         _bench.Gateway.Submit(await _node.NextAsync());
         Assert.Equal(2, _bench.TakeAllRequests().Count);
 
         await _node.System.Terminate();
 
-        Assert.IsType<Refused<RecordVersion>>(await queuedPut);
+        Assert.IsType<Refused<EntryVersion>>(await queuedPut);
         _bench.Gateway.Submit(await _node.NextAsync());
         Assert.Empty(_bench.TakeAllRequests());
-        Assert.IsType<Unknown<RecordVersion>>(await sentPut);
+        Assert.IsType<Unknown<EntryVersion>>(await sentPut);
         Assert.IsType<Refused<Entry?>>(await sentGet);
     }
 
     [Fact]
     public async Task In_flight_put_still_completes_when_GetMany_is_called_on_the_disposed_client()
     {
-        var put = _node.Client.PutAsync("k", "v").AsTask();
+        var put = _node.Client.PutAsync("k", "v").AsResult();
         _bench.Gateway.Submit(await _node.NextAsync());
         await _node.Client.DisposeAsync();
 
-        Assert.IsType<Refused<Entry?>>(Assert.Single(await _node.Client.GetManyAsync(["other"])));
+        await Assert.ThrowsAsync<ObjectDisposedException>(() => _node.Client.GetManyAsync(["other"]));
 
         _bench.ReplyDone(_bench.TakeSingleRequest());
-        Assert.IsType<Done<RecordVersion>>(await put);
+        Assert.IsType<Done<EntryVersion>>(await put);
     }
 
     [Fact]
     public async Task Client_reports_a_sent_write_as_refused_only_when_it_was_definitely_not_applied()
     {
-        var rejected = _node.Client.PutAsync("k", "v").AsTask();
+        var rejected = _node.Client.PutAsync("k", "v").AsResult();
         _bench.Gateway.Submit(await _node.NextAsync());
         _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.DiskFull);
-        Assert.Equal(RefusalCode.DiskFull, Assert.IsType<Refused<RecordVersion>>(await rejected).Reason);
+        Assert.Equal(RefusalReason.DiskFull, Assert.IsType<Refused<EntryVersion>>(await rejected).Reason);
 
-        var inFlight = _node.Client.PutAsync("k", "v").AsTask();
+        var inFlight = _node.Client.PutAsync("k", "v").AsResult();
         var request = await _node.NextAsync();
         _bench.Gateway.Submit(request);
         request.Complete(ScriptedNode.NoQuorum);
-        Assert.IsType<Unknown<RecordVersion>>(await inFlight);
-    }
-
-    [Fact]
-    public async Task Write_with_a_cancelled_token_is_refused_and_not_sent()
-    {
-        var cancelled = new CancellationToken(canceled: true);
-        var single = _node.Client.PutAsync("k", "v", cancellationToken: cancelled).AsTask();
-        var batch = _node.Client.DeleteManyAsync(["k"], cancellationToken: cancelled);
-
-        Assert.Equal(0, _node.QueuedRequestCount);
-        Assert.Equal(RefusalCode.Cancelled, Assert.IsType<Refused<RecordVersion>>(await single).Reason);
-        Assert.Equal(RefusalCode.Cancelled, Assert.IsType<Refused<bool>>(Assert.Single(await batch)).Reason);
+        Assert.IsType<Unknown<EntryVersion>>(await inFlight);
     }
 
     [Fact]
     public async Task GetAndRenew_returns_Unknown_when_the_renewal_succeeds_but_reading_the_value_fails()
     {
-        var renewing = _node.Client.GetAndRenewAsync("k").AsTask();
+        var renewing = _node.Client.GetAndRenewAsync("k").AsResult();
         await _node.RespondAsync(ScriptedNode.Applied() with { ValueKnown = false });
         await _node.RespondAsync(ScriptedNode.NoQuorum);
         Assert.IsType<Unknown<Entry?>>(await renewing);
@@ -101,7 +88,7 @@ public sealed class ShutdownUnderLoadTests(ClientFixture fixture) : IClassFixtur
     {
         using var system = ActorSystem.Create("application", "akka.loglevel = OFF\nakka.stdout-loglevel = OFF");
         var client = FirecloudClient.For(system, fixture.Cluster.GetEndpoint(0));
-        Assert.True((await client.GetAsync("connect", TimeSpan.FromSeconds(20))).IsDone);
+        await client.WithTimeout(TimeSpan.FromSeconds(20)).GetAsync("connect");
         var (total, underLoad) = (0, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously));
         var callers = Enumerable.Range(0, Callers).Select(i => IncrementAsync($"{shutdown} {i}")).ToArray();
         await underLoad.Task.WaitAsync(TimeSpan.FromSeconds(30));
@@ -113,23 +100,31 @@ public sealed class ShutdownUnderLoadTests(ClientFixture fixture) : IClassFixtur
         else
         {
             var disposing = client.DisposeAsync().AsTask();
-            await (shutdown == "dispose twice" ? client.DisposeAsync().AsTask() : client.GetManyAsync(["any"]));
+            if (shutdown == "dispose twice")
+                await client.DisposeAsync();
+            else
+                await Assert.ThrowsAsync<ObjectDisposedException>(() => client.GetManyAsync(["any"]));
             await disposing;
         }
 
         foreach (var (key, done, last) in await Task.WhenAll(callers).WaitAsync(TimeSpan.FromSeconds(30)))
         {
-            var stored = (await fixture.Remote.IncrementAsync(key, 0)).Result;
-            Assert.InRange(stored, done, last is Unknown<long> ? done + 1 : done);
+            var stored = await fixture.Remote.IncrementAsync(key, 0);
+            Assert.InRange(stored, done, last is FirecloudOutcomeUnknownException ? done + 1 : done);
         }
 
-        async Task<(string Key, long Done, FirecloudResult<long> Last)> IncrementAsync(string key)
+        async Task<(string Key, long Done, Exception Last)> IncrementAsync(string key)
         {
             for (var done = 0L; ; done++)
             {
-                var result = await client.IncrementAsync(key);
-                if (!result.IsDone)
-                    return (key, done, result);
+                try
+                {
+                    await client.IncrementAsync(key);
+                }
+                catch (Exception e) when (e is FirecloudException or ObjectDisposedException)
+                {
+                    return (key, done, e);
+                }
                 if (Interlocked.Increment(ref total) == 10 * Callers)
                     underLoad.SetResult();
             }

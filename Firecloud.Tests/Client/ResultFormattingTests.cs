@@ -1,5 +1,4 @@
 using Firecloud.Client;
-using Firecloud.Protocol.Model;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -13,7 +12,7 @@ public class ResultFormattingTests
         Assert.Equal("Done { Value = 3 }", new Done<int>(3).ToString());
         Assert.Equal(
             "Refused { Reason = Busy, Message = Retry later., VotesReachable = 0, VotesNeeded = 0 }",
-            new Refused<int>(RefusalCode.Busy, "Retry later.", 0, 0).ToString()
+            new Refused<int>(RefusalReason.Busy, "Retry later.", 0, 0).ToString()
         );
         Assert.Equal("Unknown { Message = No response. }", new Unknown<int>("No response.").ToString());
     }

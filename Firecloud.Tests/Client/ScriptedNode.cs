@@ -38,6 +38,9 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
 
     public FakeTimeProvider Time { get; } = new();
 
+    /// <summary>Gets or sets the handler of the client's cancellation requests, which are ignored by default.</summary>
+    public Action<PendingRequest>? OnCancel { get; set; }
+
     public int QueuedRequestCount => _requests.Reader.Count;
 
     public Member Address { get; } = new("127.0.0.1", 1);
@@ -82,7 +85,7 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
             Submit(request);
     }
 
-    public void Cancel(PendingRequest request) { }
+    public void Cancel(PendingRequest request) => OnCancel?.Invoke(request);
 
     public void RaiseFloors(RecordVersion floor) { }
 

@@ -56,7 +56,7 @@ public sealed class WatchTests
         await using var closed = local.WatchKeyAsync("a").GetAsyncEnumerator();
         Assert.Equal("CaughtUp", await ReadNextEventAsync(closed));
         await local.DisposeAsync();
-        await Assert.ThrowsAsync<FirecloudException>(() => ReadNextEventAsync(closed));
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => ReadNextEventAsync(closed));
     }
 
     [Fact]
@@ -105,7 +105,7 @@ public sealed class WatchTests
                     for (var i = 0; i < 100; i++)
                     {
                         var (key, value) = ($"n/{writer}/{i % 10}", $"{round}.{i}");
-                        if (await clients[writer % 4].PutAsync(key, value) is Done<Firecloud.Protocol.Model.RecordVersion>)
+                        if (await clients[writer % 4].PutAsync(key, value).AsResult() is Done<EntryVersion>)
                             written[key] = value;
                     }
                 })

@@ -1,0 +1,80 @@
+using Firecloud.Client;
+
+namespace Firecloud.Tests.Client;
+
+/// <summary>Calls one operation of a client with the given key, prefix or lock name.</summary>
+internal delegate Task ClientMethod(IFirecloudClient client, StoreKey key, CancellationToken token);
+
+/// <summary>
+/// One call of each client operation, for tests of the rules that all operations share. The name of a call starts with the name
+/// of its method.
+/// </summary>
+internal static class ClientCalls
+{
+    /// <summary>Gets the writes that consist of exactly one request.</summary>
+    public static Dictionary<string, ClientMethod> SingleWrites { get; } =
+        new()
+        {
+            ["PutAsync"] = (c, k, t) => c.PutAsync(k, "2", t),
+            ["PutAsync that keeps the expiration"] = (c, k, t) => c.PutAsync(k, "2", Expiry.Keep, t),
+            ["GetAndPutAsync"] = (c, k, t) => c.GetAndPutAsync(k, "2", default, t),
+            ["DeleteAsync"] = (c, k, t) => c.DeleteAsync(k, t),
+            ["GetAndDeleteAsync"] = (c, k, t) => c.GetAndDeleteAsync(k, t),
+            ["CompareAndSetAsync by version"] = (c, k, t) => c.CompareAndSetAsync(k, EntryVersion.None, "2", default, t),
+            ["CompareAndSetAsync by value"] = (c, k, t) => c.CompareAndSetAsync(k, "1", "2", default, t),
+            ["CompareAndDeleteAsync by version"] = (c, k, t) => c.CompareAndDeleteAsync(k, EntryVersion.Parse("1.1.0.1.1"), t),
+            ["CompareAndDeleteAsync by value"] = (c, k, t) => c.CompareAndDeleteAsync(k, "1", t),
+            ["TryAddAsync"] = (c, k, t) => c.TryAddAsync(k, "2", default, t),
+            ["ExpireAsync"] = (c, k, t) => c.ExpireAsync(k, Expiry.After(TimeSpan.FromHours(1)), t),
+            ["IncrementAsync"] = (c, k, t) => c.IncrementAsync(k, 1, default, t),
+            ["PutManyAsync"] = (c, k, t) => c.PutManyAsync([new(k, "2")], default, t),
+            ["DeleteManyAsync"] = (c, k, t) => c.DeleteManyAsync([k], t),
+            ["HashSetAsync of one field"] = (c, k, t) => c.HashSetAsync(k, "f", "2", t),
+            ["HashSetAsync of several fields"] = (c, k, t) => c.HashSetAsync(k, [new("f", "2"), new("g", "3")], t),
+            ["HashDeleteAsync"] = (c, k, t) => c.HashDeleteAsync(k, "f", t),
+            ["HashIncrementAsync"] = (c, k, t) => c.HashIncrementAsync(k, "f", 1, t),
+            ["PutJsonAsync"] = (c, k, t) => c.PutJsonAsync(k, 2, cancellationToken: t),
+            ["CompareAndSetJsonAsync"] = (c, k, t) => c.CompareAndSetJsonAsync(k, EntryVersion.None, 2, cancellationToken: t),
+        };
+
+    /// <summary>Gets the writes that read the key first.</summary>
+    public static Dictionary<string, ClientMethod> Updates { get; } =
+        new()
+        {
+            ["UpdateAsync"] = (c, k, t) => c.UpdateAsync(k, _ => EntryChange.Set("2"), t),
+            ["UpdateJsonAsync"] = (c, k, t) => c.UpdateJsonAsync<int>(k, n => n + 1, cancellationToken: t),
+        };
+
+    /// <summary>Gets the reads that consist of exactly one request.</summary>
+    public static Dictionary<string, ClientMethod> Reads { get; } =
+        new()
+        {
+            ["GetAsync"] = (c, k, t) => c.GetAsync(k, t),
+            ["CompareAndDeleteAsync of an absent key"] = (c, k, t) => c.CompareAndDeleteAsync(k, EntryVersion.None, t),
+            ["GetManyAsync"] = (c, k, t) => c.GetManyAsync([k], t),
+            ["HashGetAsync"] = (c, k, t) => c.HashGetAsync(k, "f", t),
+            ["HashGetAllAsync"] = (c, k, t) => c.HashGetAllAsync(k, t),
+            ["GetJsonAsync"] = (c, k, t) => c.GetJsonAsync<int>(k, cancellationToken: t),
+        };
+
+    /// <summary>Gets all operations that require a key or a lock name.</summary>
+    public static Dictionary<string, ClientMethod> WithKey { get; } =
+        new([.. SingleWrites, .. Updates, .. Reads])
+        {
+            ["GetAndRenewAsync"] = (c, k, t) => c.GetAndRenewAsync(k, t),
+            ["WatchKeyAsync"] = (c, k, t) => StartAsync(c.WatchKeyAsync(k, null, t)),
+            ["LockAsync"] = (c, k, t) => c.LockAsync(k, null, t),
+            ["TryLockAsync"] = (c, k, t) => c.TryLockAsync(k, null, t),
+        };
+
+    /// <summary>Gets all operations.</summary>
+    public static Dictionary<string, ClientMethod> All { get; } =
+        new(WithKey)
+        {
+            ["KeysAsync"] = (c, k, t) => StartAsync(c.KeysAsync(k.Text, t)),
+            ["EntriesAsync"] = (c, k, t) => StartAsync(c.EntriesAsync(k.Text, t)),
+            ["WatchAsync"] = (c, k, t) => StartAsync(c.WatchAsync(k.Text, null, t)),
+        };
+
+    private static async Task StartAsync<T>(IAsyncEnumerable<T> sequence) => await sequence.AnyAsync();
+}

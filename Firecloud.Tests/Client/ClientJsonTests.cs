@@ -1,0 +1,71 @@
+using System.Text.Json;
+using System.Text.Json.Serialization;
+using Firecloud.Client;
+using Xunit;
+
+namespace Firecloud.Tests.Client;
+
+/// <summary>Tests the typed JSON operations, with source-generated metadata and with reflection.</summary>
+[Collection(nameof(SingleNode))]
+public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
+{
+    private static readonly Order Tea = new("tea", 3);
+
+    private readonly string _key = $"{Guid.NewGuid()}";
+    private readonly FirecloudClient _client = fixture.Remote;
+
+    [Fact]
+    public async Task PutJson_and_GetJson_round_trip_an_object()
+    {
+        Assert.Null(await _client.GetJsonAsync(_key, OrderContext.Default.Order));
+        var version = await _client.PutJsonAsync(_key, Tea, OrderContext.Default.Order);
+        Assert.Equal(new JsonEntry<Order>(Tea, version), await _client.GetJsonAsync(_key, OrderContext.Default.Order));
+        Assert.Equal(new JsonEntry<Order>(Tea, version), await _client.GetJsonAsync<Order>(_key));
+    }
+
+    [Fact]
+    public async Task Json_operations_use_the_given_serializer_options()
+    {
+        var options = new JsonSerializerOptions { PropertyNamingPolicy = JsonNamingPolicy.CamelCase };
+        await _client.PutJsonAsync(_key, Tea, options: options);
+        var updated = await _client.UpdateJsonAsync<Order>(_key, order => order! with { Count = 4 }, options: options);
+        Assert.Equal("""{"product":"tea","count":4}""", (await _client.GetAsync(_key))!.Text);
+        await _client.CompareAndSetJsonAsync(_key, updated.Version, Tea, options: options);
+        Assert.Equal(Tea, (await _client.GetJsonAsync<Order>(_key, options))!.Value);
+    }
+
+    [Fact]
+    public async Task CompareAndSetJson_writes_only_when_the_version_matches()
+    {
+        var (type, more) = (OrderContext.Default.Order, Tea with { Count = 4 });
+        var created = await _client.CompareAndSetJsonAsync(_key, EntryVersion.None, Tea, type);
+        var duplicate = await _client.CompareAndSetJsonAsync(_key, EntryVersion.None, more, type);
+        Assert.Equal((true, false, created.Version), (created.Swapped, duplicate.Swapped, duplicate.Current!.Version));
+        var replaced = await _client.CompareAndSetJsonAsync(_key, created.Version, more, type);
+        Assert.Equal(new JsonEntry<Order>(more, replaced.Version), await _client.GetJsonAsync(_key, type));
+    }
+
+    [Fact]
+    public async Task UpdateJson_creates_the_value_and_loses_no_concurrent_update()
+    {
+        var type = OrderContext.Default.Order;
+        var updates = Enumerable.Range(0, 20).Select(_ => _client.UpdateJsonAsync(_key, o => new("tea", (o?.Count ?? 0) + 1), type));
+        Assert.Equal(Enumerable.Range(1, 20), (await Task.WhenAll(updates)).Select(entry => entry.Value.Count).Order());
+    }
+
+    [Fact]
+    public async Task UpdateJson_writes_nothing_when_the_stored_value_is_invalid_or_the_callback_returns_null()
+    {
+        await Assert.ThrowsAsync<InvalidOperationException>(() => _client.UpdateJsonAsync<Order?>(_key, _ => null));
+        Assert.Null(await _client.GetAsync(_key));
+        await _client.PutAsync(_key, "not JSON");
+        await Assert.ThrowsAsync<JsonException>(() => _client.GetJsonAsync<Order>(_key));
+        await Assert.ThrowsAsync<JsonException>(() => _client.UpdateJsonAsync<Order>(_key, _ => Tea));
+        Assert.Equal("not JSON", (await _client.GetAsync(_key))!.Text);
+    }
+
+    internal sealed record Order(string Product, int Count);
+
+    [JsonSerializable(typeof(Order))]
+    internal sealed partial class OrderContext : JsonSerializerContext;
+}

@@ -1,0 +1,135 @@
+using Firecloud.Client;
+using Xunit;
+
+namespace Firecloud.Tests.Client;
+
+/// <summary>Tests the results and the stored effects of operations on keys.</summary>
+[Collection(nameof(SingleNode))]
+public sealed class KeyOperationTests(SingleNodeFixture fixture)
+{
+    private readonly string _key = $"{Guid.NewGuid()}";
+    private readonly FirecloudClient _client = fixture.Remote;
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task No_operation_is_applied_when_its_token_is_already_cancelled(bool remote)
+    {
+        var client = remote ? fixture.Remote : fixture.Local;
+        StoreKey[] keys = [$"{_key} number", $"{_key} hash", $"{_key} absent"];
+        await client.PutAsync(keys[0], "1");
+        await client.HashSetAsync(keys[1], "f", "1");
+        var before = await client.GetManyAsync(keys);
+        foreach (var key in keys)
+        {
+            await Assert.AllAsync(
+                ClientCalls.All,
+                call => Assert.ThrowsAnyAsync<OperationCanceledException>(() => call.Value(client, key, new CancellationToken(true)))
+            );
+        }
+        Assert.Equal(before, await client.GetManyAsync(keys));
+        await using var free = await client.TryLockAsync(keys[2]);
+        Assert.NotNull(free);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Cancellation_in_flight_never_reports_an_applied_write_as_cancelled(bool remote)
+    {
+        var client = remote ? fixture.Remote : fixture.Local;
+        using var cancellation = new CancellationTokenSource();
+        var calls = Enumerable.Range(0, 300).Select(i => client.PutAsync($"{_key} {i}", "v", cancellation.Token)).ToArray();
+        await cancellation.CancelAsync();
+        for (var i = 0; i < calls.Length; i++)
+        {
+            var error = await Record.ExceptionAsync(() => calls[i]);
+            if (error is null or OperationCanceledException)
+                Assert.Equal(error is null, await client.GetAsync($"{_key} {i}") is not null);
+            else
+                Assert.IsType<OperationCanceledException>(Assert.IsType<FirecloudOutcomeUnknownException>(error).InnerException);
+        }
+    }
+
+    [Fact]
+    public async Task Delete_returns_true_only_when_the_key_existed()
+    {
+        Assert.False(await _client.DeleteAsync(_key));
+        await _client.PutAsync(_key, "");
+        Assert.True(await _client.DeleteAsync(_key));
+        Assert.False(await _client.DeleteAsync(_key));
+        await _client.PutAsync(_key, "v", Expiry.At(DateTimeOffset.UnixEpoch));
+        Assert.False(await _client.DeleteAsync(_key));
+    }
+
+    [Fact]
+    public async Task CompareAndDelete_deletes_only_the_expected_state_and_returns_no_version()
+    {
+        var deleted = new CompareAndSetResult(true, EntryVersion.None, null);
+        Assert.Equal(deleted, await _client.CompareAndDeleteAsync(_key, EntryVersion.None));
+        var version = await _client.PutAsync(_key, "v", Expiry.After(TimeSpan.FromHours(1)));
+        var mismatch = new CompareAndSetResult(false, EntryVersion.None, await _client.GetAsync(_key));
+        Assert.Equal(mismatch, await _client.CompareAndDeleteAsync(_key, "w"));
+        Assert.Equal(mismatch, await _client.CompareAndDeleteAsync(_key, EntryVersion.None));
+        Assert.Equal(deleted, await _client.CompareAndDeleteAsync(_key, version));
+        Assert.Equal(mismatch with { Current = null }, await _client.CompareAndDeleteAsync(_key, version));
+    }
+
+    [Fact]
+    public async Task Operations_distinguish_an_empty_value_from_an_absent_key()
+    {
+        Assert.False((await _client.CompareAndSetAsync(_key, "", "v")).Swapped);
+        Assert.True(await _client.TryAddAsync(_key, ReadOnlyMemory<byte>.Empty));
+        Assert.False(await _client.TryAddAsync(_key, "v"));
+        Assert.Equal("", (await _client.GetAndPutAsync(_key, "")).PreviousValue?.Text);
+        Assert.True((await _client.CompareAndDeleteAsync(_key, "")).Swapped);
+        Assert.Null((await _client.GetAndDeleteAsync(_key)).PreviousValue);
+    }
+
+    [Fact]
+    public async Task Entries_are_equal_when_their_bytes_version_and_expiration_are_equal()
+    {
+        await _client.PutAsync(_key, "v");
+        var (first, second) = ((await _client.GetAsync(_key))!, (await fixture.Local.GetAsync(_key))!);
+        Assert.True(first == second && first.GetHashCode() == second.GetHashCode());
+        Assert.True(first != second with { Value = "w"u8.ToArray() });
+        Assert.True(first != second with { Version = EntryVersion.None });
+        Assert.True(first != second with { ExpiresAt = DateTimeOffset.UnixEpoch });
+        Assert.Single(new HashSet<StoreValue> { "v", "v"u8.ToArray() });
+        Assert.Single(new HashSet<StoreKey> { "k", "k"u8.ToArray() });
+    }
+
+    [Fact]
+    public async Task PutMany_reports_an_unknown_outcome_when_one_value_is_too_large()
+    {
+        var tooLarge = KeyValuePair.Create<StoreKey, StoreValue>($"{_key} large", new byte[1001]);
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => _client.PutManyAsync([tooLarge]));
+        var e = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => _client.PutManyAsync([new(_key, "v"), tooLarge]));
+        Assert.Contains("1 of 2 writes were applied", e.Message, StringComparison.Ordinal);
+        Assert.Contains("index 1", e.Message, StringComparison.Ordinal);
+        Assert.Equal(["v", null], (await _client.GetManyAsync([_key, tooLarge.Key])).Select(entry => entry?.Text));
+    }
+
+    [Fact]
+    public async Task Embedded_client_does_not_share_arrays_with_the_caller()
+    {
+        Func<byte[], byte[], Task>[] writes =
+        [
+            (key, value) => fixture.Local.PutAsync(key, value),
+            (key, value) => fixture.Local.PutManyAsync([new(key, value)]),
+            (key, value) => fixture.Local.TryAddAsync(key, value),
+            (key, value) => fixture.Local.UpdateAsync(key, _ => EntryChange.Set(value)),
+        ];
+        for (var i = 0; i < writes.Length; i++)
+        {
+            var (key, value) = (StoreKey.FromString($"{_key} {i}").Bytes, "value"u8.ToArray());
+            await writes[i](key, value);
+            Array.Clear(key);
+            Array.Clear(value);
+            Assert.Equal("value", (await _client.GetAsync($"{_key} {i}"))?.Text);
+        }
+        var entry = await fixture.Local.GetAsync($"{_key} 0");
+        Array.Clear((await fixture.Local.GetAndDeleteAsync($"{_key} 0")).PreviousValue!.Value.Bytes);
+        Assert.Equal("value", entry!.Text);
+    }
+}

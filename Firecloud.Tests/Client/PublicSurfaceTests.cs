@@ -1,0 +1,66 @@
+using System.Reflection;
+using Firecloud.Client;
+using Xunit;
+
+namespace Firecloud.Tests.Client;
+
+/// <summary>Checks the shape of the client's public API by reflection.</summary>
+public sealed class PublicSurfaceTests
+{
+    private const BindingFlags Declared =
+        BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.Instance | BindingFlags.Static | BindingFlags.DeclaredOnly;
+
+    private static readonly Assembly Library = typeof(FirecloudClient).Assembly;
+
+    [Fact]
+    public void Public_API_uses_no_type_of_another_Firecloud_assembly()
+    {
+        var leaks =
+            from type in Library.GetExportedTypes()
+            from used in GetSignatureTypes(type).SelectMany(Flatten)
+            where used.Assembly != Library && used.Assembly.FullName!.StartsWith("Firecloud", StringComparison.Ordinal)
+            select $"{type.Name} exposes {used.FullName}";
+        Assert.Empty(leaks.Distinct());
+    }
+
+    [Fact]
+    public void IFirecloudClient_declares_every_public_instance_member_of_FirecloudClient_with_the_same_parameters()
+    {
+        var declared = typeof(IFirecloudClient).GetInterfaces().Append(typeof(IFirecloudClient)).SelectMany(t => t.GetMethods());
+        var implemented = typeof(FirecloudClient).GetMethods(Declared).Where(m => m is { IsPublic: true, IsStatic: false });
+        Assert.Equal(Describe(declared), Describe(implemented));
+
+        static IEnumerable<string> Describe(IEnumerable<MethodInfo> methods) =>
+            methods
+                .Select(m => $"{m.Name}({string.Join(", ", m.GetParameters().Select(p => $"{p} {p.IsOptional} {p.DefaultValue}"))})")
+                .Order(StringComparer.Ordinal);
+    }
+
+    [Fact]
+    public void ClientCalls_contains_every_operation()
+    {
+        Type[] types = [typeof(IFirecloudClient), typeof(FirecloudClientExtensions), typeof(FirecloudJson)];
+        var operations = types.SelectMany(t => t.GetMethods()).Select(m => m.Name);
+        Assert.Equal(
+            operations.Where(name => name.EndsWith("Async", StringComparison.Ordinal)).ToHashSet(),
+            ClientCalls.All.Keys.Select(name => name.Split(' ')[0]).ToHashSet()
+        );
+    }
+
+    // Properties and events are covered by their accessor methods.
+    private static IEnumerable<Type> GetSignatureTypes(Type type)
+    {
+        var members = type.GetMembers(Declared).OfType<MethodBase>().Where(m => m.IsPublic || m.IsFamily || m.IsFamilyOrAssembly);
+        return
+        [
+            type.BaseType ?? typeof(object),
+            .. type.GetInterfaces().Where(i => i.IsVisible),
+            .. type.GetFields(Declared).Where(f => f.IsPublic || f.IsFamily || f.IsFamilyOrAssembly).Select(f => f.FieldType),
+            .. members.SelectMany(m => m.GetParameters()).Select(p => p.ParameterType),
+            .. members.OfType<MethodInfo>().Select(m => m.ReturnType),
+        ];
+    }
+
+    private static IEnumerable<Type> Flatten(Type type) =>
+        type.GetElementType() is { } element ? Flatten(element) : [type, .. type.GenericTypeArguments.SelectMany(Flatten)];
+}

@@ -1,0 +1,49 @@
+using System.Collections.Concurrent;
+using System.Diagnostics;
+using Firecloud.TestSupport.Clusters;
+using Microsoft.Extensions.Logging;
+using Xunit;
+
+namespace Firecloud.Tests.Client;
+
+/// <summary>A logger factory that records the messages of all its loggers.</summary>
+internal sealed class RecordingLog : ILoggerFactory, ILogger
+{
+    public ConcurrentQueue<(LogLevel Level, string Text)> Messages { get; } = [];
+
+    public ConcurrentBag<string> Categories { get; } = [];
+
+    /// <summary>Waits until a message that has the given level and contains the given text has been logged.</summary>
+    public async Task WaitForAsync(LogLevel level, string text)
+    {
+        var stopwatch = Stopwatch.StartNew();
+        while (!Messages.Any(m => m.Level == level && m.Text.Contains(text, StringComparison.Ordinal)))
+        {
+            Assert.True(stopwatch.Elapsed.TotalSeconds < 20, $"'{text}' is not in the log: {string.Join('\n', Messages)}");
+            await Polling.DelayAsync(stopwatch.Elapsed);
+        }
+    }
+
+    public ILogger CreateLogger(string categoryName)
+    {
+        Categories.Add(categoryName);
+        return this;
+    }
+
+    public void Log<TState>(
+        LogLevel logLevel,
+        EventId eventId,
+        TState state,
+        Exception? exception,
+        Func<TState, Exception?, string> formatter
+    ) => Messages.Enqueue((logLevel, formatter(state, exception)));
+
+    public bool IsEnabled(LogLevel logLevel) => true;
+
+    public IDisposable? BeginScope<TState>(TState state)
+        where TState : notnull => null;
+
+    public void AddProvider(ILoggerProvider provider) { }
+
+    public void Dispose() { }
+}
