@@ -13,7 +13,7 @@ internal static class LockAdminCommands
                 "Print the holder of a lock. Exits with code 1 if the lock is not held.",
                 json,
                 async (client, key, isJson, cancellationToken) =>
-                    Printer.PrintEntry(await client.GetAsync(key, cancellationToken: cancellationToken), isJson, raw: false)
+                    Printer.PrintEntry(await client.GetAsync(key, cancellationToken), isJson, raw: false)
             ),
             Create(
                 "unlock",
@@ -21,7 +21,7 @@ internal static class LockAdminCommands
                     + "work. Exits with code 1 if the lock was not held.",
                 json,
                 async (client, key, isJson, cancellationToken) =>
-                    Printer.PrintDeleteResult(await client.GetAndDeleteAsync(key, cancellationToken: cancellationToken), isJson)
+                    Printer.PrintDeleteResult(await client.GetAndDeleteAsync(key, cancellationToken), isJson)
             ),
         ];
 

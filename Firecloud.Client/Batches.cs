@@ -1,0 +1,60 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client;
+
+/// <summary>Executes independent operations on many keys, and reports their results as one success or failure.</summary>
+internal static class Batches
+{
+    private const int MaxBatchSize = 4096; // A quarter of the client's limit on in-flight requests.
+
+    public static async Task<IReadOnlyList<Entry?>> GetAsync(FirecloudClient client, IEnumerable<StoreKey> keys, CancellationToken cancellationToken)
+    {
+        ArgumentNullException.ThrowIfNull(keys);
+        var results = await RunAsync(client, keys.Select(k => (k, ClientOperations.Get)), cancellationToken).ConfigureAwait(false);
+        return results.ConvertAll(ResultConverter.ToEntry);
+    }
+
+    public static async Task<IReadOnlyList<EntryVersion>> PutAsync(FirecloudClient client, IEnumerable<KeyValuePair<StoreKey, StoreValue>> entries,
+        Expiry expiry,
+        CancellationToken cancellationToken
+    )
+    {
+        ArgumentNullException.ThrowIfNull(entries);
+        var puts = entries.Select(e => (e.Key, ClientOperations.CreatePut(e.Value, expiry)));
+        return (await RunAsync(client, puts, cancellationToken).ConfigureAwait(false)).ConvertAll(ResultConverter.ToVersion);
+    }
+
+    public static async Task<int> DeleteAsync(FirecloudClient client, IEnumerable<StoreKey> keys, CancellationToken cancellationToken)
+    {
+        ArgumentNullException.ThrowIfNull(keys);
+        var deletes = keys.Select(k => (k, ClientOperations.Delete));
+        return (await RunAsync(client, deletes, cancellationToken).ConfigureAwait(false)).Count(ResultConverter.IsApplied);
+    }
+
+    // Executes operations of one kind in batches, and stops after the first batch that contains a failure.
+    private static async Task<List<OperationResult>> RunAsync(FirecloudClient client, IEnumerable<(StoreKey Key, Operation Operation)> operations,
+        CancellationToken cancellationToken
+    )
+    {
+        var (all, results) = (operations.Select(o => (Key: client.CheckCall(o.Key), o.Operation)).ToList(), new List<OperationResult>());
+        cancellationToken.ThrowIfCancellationRequested();
+        foreach (var batch in all.Chunk(MaxBatchSize))
+        {
+            results.AddRange(await client.RunAsync(batch, null, cancellationToken).ConfigureAwait(false));
+            var failed = results.FindIndex(results.Count - batch.Length, r => r.Kind != ResultKind.Done);
+            if (failed < 0)
+                continue;
+            var cause = ResultConverter.GetException(results[failed], cancellationToken)!;
+            // A refusal promises that nothing was written, so a partially applied batch must not report one.
+            if (batch[0].Operation.IsGet || results.TrueForAll(r => r.Kind == ResultKind.Refused))
+                throw cause;
+            var (done, unknown) = (results.Count(r => r.Kind == ResultKind.Done), results.Count(r => r.Kind == ResultKind.Unknown));
+            throw new FirecloudOutcomeUnknownException(
+                $"{done} of {all.Count} writes were applied, {unknown} have an unknown outcome, and the others were not applied. "
+                    + $"The first failure was at index {failed}: {cause.Message}",
+                cancellationToken.IsCancellationRequested ? new OperationCanceledException(cancellationToken) : cause
+            );
+        }
+        return results;
+    }
+}

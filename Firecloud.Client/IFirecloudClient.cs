@@ -1,0 +1,385 @@
+namespace Firecloud.Client;
+
+/// <summary>
+/// The operations of a Firecloud client. <see cref="FirecloudClient"/> implements this interface. All members are thread-safe.
+/// </summary>
+/// <remarks>
+/// <para>
+/// Each operation on a key is linearizable and takes effect at most once, although the client retries it at other nodes until
+/// <see cref="FirecloudClientOptions.OperationTimeout"/> expires. A failed operation throws
+/// <see cref="FirecloudRefusedException"/> if it was certainly not applied, and <see cref="FirecloudOutcomeUnknownException"/> if
+/// it may have been applied. Use <see cref="FirecloudResultExtensions.AsResult"/> to receive these failures as values.
+/// </para>
+/// <para>
+/// A cancelled operation throws <see cref="OperationCanceledException"/> if it was certainly not applied. A write that was
+/// already sent cannot be recalled, so cancelling it throws <see cref="FirecloudOutcomeUnknownException"/> instead.
+/// </para>
+/// <para>After the client is disposed, operations throw <see cref="ObjectDisposedException"/>.</para>
+/// </remarks>
+public interface IFirecloudClient : IAsyncDisposable, IDisposable
+{
+    /// <summary>Returns a view of this client whose operations use a different timeout.</summary>
+    /// <param name="timeout">The timeout of each operation, including retries, from 10 ms to 10 minutes.</param>
+    /// <returns>A lightweight object that shares this client's connection. Disposing it has no effect.</returns>
+    /// <exception cref="ArgumentOutOfRangeException">The timeout is out of range.</exception>
+    /// <example><code>await store.WithTimeout(TimeSpan.FromMilliseconds(200)).GetAsync("flag");</code></example>
+    IFirecloudClient WithTimeout(TimeSpan timeout);
+
+    /// <summary>Reads a key.</summary>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>The value with its version and expiration time, or null if the key does not exist.</returns>
+    /// <exception cref="ArgumentException">The key is null or empty.</exception>
+    /// <exception cref="FirecloudRefusedException">The key could not be read, for example because there is no quorum.</exception>
+    /// <exception cref="OperationCanceledException">The operation was cancelled.</exception>
+    /// <example><code>string? greeting = (await store.GetAsync("greeting"))?.Text;</code></example>
+    Task<Entry?> GetAsync(StoreKey key, CancellationToken cancellationToken = default);
+
+    /// <summary>
+    /// Reads a key and restarts its sliding expiration (see <see cref="Expiry.Sliding"/>). A key without a sliding expiration is
+    /// only read.
+    /// </summary>
+    /// <remarks>This operation is always safe to retry. A cancelled call may still have restarted the expiration.</remarks>
+    /// <exception cref="ArgumentException">The key is null or empty.</exception>
+    /// <exception cref="FirecloudException">The key could not be read.</exception>
+    /// <exception cref="OperationCanceledException">The operation was cancelled.</exception>
+    /// <inheritdoc cref="GetAsync" path="/param|/returns"/>
+    Task<Entry?> GetAndRenewAsync(StoreKey key, CancellationToken cancellationToken = default);
+
+    /// <summary>Sets the value of a key, replacing any existing value and its expiration.</summary>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="value">
+    /// The value, up to the cluster's value size limit. Do not modify an array that you pass until the task completes.
+    /// </param>
+    /// <param name="expiry">The expiration of the value. By default, the value never expires.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>The version of the new value.</returns>
+    /// <exception cref="ArgumentException">The key is null or empty, or the value is null.</exception>
+    /// <exception cref="FirecloudRefusedException">The write was not applied.</exception>
+    /// <exception cref="FirecloudOutcomeUnknownException">The write may have been applied, or may still be applied.</exception>
+    /// <exception cref="OperationCanceledException">The operation was cancelled, and the write was not applied.</exception>
+    /// <example><code>await store.PutAsync("session:42", "ada", Expiry.After(TimeSpan.FromMinutes(20)));</code></example>
+    Task<EntryVersion> PutAsync(
+        StoreKey key,
+        StoreValue value,
+        Expiry expiry = default,
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>Sets the value of a key like <see cref="PutAsync"/>, and returns the previous value.</summary>
+    /// <returns>The previous value and the version of the new value.</returns>
+    /// <inheritdoc cref="PutAsync" path="/param|/exception"/>
+    Task<ReplaceResult> GetAndPutAsync(
+        StoreKey key,
+        StoreValue value,
+        Expiry expiry = default,
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>Deletes a key.</summary>
+    /// <returns>True if the key existed; false if it did not.</returns>
+    /// <inheritdoc cref="PutAsync" path="/param|/exception"/>
+    Task<bool> DeleteAsync(StoreKey key, CancellationToken cancellationToken = default);
+
+    /// <summary>Deletes a key and returns its previous value.</summary>
+    /// <returns>The previous value, which is null if the key did not exist.</returns>
+    /// <inheritdoc cref="PutAsync" path="/param|/exception"/>
+    Task<ReplaceResult> GetAndDeleteAsync(StoreKey key, CancellationToken cancellationToken = default);
+
+    /// <summary>Atomically sets a key if it has the expected version.</summary>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="expected">
+    /// The version that the key must have, or <see cref="EntryVersion.None"/> if the key must not exist.
+    /// </param>
+    /// <param name="value">The new value.</param>
+    /// <param name="expiry">The new expiration. By default, the key keeps its current expiration.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>The result of the comparison. A failed comparison does not throw.</returns>
+    /// <example>
+    /// <code>
+    /// var entry = await store.GetAsync("owner");
+    /// var result = await store.CompareAndSetAsync("owner", entry?.Version ?? EntryVersion.None, "ada");
+    /// </code>
+    /// </example>
+    /// <inheritdoc cref="PutAsync" path="/exception"/>
+    Task<CompareAndSetResult> CompareAndSetAsync(
+        StoreKey key,
+        EntryVersion expected,
+        StoreValue value,
+        Expiry expiry = default,
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>Atomically sets a key if it has the expected value.</summary>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="expected">
+    /// The value that the key must have. To require an absent key, pass <see cref="EntryVersion.None"/> instead.
+    /// </param>
+    /// <param name="value">The new value.</param>
+    /// <param name="expiry">The new expiration. By default, the key keeps its current expiration.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>The result of the comparison. A failed comparison does not throw.</returns>
+    /// <inheritdoc cref="PutAsync" path="/exception"/>
+    Task<CompareAndSetResult> CompareAndSetAsync(
+        StoreKey key,
+        StoreValue expected,
+        StoreValue value,
+        Expiry expiry = default,
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>Atomically deletes a key if it has the expected version.</summary>
+    /// <inheritdoc cref="CompareAndSetAsync(StoreKey, EntryVersion, StoreValue, Expiry, CancellationToken)"
+    ///     path="/param|/returns|/exception"/>
+    Task<CompareAndSetResult> CompareAndDeleteAsync(
+        StoreKey key,
+        EntryVersion expected,
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>Atomically deletes a key if it has the expected value.</summary>
+    /// <inheritdoc cref="CompareAndSetAsync(StoreKey, StoreValue, StoreValue, Expiry, CancellationToken)"
+    ///     path="/param|/returns|/exception"/>
+    Task<CompareAndSetResult> CompareAndDeleteAsync(
+        StoreKey key,
+        StoreValue expected,
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>
+    /// Atomically changes a key by applying a function to its current entry. If another client modifies the key concurrently, the
+    /// function is called again with the new entry until the operation timeout expires.
+    /// </summary>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="update">
+    /// A function without side effects that receives the current entry, or null if the key does not exist. An exception from the
+    /// function ends the operation without a write and propagates to the caller.
+    /// </param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>The entry after the update, or null if the key does not exist after the update.</returns>
+    /// <example>
+    /// <code>
+    /// await store.UpdateAsync("job:7", job => job?.Text switch
+    /// {
+    ///     "queued" => EntryChange.Set("running"),
+    ///     "finished" => EntryChange.Delete,
+    ///     _ => EntryChange.None,
+    /// });
+    /// </code>
+    /// </example>
+    /// <inheritdoc cref="PutAsync" path="/exception"/>
+    Task<Entry?> UpdateAsync(StoreKey key, Func<Entry?, EntryChange> update, CancellationToken cancellationToken = default);
+
+    /// <summary>Changes the expiration of a key without changing its value. The key gets a new version.</summary>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="expiry">The new expiration. Use <see cref="Expiry.Never"/> to remove the expiration.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>True if the key exists; false if it does not.</returns>
+    /// <inheritdoc cref="PutAsync" path="/exception"/>
+    Task<bool> ExpireAsync(StoreKey key, Expiry expiry, CancellationToken cancellationToken = default);
+
+    /// <summary>
+    /// Atomically adds to a 64-bit integer that is stored as decimal text. A key that does not exist is treated as 0.
+    /// </summary>
+    /// <remarks>
+    /// The operation is refused with <see cref="RefusalReason.WrongType"/> if the value is not a 64-bit integer or the sum would
+    /// overflow.
+    /// </remarks>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="delta">The amount to add. Use a negative amount to decrement.</param>
+    /// <param name="initialExpiry">
+    /// The expiration that the key gets if it is new or has no expiration. An existing expiration is never changed.
+    /// </param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>The new value.</returns>
+    /// <example>
+    /// This counter restarts one minute after its first increment:
+    /// <code>long calls = await store.IncrementAsync("calls:ada", 1, Expiry.After(TimeSpan.FromMinutes(1)));</code>
+    /// </example>
+    /// <inheritdoc cref="PutAsync" path="/exception"/>
+    Task<long> IncrementAsync(
+        StoreKey key,
+        long delta = 1,
+        Expiry initialExpiry = default,
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>Reads several keys. Each key is read independently, so the results are not a snapshot.</summary>
+    /// <param name="keys">The keys to read. Duplicate keys are allowed.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>One entry per key, in the order of the input. An entry is null if its key does not exist.</returns>
+    /// <inheritdoc cref="GetAsync" path="/exception"/>
+    Task<IReadOnlyList<Entry?>> GetManyAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default);
+
+    /// <summary>Sets the values of several keys. The writes are sent together, but are not atomic as a group.</summary>
+    /// <param name="entries">The keys and values. If a key occurs more than once, any one of its values is stored.</param>
+    /// <param name="expiry">The expiration of the values. By default, the values never expire.</param>
+    /// <param name="cancellationToken">A token that cancels the writes that have not completed.</param>
+    /// <returns>The version of each new value, in the order of the input.</returns>
+    /// <exception cref="ArgumentException">An argument is null, or a key is empty. No write was sent.</exception>
+    /// <exception cref="FirecloudRefusedException">None of the writes was applied.</exception>
+    /// <exception cref="FirecloudOutcomeUnknownException">Some of the writes were applied, or may have been applied.</exception>
+    /// <exception cref="OperationCanceledException">The operation was cancelled, and none of the writes was applied.</exception>
+    Task<IReadOnlyList<EntryVersion>> PutManyAsync(
+        IEnumerable<KeyValuePair<StoreKey, StoreValue>> entries,
+        Expiry expiry = default,
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>Deletes several keys. The deletes are sent together, but are not atomic as a group.</summary>
+    /// <param name="keys">The keys to delete.</param>
+    /// <param name="cancellationToken">A token that cancels the deletes that have not completed.</param>
+    /// <returns>The number of keys that existed.</returns>
+    /// <inheritdoc cref="PutManyAsync" path="/exception"/>
+    Task<int> DeleteManyAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default);
+
+    /// <summary>Reads one field of a hash. A hash is a key whose value consists of named fields, as in Redis.</summary>
+    /// <param name="key">The key of the hash.</param>
+    /// <param name="field">The name of the field.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>The value of the field, or null if the key or the field does not exist.</returns>
+    /// <exception cref="ArgumentException">An argument is null, or the key is empty.</exception>
+    /// <exception cref="FirecloudRefusedException">The key could not be read, or its value is not a hash.</exception>
+    /// <exception cref="OperationCanceledException">The operation was cancelled.</exception>
+    Task<StoreValue?> HashGetAsync(StoreKey key, StoreKey field, CancellationToken cancellationToken = default);
+
+    /// <summary>Atomically reads all fields of a hash.</summary>
+    /// <returns>The fields by name. The dictionary is empty if the key does not exist.</returns>
+    /// <inheritdoc cref="HashGetAsync" path="/param|/exception"/>
+    Task<IReadOnlyDictionary<StoreKey, StoreValue>> HashGetAllAsync(StoreKey key, CancellationToken cancellationToken = default);
+
+    /// <summary>Sets one field of a hash, and creates the hash if necessary. The key keeps its expiration.</summary>
+    /// <remarks>All fields of a hash together must fit into the cluster's value size limit.</remarks>
+    /// <param name="key">The key of the hash.</param>
+    /// <param name="field">The name of the field.</param>
+    /// <param name="value">The new value of the field.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>True if the field was added; false if an existing field was replaced.</returns>
+    /// <exception cref="ArgumentException">An argument is null or an empty collection, or the key is empty.</exception>
+    /// <exception cref="FirecloudRefusedException">
+    /// The write was not applied, for example because the key's value is not a hash.
+    /// </exception>
+    /// <exception cref="FirecloudOutcomeUnknownException">The write may have been applied, or may still be applied.</exception>
+    /// <exception cref="OperationCanceledException">The operation was cancelled, and the write was not applied.</exception>
+    /// <example><code>await store.HashSetAsync("user:42", "name", "Ada");</code></example>
+    Task<bool> HashSetAsync(StoreKey key, StoreKey field, StoreValue value, CancellationToken cancellationToken = default);
+
+    /// <summary>Atomically sets several fields of a hash. Other fields and the expiration are unchanged.</summary>
+    /// <param name="key">The key of the hash.</param>
+    /// <param name="fields">One or more fields. If a name occurs more than once, the last value is stored.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>The number of fields that were added.</returns>
+    /// <inheritdoc cref="HashSetAsync(StoreKey, StoreKey, StoreValue, CancellationToken)" path="/exception"/>
+    Task<int> HashSetAsync(
+        StoreKey key,
+        IEnumerable<KeyValuePair<StoreKey, StoreValue>> fields,
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>Removes one field of a hash. Removing the last field deletes the key.</summary>
+    /// <returns>True if the field existed; false if it did not.</returns>
+    /// <inheritdoc cref="HashSetAsync(StoreKey, StoreKey, StoreValue, CancellationToken)" path="/param|/exception"/>
+    Task<bool> HashDeleteAsync(StoreKey key, StoreKey field, CancellationToken cancellationToken = default);
+
+    /// <summary>Atomically adds to a 64-bit integer in a field of a hash. A missing field is treated as 0.</summary>
+    /// <param name="key">The key of the hash.</param>
+    /// <param name="field">The name of the field.</param>
+    /// <param name="delta">The amount to add. Use a negative amount to decrement.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>The new value of the field.</returns>
+    /// <inheritdoc cref="HashSetAsync(StoreKey, StoreKey, StoreValue, CancellationToken)" path="/exception"/>
+    Task<long> HashIncrementAsync(StoreKey key, StoreKey field, long delta = 1, CancellationToken cancellationToken = default);
+
+    /// <summary>Lists the keys that start with a prefix, in no particular order.</summary>
+    /// <remarks>
+    /// A key that exists for the entire scan is returned exactly once, and a key that does not exist at any time during the scan
+    /// is never returned. The result is not a snapshot. The scan examines every key in the cluster, regardless of the prefix.
+    /// </remarks>
+    /// <param name="prefix">The key prefix, or an empty string to list all keys.</param>
+    /// <param name="cancellationToken">A token that cancels the scan.</param>
+    /// <exception cref="ArgumentNullException">The prefix is null.</exception>
+    /// <exception cref="FirecloudRefusedException">No node could serve the scan for 30 seconds.</exception>
+    /// <exception cref="OperationCanceledException">The scan was cancelled.</exception>
+    /// <example><code>await foreach (var key in store.KeysAsync("user:")) Console.WriteLine(key);</code></example>
+    IAsyncEnumerable<StoreKey> KeysAsync(string prefix = "", CancellationToken cancellationToken = default);
+
+    /// <summary>Lists the keys that start with a prefix together with their values, in no particular order.</summary>
+    /// <inheritdoc cref="KeysAsync" path="/remarks|/param|/exception"/>
+    IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> EntriesAsync(
+        string prefix = "",
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>
+    /// Watches the keys that start with a prefix. The watch first lists the existing keys and then delivers changes. The watch
+    /// fails over to other nodes automatically and runs until it is cancelled.
+    /// </summary>
+    /// <remarks>
+    /// <para>
+    /// A watch delivers the latest state of every changed key, or a gap event if changes may have been missed. Rapid changes of
+    /// one key may be coalesced into the last change. The events of a key arrive in order, but an event may be delivered twice.
+    /// An event can already be outdated when it arrives, so read the key if you need its current value.
+    /// </para>
+    /// <para>
+    /// A watch is stalled if no node has served it for 6 seconds. A stalled watch keeps retrying, and the client reports the stall
+    /// to its log and to the health check.
+    /// </para>
+    /// </remarks>
+    /// <param name="prefix">The key prefix, or an empty string to watch all keys.</param>
+    /// <param name="options">The options that control how the watch starts, or null to use the defaults.</param>
+    /// <param name="cancellationToken">A token that stops the watch.</param>
+    /// <exception cref="ArgumentException">
+    /// The key or prefix is null or exceeds the cluster's key size limit, or the resume token is invalid.
+    /// </exception>
+    /// <exception cref="FirecloudRefusedException">The client was disposed while the watch was running.</exception>
+    /// <exception cref="OperationCanceledException">The watch was cancelled.</exception>
+    /// <example>
+    /// <code>
+    /// await foreach (var change in store.WatchAsync("flag:", cancellationToken: stop))
+    ///     Console.WriteLine($"{change.Kind} {change.Key} {change.Entry?.Text}");
+    /// </code>
+    /// </example>
+    IAsyncEnumerable<WatchEvent> WatchAsync(
+        string prefix = "",
+        WatchOptions? options = null,
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>
+    /// Watches a single key. The watch first delivers the current value, if the key exists, and then delivers changes.
+    /// </summary>
+    /// <param name="key">The key to watch. The key does not have to exist.</param>
+    /// <param name="options">The options that control how the watch starts, or null to use the defaults.</param>
+    /// <param name="cancellationToken">A token that stops the watch.</param>
+    /// <inheritdoc cref="WatchAsync" path="/remarks|/exception"/>
+    IAsyncEnumerable<WatchEvent> WatchKeyAsync(
+        StoreKey key,
+        WatchOptions? options = null,
+        CancellationToken cancellationToken = default
+    );
+
+    /// <summary>Acquires a distributed lock, and waits while another holder has it. Locks are not reentrant.</summary>
+    /// <param name="name">The name of the lock. Locks have their own namespace, so a key may have the same name.</param>
+    /// <param name="options">The lease duration and the maximum wait time, or null to use the defaults.</param>
+    /// <param name="cancellationToken">A token that cancels waiting for the lock.</param>
+    /// <returns>The acquired lock. Dispose it to release it.</returns>
+    /// <exception cref="ArgumentException">The name is null or empty.</exception>
+    /// <exception cref="FirecloudRefusedException">The cluster was unavailable, or the wait time expired.</exception>
+    /// <exception cref="FirecloudOutcomeUnknownException">
+    /// The cluster did not confirm an attempt. The caller does not hold the lock, but other callers may be blocked until the
+    /// lease of that attempt ends.
+    /// </exception>
+    /// <exception cref="OperationCanceledException">The wait was cancelled. The caller does not hold the lock.</exception>
+    /// <example>
+    /// <code>
+    /// await using var held = await store.LockAsync("report");
+    /// await WriteReportAsync(held.FencingToken, held.Lost);
+    /// </code>
+    /// </example>
+    Task<IFirecloudLock> LockAsync(StoreKey name, LockOptions? options = null, CancellationToken cancellationToken = default);
+
+    /// <summary>Acquires a distributed lock if it is free. The call waits only if <see cref="LockOptions.Wait"/> is set.</summary>
+    /// <returns>The acquired lock, or null if another holder has it. Dispose the lock to release it.</returns>
+    /// <inheritdoc cref="LockAsync" path="/param|/exception"/>
+    Task<IFirecloudLock?> TryLockAsync(StoreKey name, LockOptions? options = null, CancellationToken cancellationToken = default);
+}
