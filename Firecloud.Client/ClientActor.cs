@@ -25,7 +25,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private const int RoundsPerRefresh = 8; // The number of heartbeat rounds between two configuration refreshes.
     private static readonly TimeSpan TickInterval = TimeSpan.FromMilliseconds(50);
 
-    private readonly IReadOnlyList<Member> _seeds;
+    private readonly SeedNodes _seeds;
     private readonly string _systemName;
     private readonly TaskCompletionSource _connected;
     private readonly Action<Membership> _publish;
@@ -61,7 +61,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         Action<Membership> publish
     )
     {
-        (_seeds, _systemName, _limits, _connected, _publish) = (seeds, systemName, limits, connected, publish);
+        (_systemName, _limits, _connected, _publish) = (systemName, limits, connected, publish);
+        _seeds = new SeedNodes(Context.System, seeds);
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -104,6 +105,11 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 break;
             case PeerSuspected peer:
                 OnSuspicion(peer);
+                break;
+            case SeedDiscovered discovered:
+                _seeds.OnDiscovered(discovered);
+                if (discovered.Node is { } node && (_gateway is null || IsMember(node, _configuration!.Votes.AllMembers)))
+                    SendHeartbeat(ResolveMember(node));
                 break;
             case Tick:
                 OnTick();
@@ -203,7 +209,10 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             return; // Ignore frames that cannot be decoded.
         }
         if (message is ConfigurationReply reply && IsFrom(reply))
-            OnConfiguration(reply);
+        {
+            if (_seeds.Verify(Sender.Path.Address, Codec.PeekClusterId(frame.Bytes.Span)))
+                OnConfiguration(reply);
+        }
         else if (message is ReplyBatch batch && IsFrom(batch.From))
         {
             foreach (var item in batch.Replies)
@@ -238,9 +247,11 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private bool IsFrom(int member) => _byAddress.TryGetValue(Sender.Path.Address, out var sender) && sender == member;
 
     private bool IsFrom(ConfigurationReply reply) =>
-        _gateway is not null
-            ? _byAddress.ContainsKey(Sender.Path.Address)
-            : _seeds.Any(seed => ResolveMember(seed).Path.Address == Sender.Path.Address);
+        _gateway is not null ? _byAddress.ContainsKey(Sender.Path.Address) : _seeds.Contains(Sender.Path.Address);
+
+    private bool IsMember(Member node, MemberSet members) => members.Any(m => _configuration!.Members[m].HasSameAddress(node));
+
+    private bool MayUse(int member) => !_nodes[member].IsNobody() && _seeds.MayUse(_nodes[member].Path.Address);
 
     private void OnConfiguration(ConfigurationReply reply)
     {
@@ -335,15 +346,24 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             ServingMembers.IsEmpty ? _reachability.Reachable : ServingMembers,
             _reachability.Suspected | _warmingUp
         );
-        _publish(Membership.From(MembersByHealth().Select(m => _configuration!.Members[m]), _sizeLimits));
+        var (members, reachable) = (_configuration!.Members, _reachability.Reachable);
+        var contacts = MembersByHealth().Where(MayUse).DefaultIfEmpty(MembersByHealth().First(m => !_nodes[m].IsNobody()));
+        var unreachable = reachable.IsEmpty ? [] : members.Where((_, m) => !reachable.Contains(m));
+        _publish(
+            Membership.From(contacts.Select(m => members[m]), _sizeLimits) with
+            {
+                Unreachable = Membership.From(unreachable).Nodes,
+            }
+        );
     }
 
-    // Orders the members by health. Reachable voting members precede all others, and suspicion is the second sort key. A
+    // Orders the members by health. Reachable voting members come first, and suspicion is the next sort key. A
     // hash of the client ID breaks ties, so that different clients send their watches and scans to different members.
     private IEnumerable<int> MembersByHealth() =>
         Enumerable
             .Range(0, _nodes.Length)
             .OrderByDescending(ServingMembers.Contains)
+            .ThenByDescending(_reachability.IsReachable)
             .ThenBy(_reachability.Suspected.Contains)
             .ThenBy(m => HashCode.Combine(_clientId, m));
 
@@ -362,13 +382,11 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         if (now - _lastHeartbeatMs < 250)
             return;
         _lastHeartbeatMs = now;
+        var isDue = _gateway is not null && ++_heartbeatRounds % RoundsPerRefresh == 0;
+        if (isDue || ServingMembers.IsEmpty)
+            _seeds.Discover(node => IsMember(node, _reachability.Reachable), Self);
         if (_gateway is null)
-        {
-            foreach (var seed in _seeds)
-                SendHeartbeat(ResolveMember(seed));
             return;
-        }
-        var isDue = ++_heartbeatRounds % RoundsPerRefresh == 0;
         // A client normally learns of a new epoch from the ballots in responses, but an idle client receives none. Send a
         // periodic heartbeat to one member at a time, so that an idle client also discovers added members.
         if (isDue)
@@ -377,9 +395,13 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         // may have been removed from the cluster, which only the remaining members can report.
         var isAnyMemberDown = ServingMembers != _configuration!.Votes.AllMembers && isDue;
         var needsRefresh = isAnyMemberDown || _requestedEpoch > _configuration.Epoch;
+        // Behind forwarded ports, a member's own address may never be reachable, so it is tried less often.
+        var isProbeDue = isDue || _heartbeatRounds == 1 || ServingMembers.IsEmpty;
         for (var member = 0; member < _nodes.Length; member++)
-            if ((needsRefresh || !ServingMembers.Contains(member)) && !_nodes[member].IsNobody())
+        {
+            if (MayUse(member) ? needsRefresh || !ServingMembers.Contains(member) : isProbeDue && !_nodes[member].IsNobody())
                 SendHeartbeat(member);
+        }
         RenewUnresponsiveSessions(now);
     }
 
@@ -405,7 +427,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         request.Complete(
             OperationResult.Refused(
                 RefusalCode.TimedOut,
-                $"None of the nodes {string.Join(", ", _seeds)} responded within {request.TimeoutMs} ms. "
+                $"None of the nodes {_seeds} responded within {request.TimeoutMs} ms. "
                     + "Nothing was written. Check the node addresses."
             )
         );

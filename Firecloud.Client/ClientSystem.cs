@@ -8,6 +8,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Common;
 using Firecloud.Transport.Settings;
+using Firecloud.Transport.Sockets;
 
 namespace Firecloud.Client;
 
@@ -48,19 +49,16 @@ internal static class ClientSystem
         }
     }
 
-    /// <summary>
-    /// Creates the actor system and binds it to the local address from which this machine reaches the given node.
-    /// </summary>
-    /// <param name="node">The node whose route determines the local address.</param>
+    /// <summary>Creates the actor system.</summary>
+    /// <param name="local">The local address to bind to.</param>
     /// <param name="config">The configuration returned by <see cref="BuildConfig"/>.</param>
     /// <param name="log">A callback that receives errors, or null to write errors to standard error.</param>
-    /// <exception cref="NoRouteException">The node's host name cannot be resolved, or there is no route to the node.</exception>
     /// <exception cref="FirecloudException">
     /// The actor system cannot start, for example because a native library is missing.
     /// </exception>
-    public static ActorSystem Create(Member node, Config config, Action<string, Exception?>? log)
+    public static ActorSystem Create(IPAddress local, Config config, Action<string, Exception?>? log)
     {
-        var address = ConfigurationFactory.ParseString($"akka.remote.firecloud-udp.hostname = \"{GetLocalAddress(node)}\"");
+        var address = ConfigurationFactory.ParseString($"akka.remote.firecloud-udp.hostname = \"{local}\"");
         try
         {
             var system = AkkaOverUdp.CreateSystem("firecloud-client", address.WithFallback(config));
@@ -106,19 +104,46 @@ internal static class ClientSystem
     public static string Quote(string text) =>
         $"\"{text.Replace("\\", "\\\\", StringComparison.Ordinal).Replace("\"", "\\\"", StringComparison.Ordinal)}\"";
 
-    // Returns the local address that this machine uses to reach the node, which is the address that nodes respond to. Connecting
-    // a UDP socket only selects a route and sends no packets.
-    private static string GetLocalAddress(Member node)
+    /// <summary>Returns the local address from which this machine reaches a node.</summary>
+    /// <exception cref="NoRouteException">The node's host name cannot be resolved, or there is no route to the node.</exception>
+    public static async Task<IPAddress> FindLocalAddressAsync(Member node)
     {
         try
         {
-            using var probe = new UdpClient();
-            probe.Connect(node.Host, node.Port);
-            return ((IPEndPoint)probe.Client.LocalEndPoint!).Address.ToString();
+            return await FindLocalAddressAsync(await HostNames.ResolveAsync(node.Host).ConfigureAwait(false), node.Port)
+                .ConfigureAwait(false);
         }
-        catch (SocketException e)
+        catch (Exception e) when (e is SocketException or ArgumentException)
         {
-            throw new NoRouteException($"{node} is unreachable: {e.Message}. Check the host name.", e);
+            throw new NoRouteException($"{node} is unreachable: {e.Message}. Check the host name and the port.", e);
         }
+    }
+
+    /// <summary>Returns the local address from which this machine reaches the first usable address of a node.</summary>
+    /// <remarks>
+    /// The client's socket has one address family. If a name such as localhost has addresses in both families, the node listens
+    /// on only one of them, so addresses whose port is closed are skipped.
+    /// </remarks>
+    /// <exception cref="SocketException">None of the addresses is usable.</exception>
+    public static async Task<IPAddress> FindLocalAddressAsync(IReadOnlyList<IPAddress> addresses, int port)
+    {
+        var hasBothFamilies = addresses.Any(address => address.AddressFamily != addresses[0].AddressFamily);
+        var error = SocketError.ConnectionRefused;
+        foreach (var remote in addresses.Select(address => new IPEndPoint(address, port)))
+        {
+            try
+            {
+                // Connecting a UDP socket only selects a route and sends no packets.
+                using var probe = new UdpClient(remote.AddressFamily);
+                probe.Connect(remote);
+                if (!hasBothFamilies || !await ClosedPortDetector.IsPortClosedAsync(remote.Serialize()).ConfigureAwait(false))
+                    return ((IPEndPoint)probe.Client.LocalEndPoint!).Address;
+            }
+            catch (SocketException e)
+            {
+                error = e.SocketErrorCode;
+            }
+        }
+        throw new SocketException((int)error);
     }
 }

@@ -86,7 +86,7 @@ internal sealed class RemoteConnection : IClusterConnection
     public static FirecloudException CreateConnectTimeoutError(IReadOnlyList<Member> nodes, TimeSpan timeout) =>
         new(
             $"None of the nodes {string.Join(", ", nodes)} responded within {timeout.TotalMilliseconds:0} ms. "
-                + "Check that the nodes are running, that the addresses match the nodes' settings exactly, that UDP traffic is not blocked, and that the client uses the correct secret."
+                + "Check that the nodes are running, that the addresses and ports are correct, that UDP traffic is not blocked, and that the client uses the correct secret."
         );
 
     public async ValueTask DisposeAsync() => await _actor.GracefulStop(TimeSpan.FromSeconds(2)).ConfigureAwait(false);

@@ -133,11 +133,8 @@ internal sealed class DeferredConnection : IClusterConnection
         {
             try
             {
-                var connection = new RemoteConnection(
-                    ClientSystem.Create(_nodes[attempt % _nodes.Count], _config, _options.Log),
-                    _nodes,
-                    _options
-                );
+                var local = await ClientSystem.FindLocalAddressAsync(_nodes[attempt % _nodes.Count]).ConfigureAwait(false);
+                var connection = new RemoteConnection(ClientSystem.Create(local, _config, _options.Log), _nodes, _options);
                 DrainQueue(connection);
                 _connectionSource.SetResult(connection);
                 return;

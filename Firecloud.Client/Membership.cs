@@ -10,6 +10,15 @@ namespace Firecloud.Client;
 /// <param name="Limits">The maximum key and value sizes, or null until a node has responded.</param>
 internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limits)
 {
+    /// <summary>
+    /// Gets the addresses of the members that do not respond to the client while the first of <see cref="Nodes"/> does. That node
+    /// can forward requests to these members.
+    /// </summary>
+    public IReadOnlyList<string> Unreachable { get; init; } = [];
+
+    /// <summary>Returns true if an address is a member's own address, as opposed to an alias or an unknown address.</summary>
+    public bool IsMember(string node) => Limits is not null && (Nodes.Contains(node) || Unreachable.Contains(node));
+
     /// <summary>Creates a snapshot from member slots, skipping the vacant slots.</summary>
     public static Membership From(IEnumerable<Member> members, SizeLimits? limits = null) =>
         new([.. members.Where(m => m != Member.Vacant).Select(m => m.ToString()).Distinct()], limits);

@@ -11,6 +11,7 @@ namespace Firecloud.Client;
 internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOptions options)
 {
     private const string AdminActor = "master";
+    private static readonly TimeSpan DiscoveryRetryDelay = TimeSpan.FromMilliseconds(100);
 
     // This codec works with any cluster, because it validates member and shard indexes against the largest possible
     // configuration.
@@ -134,25 +135,67 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         CancellationToken cancellationToken = default
     )
     {
-        var address = ClientSystem.ParseAddresses([node])[0];
+        var address = await ResolveAsync(node, timeout, cancellationToken).ConfigureAwait(false);
         try
         {
-            var system = await connection.SystemTask.WaitAsync(timeout, cancellationToken).ConfigureAwait(false);
-            var path = $"akka.udp://{options.NodeSystemName}@{address}/user/{ActorNames.Node}/{actor}";
-            var target = ((ExtendedActorSystem)system).Provider.ResolveActorRef(path);
-            return await target
-                .Ask<Frame>(new Frame(AnyClusterCodec.Encode(message)), timeout, cancellationToken)
-                .ConfigureAwait(false);
+            var system = (ExtendedActorSystem)await connection.SystemTask.ConfigureAwait(false);
+            var (membership, request) = (connection.Membership, AnyClusterCodec.Encode(message));
+            if (message is not (StatusRequest or ScanRequest) || !membership.Unreachable.Contains(address))
+                return await AskAsync(address, actor, request).ConfigureAwait(false);
+            var forward = AnyClusterCodec.Encode(new ForwardRequest(address, request));
+            var response = AskAsync(membership.Nodes[0], ActorNames.Clients, forward);
+            // Also try the member itself, because the client may not have connected to it yet. Both requests are read-only.
+            if (membership.Nodes.Contains(address))
+                response = FirstAsync(response, AskAsync(address, actor, request));
+            return await response.ConfigureAwait(false);
+
+            Task<Frame> AskAsync(string target, string name, byte[] bytes) =>
+                system
+                    .Provider.ResolveActorRef($"akka.udp://{options.NodeSystemName}@{target}/user/{ActorNames.Node}/{name}")
+                    .Ask<Frame>(new Frame(bytes), timeout, cancellationToken);
         }
-        catch (Exception e) when (e is AskTimeoutException or TimeoutException)
+        catch (AskTimeoutException e)
         {
             var needsSecret = options.Secret is not null && (actor == AdminActor || message is ScanRequest);
             var requestKind = message is ScanRequest ? "Backups" : "Admin commands";
             throw new FirecloudException(
-                $"{node} did not respond within {timeout.TotalMilliseconds:0} ms."
-                    + (needsSecret ? $" {requestKind} require the members' secret." : ""),
+                DescribeTimeout(node, timeout) + (needsSecret ? $" {requestKind} require the members' secret." : ""),
                 e
             );
         }
     }
+
+    /// <summary>Returns a node's own address (host:port), given an address that may be an alias or a forwarded port.</summary>
+    /// <exception cref="FirecloudException">The node did not respond in time.</exception>
+    public async Task<string> ResolveAsync(string node, TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        var address = ClientSystem.ParseAddresses([node])[0];
+        using var deadline = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        deadline.CancelAfter(timeout);
+        try
+        {
+            var system = await connection.SystemTask.WaitAsync(deadline.Token).ConfigureAwait(false);
+            while (!connection.Membership.IsMember(address.ToString()))
+            {
+                if (await SeedNodes.DiscoverAsync(system, address).WaitAsync(deadline.Token).ConfigureAwait(false) is { } found)
+                    return found.ToString();
+                await Task.Delay(DiscoveryRetryDelay, deadline.Token).ConfigureAwait(false);
+            }
+            return address.ToString();
+        }
+        catch (OperationCanceledException e) when (deadline.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
+        {
+            throw new FirecloudException(DescribeTimeout(node, timeout), e);
+        }
+    }
+
+    private static Task<Frame> FirstAsync(params Task<Frame>[] responses)
+    {
+        // Observe the timeout of the slower request, so that the application does not get an UnobservedTaskException event.
+        _ = Task.WhenAll(responses).ContinueWith(all => all.Exception, TaskScheduler.Default);
+        return Task.WhenAny(responses).Unwrap();
+    }
+
+    private static string DescribeTimeout(string node, TimeSpan timeout) =>
+        $"{node} did not respond within {timeout.TotalMilliseconds:0} ms.";
 }

@@ -116,6 +116,14 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         return PeerDirectory.For(system).Find(address);
     }
 
+    /// <inheritdoc cref="PeerDiscovery.DiscoverAsync"/>
+    internal static async Task<string?> DiscoverAsync(ActorSystem system, string host, int port)
+    {
+        string? name = null;
+        await Manage(system, new DiscoverPeer(host, port, found => name = found)).ConfigureAwait(false);
+        return name;
+    }
+
     /// <inheritdoc/>
     public override async Task<(Address, TaskCompletionSource<IAssociationEventListener>)> Listen()
     {
@@ -127,7 +135,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         UdpNode node;
         try
         {
-            var bindAddress = await ResolveAsync(_settings.Hostname).ConfigureAwait(false);
+            var bindAddress = (await HostNames.ResolveAsync(_settings.Hostname).ConfigureAwait(false))[0];
             _settings.RequireSecretUnlessLoopback(bindAddress);
             node = new UdpNode(_settings, System, bindAddress, _log);
         }
@@ -142,7 +150,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         catch (SocketException e)
         {
             throw new RemoteTransportException(
-                $"Cannot bind UDP address {endpoint} ({e.SocketErrorCode}). Configure an IPv4 address "
+                $"Cannot bind UDP address {endpoint} ({e.SocketErrorCode}). Configure an IP address "
                     + "or host name of this machine in akka.remote.firecloud-udp.hostname (for a Firecloud node, in firecloud.members).",
                 e
             );
@@ -177,12 +185,16 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         IPEndPoint remote;
         try
         {
-            remote = new IPEndPoint(await ResolveAsync(host).WaitAsync(timeout).ConfigureAwait(false), remoteAddress.Port.Value);
+            remote = await ResolveAsync(node, host, remoteAddress.Port.Value).WaitAsync(timeout).ConfigureAwait(false);
         }
         catch (Exception e) when (e is SocketException or TimeoutException)
         {
             // Omit the inner exception, because Akka.Remote would log its stack trace on every connection attempt.
-            throw CreateAssociationError(remoteAddress, $"the host {host} cannot be resolved to an IPv4 address ({e.Message})");
+            var family = node.LocalEndPoint.AddressFamily == AddressFamily.InterNetwork ? "IPv4" : "IPv6";
+            throw CreateAssociationError(
+                remoteAddress,
+                $"the host {host} cannot be resolved to an {family} address ({e.Message})"
+            );
         }
         var link = node.Links.GetOrCreate(remote)
             ?? throw CreateAssociationError(
@@ -220,13 +232,16 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
                 node.Stop();
                 return true;
             case SetLinkFault { Peer: { Host: { } host, Port: { } port } } set:
-                node.SetFault(new IPEndPoint(await ResolveAsync(host).ConfigureAwait(false), port), set.Fault);
+                node.SetFault(await ResolveAsync(node, host, port).ConfigureAwait(false), set.Fault);
                 return true;
             case Inject { Peer: { Host: { } host, Port: { } port } } inject:
-                node.Inject(new IPEndPoint(await ResolveAsync(host).ConfigureAwait(false), port), inject.Datagram.Span);
+                node.Inject(await ResolveAsync(node, host, port).ConfigureAwait(false), inject.Datagram.Span);
                 return true;
             case RenewSession { Peer: { Host: { } host, Port: { } port } }:
-                node.Reconnect(new IPEndPoint(await ResolveAsync(host).ConfigureAwait(false), port));
+                node.Reconnect(await ResolveAsync(node, host, port).ConfigureAwait(false));
+                return true;
+            case DiscoverPeer discover:
+                discover.Callback(await node.Discovery.DiscoverAsync(discover.Host, discover.Port).ConfigureAwait(false));
                 return true;
             default:
                 return false;
@@ -236,11 +251,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     private static InvalidAssociationException CreateAssociationError(Address remote, string reason) =>
         new($"Failed to associate with {remote}: {reason}.");
 
-    internal static async Task<IPAddress> ResolveAsync(string host)
-    {
-        if (IPAddress.TryParse(host, out var literal) && literal.AddressFamily == AddressFamily.InterNetwork)
-            return literal;
-        var found = await Dns.GetHostAddressesAsync(host, AddressFamily.InterNetwork).ConfigureAwait(false);
-        return found.Length > 0 ? found[0] : throw new SocketException((int)SocketError.HostNotFound);
-    }
+    private static async Task<IPEndPoint> ResolveAsync(UdpNode node, string host, int port) =>
+        node.Discovery.FindEndPoint($"{host}:{port}")
+        ?? new IPEndPoint((await HostNames.ResolveAsync(host, node.LocalEndPoint.AddressFamily).ConfigureAwait(false))[0], port);
 }

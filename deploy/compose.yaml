@@ -3,8 +3,8 @@
 #   echo "FIRECLOUD_PASSWORD_HASH=$(firecloud hash-password)" >> .env     # type a password of at least 8 characters
 #   docker compose up --detach
 # Log in with that password as the user "default": redis-cli -p 7379 --askpass. Library clients use the secret from `firecloud client-secret`.
-# Redis clients connect to localhost:7379 through 7382, and the web UI is at http://localhost:9808. Library clients must run in
-# a container on the same network and connect to node-0:8808.
+# Redis clients connect to localhost:7379 through 7382, and the web UI is at http://localhost:9808. Library clients and the
+# firecloud command connect to localhost:8808 through 8811, or to node-0:8808 from a container on the same network.
 x-node: &node
   image: ${FIRECLOUD_IMAGE:-firecloud:latest}
   command: [serve]
@@ -27,22 +27,22 @@ services:
   node-0:
     <<: *node
     environment: { <<: *settings, FIRECLOUD__NODE: 0 }
-    ports: ["127.0.0.1:7379:7379", "127.0.0.1:9808:9808"]
+    ports: ["127.0.0.1:7379:7379", "127.0.0.1:9808:9808", "127.0.0.1:8808:8808/udp"]
     volumes: ["node-0:/home/app"]
   node-1:
     <<: *node
     environment: { <<: *settings, FIRECLOUD__NODE: 1 }
-    ports: ["127.0.0.1:7380:7379", "127.0.0.1:9809:9808"]
+    ports: ["127.0.0.1:7380:7379", "127.0.0.1:9809:9808", "127.0.0.1:8809:8808/udp"]
     volumes: ["node-1:/home/app"]
   node-2:
     <<: *node
     environment: { <<: *settings, FIRECLOUD__NODE: 2 }
-    ports: ["127.0.0.1:7381:7379", "127.0.0.1:9810:9808"]
+    ports: ["127.0.0.1:7381:7379", "127.0.0.1:9810:9808", "127.0.0.1:8810:8808/udp"]
     volumes: ["node-2:/home/app"]
   node-3:
     <<: *node
     environment: { <<: *settings, FIRECLOUD__NODE: 3 }
-    ports: ["127.0.0.1:7382:7379", "127.0.0.1:9811:9808"]
+    ports: ["127.0.0.1:7382:7379", "127.0.0.1:9811:9808", "127.0.0.1:8811:8808/udp"]
     volumes: ["node-3:/home/app"]
 
 volumes:

@@ -37,6 +37,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     };
 
     private readonly long _startedMs;
+    private readonly RequestForwarder _forwarder = new((ExtendedActorSystem)Context.System);
     private NodeContext _node;
     private MembershipChangeRunner _changes = null!;
     private AdaptiveTicker _ticker = null!;
@@ -129,6 +130,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 break;
             case StatusRequest:
                 QueryTransportStatistics(asFrame: true);
+                break;
+            case ForwardRequest forward:
+                _forwarder.Forward(_node, forward, Sender);
                 break;
             case ConfigurationRequest:
                 Sender.Tell(_node.Encode(BuildConfigurationReply()), Self);

@@ -122,8 +122,8 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
     private static string? ValidateAddress(MemberRequest request) =>
         request.Command is MembershipCommand.Add or MembershipCommand.Replace or MembershipCommand.Move
         && !HostPort.IsCanonical(request.Address)
-            ? $"'{Escaping.Line(request.Address)}' is not a valid address. Write host:port, with a host name or an IPv4 address "
-                + "and a port from 1 to 65535 without leading zeros. Nothing was changed."
+            ? $"'{Escaping.Line(request.Address)}' is not a valid address. Write host:port, with a host name or an IP address "
+                + "(IPv6 in its shortest form and in brackets) and a port from 1 to 65535 without leading zeros. Nothing was changed."
             : null;
 
     private void SendPending()

@@ -27,7 +27,7 @@ internal sealed class ClientRouterActor(
             case MessageKind.Requests:
                 coordinator.Forward(message);
                 break;
-            case MessageKind.StatusRequest or MessageKind.ConfigurationRequest:
+            case MessageKind.StatusRequest or MessageKind.ConfigurationRequest or MessageKind.ForwardRequest:
                 master.Forward(message);
                 break;
             case MessageKind.KeysRequest:

@@ -7,7 +7,7 @@ namespace Firecloud.Actors.Settings;
 
 /// <summary>
 /// Represents the TCP address on which a server listens. The format is <c>host:port</c>, or <c>*:port</c> for all local
-/// addresses.
+/// IPv4 addresses. An IPv6 host is enclosed in brackets, and <c>[::]:port</c> selects all local addresses of both families.
 /// </summary>
 public sealed class ListenAddress
 {
@@ -15,7 +15,7 @@ public sealed class ListenAddress
     private readonly string _host;
 
     private ListenAddress(string key, string text, string host, int port) =>
-        (_key, Text, _host, Port) = (key, text, host.Trim('[', ']'), port);
+        (_key, Text, _host, Port) = (key, text, host, port);
 
     /// <summary>Gets the address as it was written in the configuration.</summary>
     public string Text { get; }
@@ -35,11 +35,9 @@ public sealed class ListenAddress
     {
         if (_host == "*")
             return new IPEndPoint(IPAddress.Any, Port);
-        if (IPAddress.TryParse(_host, out var address))
-            return new IPEndPoint(address, Port);
         try
         {
-            var addresses = await Dns.GetHostAddressesAsync(_host, AddressFamily.InterNetwork).ConfigureAwait(false);
+            var addresses = await HostNames.ResolveAsync(_host).ConfigureAwait(false);
             return new IPEndPoint(addresses[0], Port);
         }
         catch (SocketException e)

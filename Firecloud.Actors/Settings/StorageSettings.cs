@@ -25,7 +25,7 @@ public sealed class StorageSettings
         var directory = reader
             .ReadString("data-dir")
             .Replace("{node}", self.ToString(CultureInfo.InvariantCulture), StringComparison.Ordinal)
-            .Replace("{address}", $"{address.Host}-{address.Port}", StringComparison.Ordinal);
+            .Replace("{address}", address.ToFileName(), StringComparison.Ordinal);
         if (string.IsNullOrWhiteSpace(directory))
             throw reader.InvalidSetting(
                 "data-dir",

@@ -71,6 +71,8 @@ internal static class AdminCommands
         var (node, json) = (parseResult.GetValue(Node)!, parseResult.GetValue(Json));
         var options = SecretOptions.ApplyTo(parseResult, new FirecloudClientOptions());
         await using var client = await FirecloudClient.ConnectAsync([node], options, cancellationToken);
+        // Use the node's own address from here on, because its status does not contain the alias that the user may have given.
+        node = await client.Nodes.ResolveAsync(node, TimeSpan.FromSeconds(5), cancellationToken);
         var reply = await client.Nodes.ExecuteCommandAsync(node, adminCommand, TimeSpan.FromSeconds(5), cancellationToken);
         if (!reply.Done)
             return Printer.PrintFailure("refused", reply.Message, json, ExitCodes.Refused);

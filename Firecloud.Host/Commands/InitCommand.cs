@@ -99,7 +99,7 @@ internal static class InitCommand
         var members = new List<Member>();
         foreach (var machine in machines)
         {
-            var address = machine.Contains(':', StringComparison.Ordinal) ? machine : $"{machine}:{DefaultPort}";
+            var address = machine.LastIndexOf(':') > machine.LastIndexOf(']') ? machine : $"{machine}:{DefaultPort}";
             if (HostPort.ParseOrGetError(address, out var host, out var port) is { } error)
                 throw new ConfigurationException(error);
             if (!HostPort.IsHost(host))
@@ -146,7 +146,7 @@ internal static class InitCommand
             // Name the directory after the host exactly as the user typed it, so that scripts can predict the name.
             var machineDirectory = Path.Combine(
                 outputDirectory,
-                areHostsUnique ? machines[i].Split(':')[0] : $"{members[i].Host}-{members[i].Port}"
+                areHostsUnique && !machines[i].StartsWith('[') ? machines[i].Split(':')[0] : members[i].ToFileName()
             );
             Directory.CreateDirectory(machineDirectory);
             directories.Add(machineDirectory);

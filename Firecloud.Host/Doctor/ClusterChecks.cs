@@ -226,7 +226,7 @@ internal static class ClusterChecks
                 yield return new Finding(
                     node.Node,
                     $"The node does not receive datagrams directly from {member.Address}.",
-                    $"Allow UDP traffic from {member.Address.Split(':')[0]} to {node.Node} in all firewalls between the two machines."
+                    $"Allow UDP traffic from {member.Address[..member.Address.LastIndexOf(':')]} to {node.Node} in all firewalls between the two machines."
                 );
             }
             if (

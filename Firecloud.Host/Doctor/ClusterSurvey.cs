@@ -45,13 +45,23 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
         var requested = new HashSet<string>(AddressComparer);
         var pending = seeds.Where(requested.Add).Select(node => ProbeAsync(client, node, timeout)).ToList();
         var results = new List<NodeProbeResult>();
+        var ownAddresses = new Dictionary<string, string>(AddressComparer);
         while (pending.Count > 0)
         {
             var next = await Task.WhenAny(pending).WaitAsync(cancellationToken);
             pending.Remove(next);
-            results.Add(await next);
-            if (results[^1].Status is not { } status)
+            var result = await next;
+            if (result.Status is not { } status)
+            {
+                if (!results.Exists(r => AddressComparer.Equals(r.Node, result.Node)))
+                    results.Add(result);
                 continue;
+            }
+            // List the node once and under its own address, even if it was specified by an alias or a forwarded port.
+            ownAddresses[result.Node] = status.Address;
+            requested.Add(status.Address);
+            results.RemoveAll(r => AddressComparer.Equals(r.Node, status.Address));
+            results.Add(result with { Node = status.Address });
             if (isSufficient?.Invoke(status) == true)
                 return new ClusterSurvey(results, status.Members);
             if (requested.Count >= seeds.Count + MaxDiscoveredNodes)
@@ -59,7 +69,7 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
             var discovered = status.Members.Select(m => m.Address).Where(requested.Add);
             pending.AddRange(discovered.Select(node => ProbeAsync(client, node, timeout)));
         }
-        return FromResults(seeds, results);
+        return FromResults([.. seeds.Select(seed => ownAddresses.GetValueOrDefault(seed, seed))], results);
     }
 
     /// <summary>

@@ -5,7 +5,7 @@ using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Storage;
-using Firecloud.Transport;
+using Firecloud.Transport.Common;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 
@@ -43,7 +43,7 @@ internal static class MachineChecks
         var findings = new List<Finding>();
         try
         {
-            var host = await UdpTransport.ResolveAsync(transport.Hostname);
+            var host = (await HostNames.ResolveAsync(transport.Hostname))[0];
             transport.RequireSecretUnlessLoopback(host);
             var (requestedBytes, endpoint) = (transport.ReceiveBufferBytes, new IPEndPoint(host, transport.Port));
             using var socket = new UdpSocket(endpoint, requestedBytes, transport.SendBufferBytes);
@@ -76,6 +76,19 @@ internal static class MachineChecks
         return findings;
     }
 
+    // Returns the address family of the node's socket. If the node's own name does not resolve, the port check reports that.
+    private static async Task<AddressFamily> GetFamilyAsync(NodeSettings settings)
+    {
+        try
+        {
+            return (await HostNames.ResolveAsync(settings.Address.Host))[0].AddressFamily;
+        }
+        catch (SocketException)
+        {
+            return AddressFamily.Unspecified;
+        }
+    }
+
     // Checks the route and the path MTU to every other member. Datagrams are never fragmented, so the handshake fails on a path
     // whose MTU is below the minimum.
     private static async Task<List<Finding>> CheckRoutesAsync(NodeSettings settings, string address)
@@ -85,9 +98,12 @@ internal static class MachineChecks
         {
             try
             {
-                using var socket = new Socket(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp);
+                var remote = (await HostNames.ResolveAsync(member.Host, await GetFamilyAsync(settings)))[0];
+                using var socket = new Socket(remote.AddressFamily, SocketType.Dgram, ProtocolType.Udp);
                 // Connecting a UDP socket only selects a route and sends no packets.
-                await socket.ConnectAsync(member.Host, member.Port);
+                await socket.ConnectAsync(remote, member.Port);
+                if (remote.AddressFamily == AddressFamily.InterNetworkV6)
+                    continue; // Every IPv6 path has an MTU of at least 1,280 bytes, which is sufficient.
                 var mtu = new byte[4];
                 if (!OperatingSystem.IsLinux() || socket.GetRawSocketOption(LevelIp, IpMtu, mtu) != mtu.Length)
                     continue;

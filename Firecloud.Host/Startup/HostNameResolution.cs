@@ -1,5 +1,5 @@
-using System.Net;
 using System.Net.Sockets;
+using Firecloud.Transport.Common;
 using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Host.Startup;
@@ -13,7 +13,7 @@ internal static class HostNameResolution
     private static readonly TimeSpan RetryInterval = TimeSpan.FromSeconds(1);
 
     /// <summary>
-    /// Waits up to 20 s for a host name to resolve to an IPv4 address. This method does not throw on timeout, because the
+    /// Waits up to 20 s for a host name to resolve to an IP address. This method does not throw on timeout, because the
     /// transport reports the error when it binds.
     /// </summary>
     /// <param name="host">The host name or IP address to resolve.</param>
@@ -29,8 +29,8 @@ internal static class HostNameResolution
         {
             try
             {
-                if ((await Dns.GetHostAddressesAsync(host, AddressFamily.InterNetwork, cancellationToken)).Length > 0)
-                    return;
+                await HostNames.ResolveAsync(host).WaitAsync(cancellationToken);
+                return;
             }
             catch (SocketException e)
             {

@@ -37,9 +37,11 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         );
         // Replace the default host ports with free ports, because other tests may be using the defaults.
         var compose = await File.ReadAllTextAsync(Path.Combine(Command.Root, "deploy", "compose.yaml"));
+        var udpPorts = FreePorts.Udp(4);
         for (var i = 0; i < 4; i++)
         {
             compose = compose
+                .Replace($"127.0.0.1:{8808 + i}:", $"127.0.0.1:{udpPorts[i]}:", StringComparison.Ordinal)
                 .Replace($"127.0.0.1:{7379 + i}:", $"127.0.0.1:{_ports[i]}:", StringComparison.Ordinal)
                 .Replace($"127.0.0.1:{9808 + i}:", $"127.0.0.1:{_ports[4 + i]}:", StringComparison.Ordinal);
         }

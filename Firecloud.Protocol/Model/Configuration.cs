@@ -1,7 +1,9 @@
 namespace Firecloud.Protocol.Model;
 
 /// <summary>A member of the replica group, identified by its address.</summary>
-/// <param name="Host">The host name or IP address, which must be spelled identically on every node.</param>
+/// <param name="Host">
+/// The host name or IP address, which must be spelled identically on every node. An IPv6 address is enclosed in brackets.
+/// </param>
 /// <param name="Port">The UDP port, from 1 to 65535.</param>
 public sealed record Member(string Host, int Port)
 {
@@ -16,6 +18,9 @@ public sealed record Member(string Host, int Port)
 
     /// <summary>Returns the address in the format host:port.</summary>
     public override string ToString() => $"{Host}:{Port}";
+
+    /// <summary>Returns the address as host-port, without the brackets and colons of an IPv6 address.</summary>
+    internal string ToFileName() => $"{Host.Trim('[', ']').Replace(':', '_')}-{Port}";
 
     /// <summary>Returns true if both members have the same host and port, regardless of when they joined.</summary>
     internal bool HasSameAddress(Member other) => Host == other.Host && Port == other.Port;

@@ -189,6 +189,11 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.StatusReply);
                 writer.WriteBytes(m.Json);
                 break;
+            case ForwardRequest m:
+                WriteHeader(MessageKind.ForwardRequest);
+                writer.WriteString(m.Member);
+                writer.WriteBytes(m.Request);
+                break;
             case ConfigurationRequest:
                 WriteHeader(MessageKind.ConfigurationRequest);
                 break;
@@ -337,6 +342,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.HeartbeatResponse => NodeCodec.ReadHeartbeatResponse(ref reader),
             MessageKind.StatusRequest => new StatusRequest(),
             MessageKind.StatusReply => new StatusReply(reader.ReadBytes()),
+            MessageKind.ForwardRequest => new ForwardRequest(reader.ReadString(), reader.ReadBytes()),
             MessageKind.ConfigurationRequest => new ConfigurationRequest(),
             MessageKind.ConfigurationReply => NodeCodec.ReadConfiguration(ref reader),
             MessageKind.IncarnationRequest => RecoveryCodec.ReadIncarnationRequest(ref reader),

@@ -174,4 +174,7 @@ internal enum MessageKind : byte
     /// The changes that a node reports to a watcher. See <see cref="Firecloud.Protocol.Messages.WatchResponse"/>.
     /// </summary>
     WatchResponse = 40,
+
+    /// <summary>A request to forward to another member. See <see cref="Firecloud.Protocol.Messages.ForwardRequest"/>.</summary>
+    ForwardRequest = 41,
 }

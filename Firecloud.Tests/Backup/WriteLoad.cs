@@ -56,8 +56,8 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
             _recorder.Return(
                 calls[i],
                 exists
-                    ? Testing.Checker.Response.Read(Encoding.UTF8.GetString(record!.Value), ToHistoryVersion(record.Version))
-                    : Testing.Checker.Response.Read(null, null)
+                    ? TestSupport.Checker.Response.Read(Encoding.UTF8.GetString(record!.Value), ToHistoryVersion(record.Version))
+                    : TestSupport.Checker.Response.Read(null, null)
             );
         }
     }
@@ -73,7 +73,7 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
                 _recorder.Return(
                     put,
                     ToCheckerResult(await client.PutAsync(key, value, cancellationToken: CancellationToken.None), v =>
-                        Testing.Checker.Response.Written(ToHistoryVersion(v))
+                        TestSupport.Checker.Response.Written(ToHistoryVersion(v))
                     )
                 );
             }
@@ -83,7 +83,7 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
                 _recorder.Return(
                     delete,
                     ToCheckerResult(await client.DeleteAsync(key, cancellationToken: CancellationToken.None), _ =>
-                        Testing.Checker.Response.Written()
+                        TestSupport.Checker.Response.Written()
                     )
                 );
             }
@@ -101,15 +101,15 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
         }
     }
 
-    private static Testing.Checker.Response ToCheckerResult<T>(
+    private static TestSupport.Checker.Response ToCheckerResult<T>(
         FirecloudResult<T> clientResult,
-        Func<T, Testing.Checker.Response> convert
+        Func<T, TestSupport.Checker.Response> convert
     ) =>
         clientResult switch
         {
             Done<T> result => convert(result.Value),
-            Refused<T> => Testing.Checker.Response.Refused,
-            _ => Testing.Checker.Response.Unknown,
+            Refused<T> => TestSupport.Checker.Response.Refused,
+            _ => TestSupport.Checker.Response.Unknown,
         };
 
     private static HistoryVersion ToHistoryVersion(RecordVersion version) =>

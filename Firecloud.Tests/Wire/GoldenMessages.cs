@@ -180,6 +180,7 @@ internal static class GoldenMessages
             "011F 0000000000000000 01 0102030405060708 0200000000000000 0300000000000000 0000000000000000 06 00 AC02 02"
         ),
         ("status request", new StatusRequest(), "0108 0000000000000000"),
+        ("forward request", new ForwardRequest("a:1", [1, 8]), "0129 0000000000000000 03613A31 020108"),
         ("status reply", new StatusReply("{}"u8.ToArray()), "0109 0000000000000000 027B7D"),
         ("configuration request", new ConfigurationRequest(), "010A 0000000000000000"),
         (

@@ -40,6 +40,7 @@ internal sealed class RandomMessages(Random random)
             MessageKind.HeartbeatResponse => HeartbeatResponse() with { NewestBatch = NextUInt64(), Incarnation = random.Next() },
             MessageKind.StatusRequest => new StatusRequest(),
             MessageKind.StatusReply => new StatusReply(Bytes(200)),
+            MessageKind.ForwardRequest => new ForwardRequest($"node-{Member()}:8808", Bytes(200)),
             MessageKind.ConfigurationRequest => new ConfigurationRequest(),
             MessageKind.ConfigurationReply => ConfigurationReply(),
             MessageKind.IncarnationRequest => new IncarnationRequest(Member(), NextUInt64()),

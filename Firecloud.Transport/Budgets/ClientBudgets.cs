@@ -13,8 +13,8 @@ namespace Firecloud.Transport.Budgets;
 
 /// <summary>Tracks the resource usage of one client at one IP address.</summary>
 /// <param name="owner">The client, as identified by its secret.</param>
-/// <param name="host">The IPv4 address of the client.</param>
-internal sealed class ClientGroup(KeyOwner owner, uint host)
+/// <param name="host">The IPv4 address or the IPv6 prefix of the client.</param>
+internal sealed class ClientGroup(KeyOwner owner, ulong host)
 {
     /// <summary>
     /// The maximum number of handshakes per second for one client group. The rate is limited because each handshake can run a key
@@ -31,7 +31,7 @@ internal sealed class ClientGroup(KeyOwner owner, uint host)
 
     public KeyOwner Owner => owner;
 
-    public uint Host => host;
+    public ulong Host => host;
 
     /// <summary>
     /// The number of links in this group. The receive thread and the threads that remove links update the field atomically.
@@ -81,14 +81,14 @@ internal sealed class ClientBudgets(long limitBytes)
     /// <summary>The fixed number of bytes charged per association, mainly for its Akka.Remote actors.</summary>
     public const long AssociationBytes = 64 * 1024;
 
-    private readonly ConcurrentDictionary<(KeyOwner Owner, uint Host), ClientGroup> _groups = new();
+    private readonly ConcurrentDictionary<(KeyOwner Owner, ulong Host), ClientGroup> _groups = new();
     private long _bytes;
 
     /// <summary>Gets the total number of bytes that clients have reserved.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
     /// <summary>Gets or creates the object that tracks the resource usage of one client at one IP address.</summary>
-    public ClientGroup GetOrAddGroup(KeyOwner owner, uint host) =>
+    public ClientGroup GetOrAddGroup(KeyOwner owner, ulong host) =>
         _groups.GetOrAdd((owner, host), key => new ClientGroup(key.Owner, key.Host));
 
     /// <summary>

@@ -27,7 +27,7 @@ namespace Firecloud.Transport.Datagrams;
 /// <param name="WindowBytes">
 /// The sender's receive window: the number of stream bytes that it accepts beyond the acknowledged offset.
 /// </param>
-/// <param name="Address">The sender's Akka address, exactly as configured.</param>
+/// <param name="Address">The sender's Akka address. A client behind a NAT sends its translated address.</param>
 internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulong Cookie, long WindowBytes, string Address)
 {
     private const int FixedSize = 42;
@@ -54,7 +54,8 @@ internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulo
     public ulong Session { get; init; }
 
     /// <summary>
-    /// Gets the sender's ephemeral public key. The key is all zeros in a Retry and when no secret is configured.
+    /// Gets the sender's ephemeral public key, which is all zeros if no secret is configured. A Retry has no key, and uses the
+    /// field for the source address of the Hello (see HandshakeDatagrams.CreateRetry).
     /// </summary>
     public Bytes32 Key { get; init; }
 

@@ -24,8 +24,8 @@ internal sealed class HandshakeAttempt : IDisposable
 
     public ulong TokenToVerify { get; }
 
-    /// <summary>Gets the Hello that this node sends in this attempt, without the cookie.</summary>
-    public Hello LocalHello { get; }
+    /// <summary>Gets or sets the Hello that this node sends in this attempt, without the cookie.</summary>
+    public Hello LocalHello { get; set; }
 
     /// <summary>Gets the ephemeral key pair, or null if no secret is configured.</summary>
     public KeyPair? KeyPair { get; }

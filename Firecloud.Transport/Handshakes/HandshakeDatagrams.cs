@@ -4,6 +4,7 @@ using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Routing;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Settings;
+using Firecloud.Transport.Sockets;
 
 namespace Firecloud.Transport.Handshakes;
 
@@ -41,15 +42,27 @@ internal sealed class HandshakeDatagrams(
     /// <summary>Creates the Retry response to an initial Hello.</summary>
     /// <param name="hello">The received Hello.</param>
     /// <param name="cookie">The cookie that the peer must echo in its next Hello.</param>
-    public Hello CreateRetry(in Hello hello, ulong cookie) =>
-        new(bootId, 0, hello.Nonce, cookie, settings.ReceiveWindowBytes, address) { Versions = versions };
+    /// <param name="source">The source address of the Hello, which a peer behind a NAT cannot know itself.</param>
+    public Hello CreateRetry(in Hello hello, ulong cookie, PeerKey source)
+    {
+        Bytes32 field = default;
+        source.Write(field);
+        return new(bootId, 0, hello.Nonce, cookie, settings.ReceiveWindowBytes, address) { Versions = versions, Key = field };
+    }
+
+    /// <summary>Returns the source address at which the sender of a Retry saw the Hello. The port is 0 if it is absent.</summary>
+    public static PeerKey GetObservedSource(in Hello retry)
+    {
+        var field = retry.Key;
+        return PeerKey.Read(field);
+    }
 
     /// <summary>Sends a handshake datagram. A Hello is padded to its fixed size.</summary>
     /// <param name="kind">The datagram kind: Hello, Retry or HelloAck.</param>
     /// <param name="hello">The handshake fields to send.</param>
     /// <param name="secret">The secret that protects the datagram, or null if no secret is configured.</param>
     /// <param name="to">The destination address.</param>
-    /// <param name="key">The destination address, encoded by <see cref="Sockets.PeerKey"/>.</param>
+    /// <param name="key">The destination address.</param>
     /// <param name="paths">The paths over which the datagram is sent.</param>
     /// <param name="replyVia">The ID of the member that relayed the request, or -1 if there is none.</param>
     public void Send(
@@ -57,7 +70,7 @@ internal sealed class HandshakeDatagrams(
         Hello hello,
         SecretKey? secret,
         SocketAddress to,
-        ulong key,
+        PeerKey key,
         PathSelection paths = PathSelection.Primary,
         int replyVia = -1
     )
@@ -78,9 +91,9 @@ internal sealed class HandshakeDatagrams(
     /// <param name="receivedHeader">The header of the received datagram.</param>
     /// <param name="secret">The secret that protects the Reset, or null if no secret is configured.</param>
     /// <param name="to">The destination address.</param>
-    /// <param name="key">The destination address, encoded by <see cref="Sockets.PeerKey"/>.</param>
+    /// <param name="key">The destination address.</param>
     /// <param name="replyVia">The ID of the member that relayed the received datagram, or -1 if there is none.</param>
-    public void SendReset(in DatagramHeader receivedHeader, SecretKey? secret, SocketAddress to, ulong key, int replyVia)
+    public void SendReset(in DatagramHeader receivedHeader, SecretKey? secret, SocketAddress to, PeerKey key, int replyVia)
     {
         Span<byte> reset = stackalloc byte[DatagramHeader.Size + Overhead];
         DatagramHeader

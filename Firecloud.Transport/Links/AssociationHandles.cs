@@ -36,7 +36,8 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
             maxMessageBytes,
             nowUs,
             node.FastPath,
-            CreateGuard()
+            CreateGuard(),
+            peer.CreateTranslation()
         );
         association.Sink = handle;
         _unclaimed.Add(handle);

@@ -2,7 +2,6 @@
 // reads datagrams, dispatches them to their links, runs the inline actors that received messages, and sends the resulting output.
 // Invalid datagrams are counted and dropped.
 using System.Net;
-using System.Net.Sockets;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Sockets;
@@ -49,7 +48,7 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
     private void ReceiveOneByOne()
     {
         var buffer = GC.AllocateUninitializedArray<byte>(65_536, pinned: true);
-        var from = new SocketAddress(AddressFamily.InterNetwork);
+        var from = new SocketAddress(node.LocalEndPoint.AddressFamily);
         while (!socket.IsClosed)
         {
             var length = socket.Receive(buffer, from);
@@ -66,7 +65,7 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
     private void ReceiveBatches()
     {
         var batch = new ReceiveBatch(node.Settings.DatagramsPerCall);
-        var from = new SocketAddress(AddressFamily.InterNetwork);
+        var from = new SocketAddress(node.LocalEndPoint.AddressFamily);
         while (!socket.IsClosed)
         {
             var count = socket.Receive(batch);
@@ -134,11 +133,18 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
     {
         try
         {
-            var error = link.OnData(header, datagram, MonotonicClock.NowUs, PeerKey.From(from), via, out var hasDataToSend);
+            var key = PeerKey.From(from);
+            var error = link.OnData(header, datagram, MonotonicClock.NowUs, key, via, out var hasDataToSend);
             if (hasDataToSend)
                 link.SendPending(); // The send is deferred to the end of this receive loop iteration.
             if (error != DatagramError.None)
                 node.Rejections.Count(error, from, MonotonicClock.NowUs);
+            else if (key != link.Key && node.Network.FindMember(link.Key) < 0)
+            {
+                // A NAT has given the client a new source address, so responses no longer reach it. The Reset makes the client
+                // start a handshake from that address.
+                _handshakeListener.RejectUnknownSession(header, datagram.Length, from, via);
+            }
         }
         catch (Exception e)
         {

@@ -90,7 +90,7 @@ internal sealed class HandshakeListener(UdpNode node)
         return true;
     }
 
-    private void OnReset(in DatagramHeader header, SecretKey? secret, ulong from)
+    private void OnReset(in DatagramHeader header, SecretKey? secret, PeerKey from)
     {
         if (node.Links.FindByToken(header.Token)?.OnReset(header, secret, from, MonotonicClock.NowUs) != true)
             _unknownSessions++;
@@ -109,6 +109,8 @@ internal sealed class HandshakeListener(UdpNode node)
         var key = PeerKey.From(from);
         if (header.Kind == DatagramKind.Hello)
             OnHello(hello, secret, payload.Length, from, key, via);
+        else if (header.Kind == DatagramKind.Retry && node.Discovery.OnRetry(hello, secret, key))
+            return;
         else if (node.Links.FindByKey(key) is { } link)
         {
             if (versionError is not null)
@@ -120,7 +122,7 @@ internal sealed class HandshakeListener(UdpNode node)
         }
     }
 
-    private void OnHello(in Hello hello, SecretKey? secret, int length, SocketAddress from, ulong key, int via)
+    private void OnHello(in Hello hello, SecretKey? secret, int length, SocketAddress from, PeerKey key, int via)
     {
         var nowUs = MonotonicClock.NowUs;
         if (length < Hello.PaddedSize)
@@ -134,18 +136,17 @@ internal sealed class HandshakeListener(UdpNode node)
         // range, so that the peer can log the mismatch.
         if (node.Versions.Negotiate(hello.Versions) is null || !_cookies.IsValid(hello, key, nowUs))
         {
-            var retry = node.Handshakes.CreateRetry(hello, _cookies.Compute(hello, key, nowUs));
+            var retry = node.Handshakes.CreateRetry(hello, _cookies.Compute(hello, key, nowUs), key);
             node.Handshakes.Send(DatagramKind.Retry, retry, secret, from, key, replyVia: via);
             return;
         }
         ClientGroup? group = null;
         if (secret is { IsClientSecret: true })
         {
-            group = node.Clients!.GetOrAddGroup(secret.Owner, (uint)key);
+            group = node.Clients!.GetOrAddGroup(secret.Owner, key.Machine);
             if (!group.TryAcquireHandshake(nowUs) || !node.Clients.CanReserve(group, ClientBudgets.SessionBytes))
                 return;
         }
-        node.Links.GetOrCreate((IPEndPoint)new IPEndPoint(IPAddress.Any, 0).Create(from), group)
-            ?.OnHello(hello, secret, nowUs, via);
+        node.Links.GetOrCreate(key.ToEndPoint(), group)?.OnHello(hello, secret, nowUs, via);
     }
 }

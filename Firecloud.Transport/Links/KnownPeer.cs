@@ -4,7 +4,9 @@ using Akka.Actor;
 using Firecloud.Transport.Common;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sealing;
+using Firecloud.Transport.Sockets;
 
 namespace Firecloud.Transport.Links;
 
@@ -12,14 +14,15 @@ namespace Firecloud.Transport.Links;
 /// Holds the authenticated identity of a link's peer: the handshake fields of both endpoints and the secret of the session.
 /// </summary>
 /// <param name="node">The local node.</param>
-/// <param name="key">The peer's IPv4 address and port, encoded by <see cref="Sockets.PeerKey"/>.</param>
+/// <param name="key">The peer's IP address and port.</param>
 /// <param name="remote">The peer's IP endpoint.</param>
-internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
+internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
 {
     private PeerIdentity? _identity;
     private volatile SecretKey? _agreedSecret;
+    private string? _claimedAddress; // The Akka address that this node claims towards the peer, or null for its own address.
 
-    public ulong Key => key;
+    public PeerKey Key => key;
 
     public IPEndPoint Remote => remote;
 
@@ -84,6 +87,29 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
     /// </summary>
     public static bool MatchesAddress(Address? peer, Address requested) =>
         peer?.WithProtocol(requested.Protocol).Equals(requested) == true;
+
+    /// <summary>
+    /// Records the source address at which the peer sees this node's datagrams. A client behind a NAT claims that address in its
+    /// handshakes, because the peer accepts no other. A member always claims its configured address.
+    /// </summary>
+    public void OnSourceObserved(PeerKey source) =>
+        _claimedAddress =
+            node.Settings.Members.Count > 0 || source.Port == 0 || source == PeerKey.From(node.LocalEndPoint)
+                ? null
+                : $"{node.AkkaAddress.Protocol}://{node.AkkaAddress.System}@{source}";
+
+    /// <summary>Returns a local Hello with the address that this node claims towards the peer.</summary>
+    public Hello WithClaimedAddress(in Hello hello)
+    {
+        var address = _claimedAddress ?? node.AkkaAddress.ToString();
+        return address == hello.Address ? hello : (hello with { Address = address }).WithDigest();
+    }
+
+    /// <summary>Returns the address translation of the current session, or null if this node claimed its own address.</summary>
+    public AddressTranslation? CreateTranslation() =>
+        LocalHello.Address == node.AkkaAddress.ToString()
+            ? null
+            : new AddressTranslation(node.AkkaAddress, Akka.Actor.Address.Parse(LocalHello.Address));
 
     /// <summary>Records the handshake fields and the secret of a newly established session.</summary>
     public void OnSessionEstablished(CandidateSession candidate)

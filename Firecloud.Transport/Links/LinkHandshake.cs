@@ -116,6 +116,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         if (attempt.Cookie == hello.Cookie || !peer.HasSameOwner(secret))
             return;
         (attempt.Cookie, attempt.Secret) = (hello.Cookie, secret);
+        peer.OnSourceObserved(HandshakeDatagrams.GetObservedSource(hello));
+        attempt.LocalHello = peer.WithClaimedAddress(attempt.LocalHello);
         Send(attempt);
     }
 
@@ -215,6 +217,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         {
             NextSendAtUs = nowUs + node.Settings.InitialProbeUs,
         };
+        _attempt.LocalHello = peer.WithClaimedAddress(_attempt.LocalHello);
         Send(_attempt);
     }
 
@@ -267,7 +270,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         if (_attempt is { } attempt)
             return Candidates.Create(hello, attempt.LocalHello, attempt.KeyPair, secret, nowUs);
         using var pair = secret is null ? null : new KeyPair();
-        return Candidates.Create(hello, node.Handshakes.CreateHello(RandomId.Next(), pair), pair, secret, nowUs);
+        var localHello = peer.WithClaimedAddress(node.Handshakes.CreateHello(RandomId.Next(), pair));
+        return Candidates.Create(hello, localHello, pair, secret, nowUs);
     }
 
     // Returns true if the peer may establish a session with this secret. A client must not impersonate a member, and no peer may
@@ -275,7 +279,9 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     private bool IsAuthorized(in Hello hello, SecretKey? secret)
     {
         var address = ActorPath.TryParseAddress(hello.Address, out var parsed) ? parsed : null;
-        var isClaimValid = node.AddressValidator.IsValid(address, peer.Remote, MonotonicClock.NowUs);
+        var isClaimValid =
+            node.AddressValidator.IsValid(address, peer.Remote, MonotonicClock.NowUs)
+            || peer.Remote.Equals(node.Discovery.FindEndPoint($"{address?.Host}:{address?.Port}"));
         if (isClaimValid && secret is not { IsClientSecret: true })
             return true;
         var canReplaceSession = peer.HasSameOwner(secret) || sessions.Current is not { Reachable: true };

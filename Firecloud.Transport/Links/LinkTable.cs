@@ -12,7 +12,7 @@ namespace Firecloud.Transport.Links;
 internal sealed class LinkTable(UdpNode node)
 {
     private readonly ConcurrentDictionary<ulong, PeerLink> _byToken = new();
-    private readonly ConcurrentDictionary<ulong, PeerLink> _byKey = new();
+    private readonly ConcurrentDictionary<PeerKey, PeerLink> _byKey = new();
 
     /// <summary>Gets a snapshot of all links.</summary>
     public ICollection<PeerLink> All => _byKey.Values;
@@ -20,8 +20,8 @@ internal sealed class LinkTable(UdpNode node)
     /// <summary>Returns the link that owns a session token, or null if there is none.</summary>
     public PeerLink? FindByToken(ulong token) => _byToken.TryGetValue(token, out var link) ? link : null;
 
-    /// <summary>Returns the link to an address that is encoded by <see cref="PeerKey"/>, or null if there is none.</summary>
-    public PeerLink? FindByKey(ulong key) => _byKey.TryGetValue(key, out var link) ? link : null;
+    /// <summary>Returns the link to an address, or null if there is none.</summary>
+    public PeerLink? FindByKey(PeerKey key) => _byKey.TryGetValue(key, out var link) ? link : null;
 
     /// <summary>
     /// Returns the link to a peer, and creates the link if necessary. At the max-peers limit, the client with the most links
@@ -52,7 +52,7 @@ internal sealed class LinkTable(UdpNode node)
 
     public void Remove(PeerLink link)
     {
-        if (_byKey.TryRemove(new KeyValuePair<ulong, PeerLink>(link.Key, link)))
+        if (_byKey.TryRemove(new KeyValuePair<PeerKey, PeerLink>(link.Key, link)))
             link.Budget.Group = null;
     }
 

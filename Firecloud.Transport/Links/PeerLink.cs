@@ -1,4 +1,4 @@
-// A link holds all state for one peer, which is identified by an IPv4 address and port, and owns the lock that protects this
+// A link holds all state for one peer, which is identified by an IP address and port, and owns the lock that protects this
 // state.
 //
 // LinkSessions manages the current session, LinkHandshake establishes the next session, and KnownPeer holds the peer's identity.
@@ -44,10 +44,10 @@ internal sealed class PeerLink
 
     /// <summary>Initializes a link without a session.</summary>
     /// <param name="node">The local node.</param>
-    /// <param name="key">The peer's IPv4 address and port, encoded by <see cref="PeerKey"/>.</param>
+    /// <param name="key">The peer's IP address and port.</param>
     /// <param name="remote">The peer's IP endpoint.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
-    public PeerLink(UdpNode node, ulong key, IPEndPoint remote, long nowUs)
+    public PeerLink(UdpNode node, PeerKey key, IPEndPoint remote, long nowUs)
     {
         _node = node;
         _housekeepingAtUs = nowUs + HousekeepingIntervalUs;
@@ -58,7 +58,7 @@ internal sealed class PeerLink
         _sessions = new LinkSessions(node, this, _peer, _handles, Budget, nowUs);
     }
 
-    public ulong Key => _peer.Key;
+    public PeerKey Key => _peer.Key;
 
     /// <summary>Gets the memory budget that is charged if the peer is a client.</summary>
     public LinkBudget Budget { get; }
@@ -83,6 +83,20 @@ internal sealed class PeerLink
         {
             lock (_gate)
                 return _sessions.Current?.LastUsedUs ?? long.MinValue;
+        }
+    }
+
+    /// <summary>Gets the host:port name, boot ID and reachability of the peer, or null if there is no session.</summary>
+    public (string Name, ulong BootId, bool IsReachable)? SessionPeer
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _sessions.Current is { } session && _peer.Address is { } address
+                    ? ($"{address.Host}:{address.Port}", _peer.PeerHello.BootId, session.Reachable)
+                    : null;
+            }
         }
     }
 
@@ -120,7 +134,7 @@ internal sealed class PeerLink
     /// <param name="header">The parsed header of the datagram.</param>
     /// <param name="datagram">The encrypted datagram, which is decrypted in place.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
-    /// <param name="from">The address of the original sender (not of a relay), encoded by <see cref="PeerKey"/>.</param>
+    /// <param name="from">The address of the original sender (not of a relay).</param>
     /// <param name="via">The ID of the member that relayed the datagram, or -1 if the datagram arrived directly.</param>
     /// <param name="hasDataToSend">
     /// True if the caller must call <see cref="SendPending"/> at the end of the receive loop iteration.
@@ -130,7 +144,7 @@ internal sealed class PeerLink
         in DatagramHeader header,
         Span<byte> datagram,
         long nowUs,
-        ulong from,
+        PeerKey from,
         int via,
         out bool hasDataToSend
     )
@@ -214,10 +228,10 @@ internal sealed class PeerLink
     /// </summary>
     /// <param name="header">The header of the Reset datagram.</param>
     /// <param name="secret">The secret that authenticated the Reset.</param>
-    /// <param name="from">The source address of the Reset, encoded by <see cref="PeerKey"/>.</param>
+    /// <param name="from">The source address of the Reset.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>True if the Reset refers to an unacknowledged packet of the current session.</returns>
-    public bool OnReset(in DatagramHeader header, SecretKey? secret, ulong from, long nowUs)
+    public bool OnReset(in DatagramHeader header, SecretKey? secret, PeerKey from, long nowUs)
     {
         lock (_gate)
         {
@@ -320,7 +334,7 @@ internal sealed class PeerLink
         _pump.Request(inline: false);
     }
 
-    /// <summary>Closes the session and removes this link to free capacity for another peer.</summary>
+    /// <summary>Closes the session and removes this link, for example to free capacity for another peer.</summary>
     public void Evict(long nowUs)
     {
         lock (_gate)
@@ -354,7 +368,7 @@ internal sealed class PeerLink
         _node.Links.Remove(this);
     }
 
-    private void RecordArrivalPath(long nowUs, ulong from, int via)
+    private void RecordArrivalPath(long nowUs, PeerKey from, int via)
     {
         var member = _peer.Member;
         if (member < 0)

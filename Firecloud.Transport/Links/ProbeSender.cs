@@ -1,6 +1,7 @@
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Routing;
 using Firecloud.Transport.Sealing;
+using Firecloud.Transport.Sockets;
 
 namespace Firecloud.Transport.Links;
 
@@ -44,7 +45,7 @@ internal sealed class ProbeSender(UdpNode node, MemberTable members)
 
     // Selects the secret that protects a link probe. During a secret rotation, the destination may have only some of the local
     // secrets. Use the secret of the session with the destination, or try each secret in turn if there is no session.
-    private SecretKey? SelectSecret(ulong key, long sequence)
+    private SecretKey? SelectSecret(PeerKey key, long sequence)
     {
         if (node.Settings.Ring is not { } ring)
             return null;

@@ -73,7 +73,7 @@ internal sealed class TextDatagrams(UdpSettings settings, DatagramSender sender,
         public Reply(DatagramSender sender, SocketAddress from, int requestBytes)
         {
             _sender = sender;
-            From = (IPEndPoint)new IPEndPoint(IPAddress.Any, 0).Create(from);
+            From = PeerKey.From(from).ToEndPoint();
             MaxBytes = GetMaxResponseBytes(From.Address, requestBytes);
             _to = From.Serialize(); // Copy the address because the receive thread reuses its SocketAddress instance.
         }

@@ -48,7 +48,8 @@ internal sealed class UdpNode
             settings.ReceiveBufferBytes,
             settings.SendBufferBytes
         );
-        LocalAddress = new Address(TransportConstants.Scheme, system.Name, settings.Hostname, _socket.Local.Port);
+        LocalEndPoint = _socket.Local;
+        LocalAddress = new Address(TransportConstants.Scheme, system.Name, settings.Hostname, LocalEndPoint.Port);
         Rejections = new RejectionTracker(log, settings.Ring is not null);
         Clients = settings.Ring is null ? null : new ClientBudgets(settings.ClientBufferBytes);
         Peers = PeerDirectory.For(system);
@@ -57,6 +58,7 @@ internal sealed class UdpNode
             FastPath.Enable(log);
         Events = new PeerEventPublisher(system, log, settings);
         Links = new LinkTable(this);
+        Discovery = new PeerDiscovery(this);
         _faults = new LinkFaults(settings.FaultSeed);
         var sender = new DatagramSender(_socket, _faults, Alarm, settings.DatagramsPerCall);
         TextDatagrams = new TextDatagrams(settings, sender, Rejections, log);
@@ -93,6 +95,9 @@ internal sealed class UdpNode
 
     public Address LocalAddress { get; }
 
+    /// <summary>Gets the IP address and port to which the socket is bound.</summary>
+    public IPEndPoint LocalEndPoint { get; }
+
     /// <summary>Gets the local address with the "akka." scheme prefix, as it appears in actor paths.</summary>
     public Address AkkaAddress => LocalAddress.WithProtocol("akka." + TransportConstants.Scheme);
 
@@ -102,6 +107,8 @@ internal sealed class UdpNode
     public Alarm Alarm { get; } = new();
 
     public LinkTable Links { get; }
+
+    public PeerDiscovery Discovery { get; }
 
     public RoutedNetwork Network { get; }
 
@@ -145,7 +152,7 @@ internal sealed class UdpNode
     public void SetMembers(IReadOnlyList<string> names)
     {
         Settings.Members = names;
-        var members = MemberTable.TryCreate(names, $"{LocalAddress.Host}:{LocalAddress.Port}");
+        var members = MemberTable.TryCreate(names, $"{LocalAddress.Host}:{LocalAddress.Port}", LocalEndPoint.AddressFamily);
         _addressValidator = new AddressClaimValidator(Settings, members);
         if (members is null)
         {

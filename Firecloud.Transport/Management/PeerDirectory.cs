@@ -39,6 +39,12 @@ internal sealed class PeerDirectory
     /// </summary>
     public static PeerDirectory For(ActorSystem system) => Instances.GetValue(system, _ => new PeerDirectory());
 
+    /// <summary>
+    /// Gets or sets whether a peer was discovered at an address other than its own. The addresses that such a peer reports may
+    /// belong to another network, and may then lead to unrelated nodes in this network.
+    /// </summary>
+    public bool HasForwardedPeers { get; set; }
+
     public PeerIdentity? Find(Address address) => _peers.GetValueOrDefault(address);
 
     /// <summary>Returns true if the latest reachability event for an address was <see cref="PeerReachable"/>.</summary>

@@ -7,7 +7,8 @@ namespace Firecloud.Transport.Remoting;
 /// Delivers the frames received on one association directly to their actors. The caller must hold the link lock.
 /// </summary>
 /// <param name="fastPath">The fast path of the local actor system.</param>
-internal sealed class FrameDelivery(FrameFastPath fastPath)
+/// <param name="translation">The translation of the local address, or null if none is needed.</param>
+internal sealed class FrameDelivery(FrameFastPath fastPath, AddressTranslation? translation)
 {
     private const int CacheSize = 4; // The cache only needs to hold a few actors, such as a node's replica and coordinator.
 
@@ -31,7 +32,7 @@ internal sealed class FrameDelivery(FrameFastPath fastPath)
         }
         if (!TryFind(_receivers, envelope.To, out var receiver))
         {
-            if (fastPath.Find(envelope.To) is not { } registered)
+            if (fastPath.Find(translation is null ? envelope.To : translation.ToLocalPath(envelope.To)) is not { } registered)
                 return false;
             receiver = AddToCache(_receivers, envelope.To, registered);
         }

@@ -31,7 +31,7 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
         _isEnabled
         && fastPath.FindHandle(actor.Path.Address) is { CanUseFastPath: true } handle
         && (_backlog is not { } backlog || backlog == handle.Backlog)
-        && handle.TryWrite(FrameEnvelope.Write(_path, sender is null ? [] : GetSenderPath(sender), frame));
+        && handle.TryWrite(FrameEnvelope.Write(_path, sender is null ? [] : GetSenderPath(sender, handle.Translation), frame));
 
     /// <inheritdoc/>
     protected override void TellInternal(object message, IActorRef? sender)
@@ -50,13 +50,16 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
         _backlog = backlog;
     }
 
-    private byte[] GetSenderPath(IActorRef sender)
+    private byte[] GetSenderPath(IActorRef sender, AddressTranslation? translation)
     {
         var cached = Volatile.Read(ref _sender);
-        if (!ReferenceEquals(cached?.Actor, sender))
-            Volatile.Write(ref _sender, cached = new CachedSender(sender, fastPath.GetPath(sender)));
-        return cached!.Path;
+        if (cached is not null && ReferenceEquals(cached.Actor, sender) && cached.Translation == translation)
+            return cached.Path;
+        var path = fastPath.GetPath(sender);
+        path = translation?.ToExternalPath(path) ?? path;
+        Volatile.Write(ref _sender, new CachedSender(sender, translation, path));
+        return path;
     }
 
-    private sealed record CachedSender(IActorRef Actor, byte[] Path);
+    private sealed record CachedSender(IActorRef Actor, AddressTranslation? Translation, byte[] Path);
 }

@@ -36,11 +36,12 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         int maxMessageBytes,
         long nowUs,
         FrameFastPath fastPath,
-        MessageGuard? guard = null
+        MessageGuard? guard = null,
+        AddressTranslation? translation = null
     )
         : base(local, remote)
     {
-        (_fastPath, _frames) = (fastPath, new FrameDelivery(fastPath));
+        (_fastPath, _frames, Translation) = (fastPath, new FrameDelivery(fastPath, translation), translation);
         (_owner, _association, _maxMessageBytes, OpenedAtUs, _guard) = (owner, association, maxMessageBytes, nowUs, guard);
         // The continuation runs synchronously on an Akka actor's thread, so it must be short. It only sets the listener and
         // delivers the buffered events.
@@ -58,17 +59,21 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// <summary>Gets the frames for this association that are queued inside Akka.Remote.</summary>
     public AkkaBacklog Backlog { get; } = new();
 
+    /// <summary>Gets the translation of the local address, or null if the peer knows this system by its own address.</summary>
+    public AddressTranslation? Translation { get; }
+
     public bool IsClaimed => ReadHandlerSource.Task.IsCompleted;
 
     /// <inheritdoc/>
     public override bool Write(ByteString payload)
     {
+        var message = Translation?.TranslateOutgoing(payload.Memory) ?? payload.Memory;
         // Akka enforces the size limit itself, so an oversized payload indicates a bug in a higher layer. Drop and count the
         // payload instead of rejecting it, because Akka would retry a rejected write forever.
-        if (payload.Length > _maxMessageBytes)
+        if (message.Length > _maxMessageBytes)
             return _owner.CountDropped();
         // If the write is rejected, Akka retries it later.
-        _isAkkaBackpressured = !_owner.Write(_association, payload.Memory, isFrame: false);
+        _isAkkaBackpressured = !_owner.Write(_association, message, isFrame: false);
         if (_isAkkaBackpressured)
             return false;
         Backlog.OnWritten(payload.Span);
@@ -127,7 +132,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         }
         if (isFrame && _frames.TryDeliver(message, envelope))
             return;
-        var payload = new InboundPayload(UnsafeByteOperations.UnsafeWrap(message));
+        var payload = new InboundPayload(UnsafeByteOperations.UnsafeWrap(Translation?.TranslateIncoming(message) ?? message));
         lock (_gate)
         {
             if (_isClosed)

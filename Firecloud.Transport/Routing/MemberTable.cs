@@ -16,14 +16,15 @@ internal sealed class MemberTable
 {
     private const int MemberIdBits = 5;
 
-    private sealed record ResolvedAddress(IPEndPoint EndPoint, SocketAddress Target, ulong Key);
+    private sealed record ResolvedAddress(IPEndPoint EndPoint, SocketAddress Target, PeerKey Key);
 
     private readonly ResolvedAddress?[] _addresses;
     private readonly int _listHash;
+    private readonly AddressFamily _family;
 
-    private MemberTable(IReadOnlyList<string> names, int self)
+    private MemberTable(IReadOnlyList<string> names, int self, AddressFamily family)
     {
-        (Names, Self) = (names, self);
+        (Names, Self, _family) = (names, self, family);
         _addresses = new ResolvedAddress?[names.Count];
         var hash = 0UL;
         foreach (var name in names)
@@ -45,13 +46,18 @@ internal sealed class MemberTable
     /// <summary>Creates the member table if the list contains this node.</summary>
     /// <param name="names">The lowercase "host:port" names of the members, in the same order on every member.</param>
     /// <param name="self">The "host:port" name of this node.</param>
+    /// <param name="family">The address family of this node's socket, in which host names are resolved.</param>
     /// <returns>The member table, or null if this node is not a member.</returns>
-    public static MemberTable? TryCreate(IReadOnlyList<string> names, string self)
+    public static MemberTable? TryCreate(
+        IReadOnlyList<string> names,
+        string self,
+        AddressFamily family = AddressFamily.InterNetwork
+    )
     {
         for (var i = 0; i < names.Count; i++)
         {
             if (names[i] == self)
-                return new MemberTable(names, i);
+                return new MemberTable(names, i, family);
         }
         return null;
     }
@@ -68,9 +74,9 @@ internal sealed class MemberTable
         return id >> MemberIdBits == _listHash && memberId < Count ? memberId : -1;
     }
 
-    /// <summary>Returns the ID of the member at an address that is encoded by <see cref="PeerKey"/>.</summary>
+    /// <summary>Returns the ID of the member at an address.</summary>
     /// <returns>The member ID, or -1 if no member has that address.</returns>
-    public int FindByKey(ulong key)
+    public int FindByKey(PeerKey key)
     {
         for (var i = 0; i < _addresses.Length; i++)
         {
@@ -82,10 +88,10 @@ internal sealed class MemberTable
 
     /// <summary>Gets the resolved address of a member.</summary>
     /// <returns>False if the member's host name has not been resolved yet.</returns>
-    public bool TryGetAddress(int memberId, out IPEndPoint endPoint, out SocketAddress target, out ulong key)
+    public bool TryGetAddress(int memberId, out IPEndPoint endPoint, out SocketAddress target, out PeerKey key)
     {
         var resolved = Volatile.Read(ref _addresses[memberId]);
-        (endPoint, target, key) = resolved is null ? (null!, null!, 0) : (resolved.EndPoint, resolved.Target, resolved.Key);
+        (endPoint, target, key) = resolved is null ? (null!, null!, default) : (resolved.EndPoint, resolved.Target, resolved.Key);
         return resolved is not null;
     }
 
@@ -108,17 +114,9 @@ internal sealed class MemberTable
             if ((skipMask >> i & 1) != 0 || Names[i].Length == 0)
                 continue;
             _ = HostPort.ParseOrGetError(Names[i], out var host, out _);
-            if (IPAddress.TryParse(host, out var literal))
-            {
-                if (literal.AddressFamily == AddressFamily.InterNetwork)
-                    SetAddress(i, literal);
-                continue;
-            }
             try
             {
-                var found = await Dns.GetHostAddressesAsync(host, AddressFamily.InterNetwork).ConfigureAwait(false);
-                if (found.Length > 0)
-                    SetAddress(i, found[0]);
+                SetAddress(i, (await HostNames.ResolveAsync(host, _family).ConfigureAwait(false))[0]);
             }
             catch (SocketException)
             {

@@ -62,10 +62,10 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     public DatagramSender Sender => sender;
 
     /// <summary>
-    /// Returns the ID of the member at an address that is encoded by <see cref="PeerKey"/>. Returns -1 if the peer or this node
+    /// Returns the ID of the member at an address. Returns -1 if the peer or this node
     /// is not a member.
     /// </summary>
-    public int FindMember(ulong key) => _overlay?.Members.FindByKey(key) ?? -1;
+    public int FindMember(PeerKey key) => _overlay?.Members.FindByKey(key) ?? -1;
 
     /// <summary>Returns the origin and destination IDs for the header of a datagram to a peer.</summary>
     /// <param name="member">The member ID of the peer, or -1 for a non-member.</param>
@@ -86,13 +86,13 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     /// <summary>Sends a datagram over the current route if the peer is a member, and directly otherwise.</summary>
     /// <param name="datagram">The encrypted or checksummed datagram. This method writes the route into its header.</param>
     /// <param name="to">The peer's address.</param>
-    /// <param name="key">The peer's IPv4 address and port, encoded by <see cref="PeerKey"/>.</param>
+    /// <param name="key">The peer's IP address and port.</param>
     /// <param name="selection">The paths to use if the peer is a member.</param>
     /// <param name="replyVia">The member ID of an additional relay to use, or -1 for none.</param>
     public void Send(
         Span<byte> datagram,
         SocketAddress to,
-        ulong key,
+        PeerKey key,
         PathSelection selection = PathSelection.Primary,
         int replyVia = -1
     )
@@ -172,7 +172,7 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     }
 
     /// <summary>Adds route information to the statistics of a peer if the peer is a member.</summary>
-    public PeerStatistics WithRoute(PeerStatistics peer, ulong key)
+    public PeerStatistics WithRoute(PeerStatistics peer, PeerKey key)
     {
         var overlay = _overlay;
         var member = overlay?.Members.FindByKey(key) ?? -1;

@@ -3,6 +3,7 @@
 using System.Net;
 using Akka.Event;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Sealing;
@@ -38,7 +39,7 @@ internal sealed class RejectionTracker(ILoggingAdapter log, bool hasSecret)
         _nextWarningAtUs[(int)error] = nowUs + WarningIntervalUs;
         log.Warning(
             "F109 Dropped UDP datagrams from {Source}: {Reason} ({Count} such datagrams so far)",
-            new IPEndPoint(0, 0).Create(from),
+            PeerKey.From(from),
             description,
             _counts[(int)error]
         );
@@ -69,7 +70,7 @@ internal sealed class RejectionTracker(ILoggingAdapter log, bool hasSecret)
         if (_nextVersionWarningAtUs > nowUs)
             return;
         _nextVersionWarningAtUs = nowUs + WarningIntervalUs;
-        log.Warning("F111 Cannot establish a session with {Peer}: {Reason}", new IPEndPoint(0, 0).Create(from), reason);
+        log.Warning("F111 Cannot establish a session with {Peer}: {Reason}", PeerKey.From(from), reason);
     }
 
     private string? Describe(DatagramError error) =>

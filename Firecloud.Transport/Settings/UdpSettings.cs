@@ -30,9 +30,9 @@ internal sealed class UdpSettings
     {
         SettingTypes.Check(config, Defaults, Section);
         _config = config;
-        Hostname = ReadString("hostname");
+        Hostname = HostPort.Normalize(ReadString("hostname"));
         if (Hostname.Length is 0 or > 253)
-            throw InvalidSetting("hostname", Hostname, "must be an IPv4 address or a host name");
+            throw InvalidSetting("hostname", Hostname, "must be an IP address or a host name");
         Port = (int)ReadInteger("port", 0, 65_535);
         MaximumFrameBytes = (int)ReadByteSize("maximum-frame-size", 32 * 1024, 64 << 20);
         MaxDatagramBytes = (int)ReadByteSize("max-datagram", 1_200, DatagramHeader.MaxDatagramSize);

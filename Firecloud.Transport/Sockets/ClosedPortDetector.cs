@@ -21,9 +21,9 @@ internal static class ClosedPortDetector
     {
         try
         {
-            using var socket = new Socket(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp);
+            using var socket = new Socket(peer.Family, SocketType.Dgram, ProtocolType.Udp);
             using var timeout = new CancellationTokenSource(ResponseTimeout);
-            socket.Connect(new IPEndPoint(IPAddress.Any, 0).Create(peer));
+            socket.Connect(PeerKey.From(peer).ToEndPoint());
             await socket.SendAsync(ReadOnlyMemory<byte>.Empty);
             await socket.ReceiveAsync(new byte[1], timeout.Token);
             return false;

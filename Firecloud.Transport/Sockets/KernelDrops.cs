@@ -3,12 +3,13 @@
 // local_address, rem_address, st, tx_queue:rx_queue, tr:tm->when, retrnsmt, uid, timeout, inode, ref, pointer and drops.
 using System.Globalization;
 using System.Net;
+using System.Net.Sockets;
 
 namespace Firecloud.Transport.Sockets;
 
 /// <param name="local">The local address of the socket.</param>
-/// <param name="file">The path of the kernel's UDP socket table. Tests pass a different file.</param>
-internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp")
+/// <param name="file">The path of the kernel's UDP socket table. Tests pass a file instead of null.</param>
+internal sealed class KernelDrops(IPEndPoint local, string? file = null)
 {
     /// <summary>
     /// The interval between reads of the socket table, in microseconds. A read takes about 10 microseconds, plus 1 microsecond
@@ -19,6 +20,8 @@ internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp
     private const int LocalAddressColumn = 1;
     private const int DropsColumn = 12;
 
+    private readonly string _file =
+        file ?? (local.AddressFamily == AddressFamily.InterNetworkV6 ? "/proc/net/udp6" : "/proc/net/udp");
     private readonly string _local = FormatEndPoint(local);
     private long _nextPollAtUs;
     private long _reported;
@@ -30,7 +33,7 @@ internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp
     {
         try
         {
-            foreach (var line in File.ReadLines(file))
+            foreach (var line in File.ReadLines(_file))
             {
                 if (line.Contains(_local, StringComparison.Ordinal) && Parse(line, _local) is { } drops)
                     return drops;
@@ -69,11 +72,9 @@ internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp
         return long.TryParse(columns[DropsColumn], NumberStyles.None, CultureInfo.InvariantCulture, out var drops) ? drops : null;
     }
 
-    // Formats an endpoint as /proc/net/udp does: the address as a hexadecimal number in host byte order, followed by the
-    // hexadecimal port.
+    // Formats an endpoint as /proc/net/udp does: each 32-bit word of the address as a hexadecimal number in host byte order,
+    // followed by the hexadecimal port.
     private static string FormatEndPoint(IPEndPoint endPoint) =>
-        string.Create(
-            CultureInfo.InvariantCulture,
-            $"{BitConverter.ToUInt32(endPoint.Address.MapToIPv4().GetAddressBytes()):X8}:{endPoint.Port:X4}"
-        );
+        string.Concat(endPoint.Address.GetAddressBytes().Chunk(4).Select(word => $"{BitConverter.ToUInt32(word):X8}"))
+        + $":{endPoint.Port:X4}";
 }

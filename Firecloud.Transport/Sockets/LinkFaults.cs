@@ -10,7 +10,7 @@ internal sealed class LinkFaults(int seed)
     private readonly record struct DelayedDatagram(byte[] Bytes, SocketAddress To);
 
     private readonly Lock _gate = new();
-    private readonly Dictionary<ulong, LinkFault> _faults = [];
+    private readonly Dictionary<PeerKey, LinkFault> _faults = [];
     private readonly PriorityQueue<DelayedDatagram, long> _delayed = new();
     private Random _random = new(seed);
     private volatile bool _isActive;
@@ -31,7 +31,7 @@ internal sealed class LinkFaults(int seed)
         }
     }
 
-    public void Set(ulong peer, LinkFault? fault)
+    public void Set(PeerKey peer, LinkFault? fault)
     {
         lock (_gate)
         {
@@ -46,19 +46,19 @@ internal sealed class LinkFaults(int seed)
     }
 
     /// <summary>Returns true if a datagram received from a peer should be dropped.</summary>
-    public bool ShouldDropIncoming(ulong peer)
+    public bool ShouldDropIncoming(PeerKey peer)
     {
         lock (_gate)
             return _faults.TryGetValue(peer, out var fault) && ShouldInject(fault.DropIn);
     }
 
     /// <summary>Applies the configured faults to an outgoing datagram.</summary>
-    /// <param name="peer">The recipient's IPv4 address and port, encoded by <see cref="PeerKey"/>.</param>
+    /// <param name="peer">The recipient's IP address and port.</param>
     /// <param name="datagram">The datagram, which is copied if it is delayed.</param>
     /// <param name="to">The destination address.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>The number of copies to send immediately.</returns>
-    public int ApplyToOutgoing(ulong peer, ReadOnlySpan<byte> datagram, SocketAddress to, long nowUs)
+    public int ApplyToOutgoing(PeerKey peer, ReadOnlySpan<byte> datagram, SocketAddress to, long nowUs)
     {
         lock (_gate)
         {

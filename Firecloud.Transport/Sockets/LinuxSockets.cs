@@ -61,7 +61,7 @@ internal static class LinuxSockets
 /// </summary>
 internal sealed class DatagramTable
 {
-    private const int AddressSize = 16; // The size of struct sockaddr_in.
+    private const int AddressSize = 28; // The size of struct sockaddr_in6, which is larger than sockaddr_in.
 
     // The 64-byte layout of struct mmsghdr: a struct msghdr followed by the message length.
     [StructLayout(LayoutKind.Explicit, Size = 64)]
@@ -132,13 +132,16 @@ internal sealed class DatagramTable
     }
 
     /// <summary>Sets the destination address of a datagram.</summary>
-    public void SetDestination(int index, SocketAddress to) =>
-        to.Buffer.Span[..AddressSize].CopyTo(_addresses.AsSpan(index * AddressSize));
+    public void SetDestination(int index, SocketAddress to)
+    {
+        to.Buffer.Span[..to.Size].CopyTo(_addresses.AsSpan(index * AddressSize, AddressSize));
+        _messages[index].AddressLength = (uint)to.Size;
+    }
 
     /// <summary>Copies the source address of a received datagram.</summary>
     public void CopySource(int index, SocketAddress from)
     {
-        _addresses.AsSpan(index * AddressSize, AddressSize).CopyTo(from.Buffer.Span);
+        _addresses.AsSpan(index * AddressSize, from.Size).CopyTo(from.Buffer.Span);
         _messages[index].AddressLength = AddressSize;
     }
 

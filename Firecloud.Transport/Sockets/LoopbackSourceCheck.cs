@@ -1,4 +1,5 @@
 using System.Net;
+using System.Net.Sockets;
 
 namespace Firecloud.Transport.Sockets;
 
@@ -20,10 +21,13 @@ internal sealed class LoopbackSourceCheck(string interfacesDirectory = "/proc/sy
     /// <summary>
     /// Returns true if a datagram is certain to have come from this machine. Only the receive thread calls this method.
     /// </summary>
-    /// <param name="from">The IPv4 source address of the datagram.</param>
+    /// <param name="from">The source address of the datagram.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     public bool IsLocal(SocketAddress from, long nowUs)
     {
+        // IPv6 has no equivalent of route_localnet, so a datagram from ::1 never comes from a network.
+        if (from.Family == AddressFamily.InterNetworkV6)
+            return PeerKey.From(from) is { High: 0, Low: 1 };
         if (from[4] != 127)
             return false;
         if (nowUs < _nextCheckAtUs)

@@ -14,11 +14,13 @@ internal sealed class UdpSocket : IDisposable
 
     private const int LevelIp = 0; // IPPROTO_IP
     private const int MtuDiscover = 10; // IP_MTU_DISCOVER
+    private const int LevelIpv6 = 41; // IPPROTO_IPV6
+    private const int Ipv6MtuDiscover = 23; // IPV6_MTU_DISCOVER
 
     // IP_PMTUDISC_PROBE sets the Don't Fragment bit and ignores the kernel's path MTU estimate.
     private const int ProbeOnly = 3;
 
-    private readonly Socket _socket = new(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp);
+    private readonly Socket _socket;
     private volatile bool _closed;
     private long _sendErrors;
     private long _sendCalls;
@@ -31,6 +33,7 @@ internal sealed class UdpSocket : IDisposable
     /// <exception cref="SocketException">The port is in use, or the address does not belong to this machine.</exception>
     public UdpSocket(IPEndPoint local, int receiveBufferBytes, int sendBufferBytes)
     {
+        _socket = new Socket(local.AddressFamily, SocketType.Dgram, ProtocolType.Udp);
         try
         {
             SetBufferSize(ReceiveBufferForce, SocketOptionName.ReceiveBuffer, receiveBufferBytes);
@@ -210,13 +213,15 @@ internal sealed class UdpSocket : IDisposable
     {
         try
         {
+            var isIpv6 = _socket.AddressFamily == AddressFamily.InterNetworkV6;
+            var (level, option) = isIpv6 ? (LevelIpv6, Ipv6MtuDiscover) : (LevelIp, MtuDiscover);
             if (OperatingSystem.IsLinux())
-                _socket.SetRawSocketOption(LevelIp, MtuDiscover, BitConverter.GetBytes(ProbeOnly));
+                _socket.SetRawSocketOption(level, option, BitConverter.GetBytes(ProbeOnly));
             else
                 _socket.DontFragment = true;
             return true;
         }
-        catch (Exception e) when (e is SocketException or PlatformNotSupportedException)
+        catch (Exception e) when (e is SocketException or NotSupportedException)
         {
             return false;
         }

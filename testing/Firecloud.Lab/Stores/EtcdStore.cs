@@ -52,7 +52,7 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
             while (true)
             {
                 var result = await client.RunAsync(
-                    Testing.Checker.Operation.Put(0, $"ready{member}", "1"),
+                    TestSupport.Checker.Operation.Put(0, $"ready{member}", "1"),
                     TimeSpan.FromSeconds(2)
                 );
                 if (result.Error is null)

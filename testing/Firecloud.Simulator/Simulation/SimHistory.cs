@@ -152,7 +152,7 @@ internal static class SimHistory
             return Response.Refused;
         if (result.Kind == ResultKind.Unknown)
             return Response.Unknown;
-        var baseResult = new Response { Outcome = Testing.Checker.Outcome.Done, Version = ConvertVersion(result.Version) };
+        var baseResult = new Response { Outcome = TestSupport.Checker.Outcome.Done, Version = ConvertVersion(result.Version) };
         var resultWithValue = baseResult with { Value = Decode(result.Value), ValueKnown = result.ValueKnown };
         var applied = result.Outcome == Outcome.Applied;
         switch (operation.Kind)

@@ -1,0 +1,81 @@
+// A seed address may be an alias or a forwarded port, so the transport first discovers the node's own address. The client names
+// every node by that address, and the transport sends the datagrams to the seed address.
+//
+// Behind forwarded ports, the other members' addresses belong to another network. In the client's network, such an address may
+// be unreachable or may even lead to a node of another cluster. The client then uses a member only after the member has reported
+// the same cluster ID as a seed.
+using Akka.Actor;
+using Firecloud.Protocol.Model;
+using Firecloud.Transport;
+using Firecloud.Transport.Management;
+
+namespace Firecloud.Client;
+
+/// <summary>The result of a discovery, which <see cref="SeedNodes"/> sends to the client's actor.</summary>
+/// <param name="Seed">The index of the seed.</param>
+/// <param name="Node">The own address of the node that responded, or null if no node responded.</param>
+internal sealed record SeedDiscovered(int Seed, Member? Node);
+
+/// <summary>
+/// Tracks which nodes respond at the addresses that the application specified, and which nodes belong to their cluster. Only the
+/// client's actor uses this class.
+/// </summary>
+/// <param name="system">The actor system of the client.</param>
+/// <param name="seeds">The addresses that the application specified.</param>
+internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds)
+{
+    private readonly PeerDirectory _peers = PeerDirectory.For(system);
+    private readonly Member?[] _nodes = new Member?[seeds.Count];
+    private readonly bool[] _isDiscovering = new bool[seeds.Count];
+    private readonly HashSet<(string? Host, int? Port)> _verified = [];
+    private ulong _clusterId;
+
+    /// <summary>Starts a discovery for each seed whose node is unknown or unreachable.</summary>
+    /// <param name="isReachable">A function that returns true if a node currently responds to the client.</param>
+    /// <param name="receiver">The actor that receives a <see cref="SeedDiscovered"/> message for each discovery.</param>
+    public void Discover(Func<Member, bool> isReachable, IActorRef receiver)
+    {
+        for (var i = 0; i < seeds.Count; i++)
+        {
+            if (_isDiscovering[i] || (_nodes[i] is { } node && isReachable(node)))
+                continue;
+            _isDiscovering[i] = true;
+            var seed = i;
+            _ = DiscoverAsync(system, seeds[i])
+                .PipeTo(receiver, success: n => new SeedDiscovered(seed, n), failure: _ => new SeedDiscovered(seed, null));
+        }
+    }
+
+    /// <summary>Returns the own address of the node that responds at an address, or null if no node responds.</summary>
+    public static async Task<Member?> DiscoverAsync(ActorSystem system, Member address) =>
+        await UdpTransport.DiscoverAsync(system, address.Host, address.Port).ConfigureAwait(false) is { } name
+            ? ClientSystem.ParseAddresses([name])[0]
+            : null;
+
+    public void OnDiscovered(SeedDiscovered result)
+    {
+        _isDiscovering[result.Seed] = false;
+        _nodes[result.Seed] = result.Node ?? _nodes[result.Seed];
+    }
+
+    /// <summary>Returns true if a node has responded at one of the seed addresses.</summary>
+    public bool Contains(Address node) => _nodes.OfType<Member>().Any(seed => seed.Host == node.Host && seed.Port == node.Port);
+
+    /// <summary>Records the cluster ID that a node reported, and returns true if the client may use the node.</summary>
+    public bool Verify(Address node, ulong clusterId)
+    {
+        if (Contains(node) && clusterId != 0)
+            _clusterId = clusterId;
+        if (clusterId != 0 && clusterId == _clusterId)
+            _verified.Add((node.Host, node.Port));
+        else
+            _verified.Remove((node.Host, node.Port));
+        return MayUse(node);
+    }
+
+    /// <summary>Returns false if a member's address may lead to a node of another cluster.</summary>
+    public bool MayUse(Address node) => !_peers.HasForwardedPeers || Contains(node) || _verified.Contains((node.Host, node.Port));
+
+    /// <summary>Returns the seed addresses as a comma-separated list.</summary>
+    public override string ToString() => string.Join(", ", seeds);
+}

@@ -1,0 +1,243 @@
+// Tests clients whose addresses for the nodes differ from the nodes' own addresses, and clusters on IPv6.
+//
+// The forwarders listen on 127.0.0.1 and the nodes on ::1. A client of a forwarder has an IPv4 socket, so it cannot reach the
+// members' own addresses.
+using System.Net;
+using System.Net.Sockets;
+using System.Text;
+using Akka.Actor;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Host.Doctor;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Transport;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Firecloud.Transport;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Management;
+using Xunit;
+
+namespace Firecloud.Tests.Client;
+
+public sealed class NetworkTests
+{
+    private const string Ipv6 = "[::1]";
+    private const string SecretSettings = $$"""
+        firecloud.cluster = off
+        akka.remote.firecloud-udp { secrets = ["{{TestSecrets.Members}}"], client-secrets = ["{{TestSecrets.Old}}"] }
+        """;
+
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(30);
+    private static readonly FirecloudClientOptions Options = new()
+    {
+        ConnectTimeout = Timeout,
+        OperationTimeout = Timeout,
+        QuorumGrace = Timeout,
+    };
+
+    [Fact]
+    public async Task Client_behind_port_forwarders_keeps_working_when_a_node_is_killed()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], SecretSettings, host: Ipv6);
+        using UdpForwarder a = Forward(cluster, 0), b = Forward(cluster, 1), c = Forward(cluster, 2);
+        string[] seeds = [a.Endpoint, b.Endpoint, c.Endpoint];
+        await using var client = await FirecloudClient.ConnectAsync(seeds, Options with { Secret = TestSecrets.Old });
+        await UdpSystem.Until(() => client.Nodes.Contacts.Count == 3, "the client has discovered all three nodes");
+        await AssertFeaturesWorkAsync(client, "before/");
+        await AssertSurveyIsHealthyAsync(client, seeds, cluster);
+
+        await cluster.CrashAsync(0);
+        await AssertFeaturesWorkAsync(client, "after/");
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Client_uses_the_whole_cluster_when_it_reaches_only_one_forwarded_non_master_node(bool hasOwnSystem)
+    {
+        await using var cluster = await InProcessCluster.StartAsync(settings: SecretSettings, host: Ipv6);
+        using var forwarder = Forward(cluster, 2);
+        var options = Options with { Secret = TestSecrets.Members, FastPath = hasOwnSystem };
+        await using var application = new ApplicationSystem(options);
+        await using var client = hasOwnSystem
+            ? FirecloudClient.Create([forwarder.Endpoint], options)
+            : FirecloudClient.For(application.System, options, forwarder.Endpoint);
+        await AssertFeaturesWorkAsync(client, "first/");
+        await AssertSurveyIsHealthyAsync(client, [forwarder.Endpoint], cluster);
+        using var lines = new MemoryStream();
+        await FirecloudLines.ExportAsync(client, lines);
+        Assert.Contains("first/15", Encoding.UTF8.GetString(lines.ToArray()), StringComparison.Ordinal);
+
+        forwarder.DropMappings();
+        await AssertFeaturesWorkAsync(client, "second/");
+    }
+
+    [Fact]
+    public async Task Node_forwards_only_the_requests_that_the_client_may_send_directly()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1, 1], SecretSettings);
+        await using var client = await FirecloudClient.ConnectAsync(
+            [cluster.GetEndpoint(0)],
+            Options with { Secret = TestSecrets.Old }
+        );
+        byte[][] requests = [[Codec.Format, (byte)MessageKind.ScanRequest], [Codec.Format, (byte)MessageKind.AdminRequest]];
+        using var stop = new CancellationTokenSource();
+        var rejected = requests.Select(header => ForwardAsync([.. header, .. new byte[8]])).ToArray();
+        await cluster.UntilAsync(0, status => status.Counters["badFrames"] == requests.Length);
+        Assert.IsType<StatusReply>(await ForwardAsync(new Codec(2, 1).Encode(new StatusRequest())));
+        await stop.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => Task.WhenAll(rejected));
+
+        Task<object> ForwardAsync(byte[] request) =>
+            client.Nodes.RequestAsync(
+                cluster.GetEndpoint(0),
+                ActorNames.Clients,
+                new ForwardRequest(cluster.GetEndpoint(1), request),
+                Timeout,
+                stop.Token
+            );
+    }
+
+    [Theory]
+    [InlineData("127.0.0.1", "localhost")]
+    [InlineData("localhost", "127.0.0.1")]
+    public async Task Client_connects_when_it_spells_the_host_differently_than_the_node(string nodeHost, string clientHost)
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1, 1], "firecloud.cluster = off", host: nodeHost);
+        string[] seeds = [$"{clientHost}:{cluster.Ports[0]}"];
+        await using var client = await FirecloudClient.ConnectAsync(seeds, Options);
+        await AssertFeaturesWorkAsync(client, "k/");
+        await AssertSurveyIsHealthyAsync(client, seeds, cluster);
+    }
+
+    [Theory]
+    [InlineData("127.0.0.1")]
+    [InlineData("::1")]
+    public async Task Client_selects_the_family_on_which_the_node_listens_when_a_name_has_both(string listening)
+    {
+        var (address, port) = (IPAddress.Parse(listening), FreePorts.Udp(1)[0]);
+        IPAddress[] both = [IPAddress.Loopback, IPAddress.IPv6Loopback];
+        using var node = new UdpClient(new IPEndPoint(address, port));
+        Assert.Equal(address, await ClientSystem.FindLocalAddressAsync(both, port));
+    }
+
+    [Fact]
+    public async Task Cluster_on_IPv6_serves_all_protocols()
+    {
+        var listeners = $"firecloud {{ resp.listen = \"{Ipv6}:0\", http.listen = \"{Ipv6}:0\" }}";
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], listeners, host: Ipv6);
+        string[] seeds = [$"[0:0::1]:{cluster.Ports[1]}"];
+        await using var client = await FirecloudClient.ConnectAsync(seeds, Options);
+        await AssertFeaturesWorkAsync(client, "k/");
+        await AssertSurveyIsHealthyAsync(client, seeds, cluster);
+        await cluster.UntilAsync(0, s => s.Members.Skip(1).All(m => m.DirectLinkUp));
+        Assert.True((await UdpTransport.GetStatisticsAsync(cluster.System(0)))!.KernelDrops >= 0 || !OperatingSystem.IsLinux());
+
+        using var resp = new TcpClient(AddressFamily.InterNetworkV6);
+        await resp.ConnectAsync((await cluster.StartRespServerAsync(0)).Address);
+        await resp.GetStream().WriteAsync("PING\r\n"u8.ToArray());
+        using var reader = new StreamReader(resp.GetStream());
+        Assert.Equal("+PONG", await reader.ReadLineAsync());
+
+        using var http = new HttpClient(new SocketsHttpHandler { UseProxy = false });
+        var page = await http.GetAsync(new Uri($"http://{(await cluster.StartWebServerAsync(0)).Address}/metrics"));
+        Assert.Equal(HttpStatusCode.OK, page.StatusCode);
+
+        // The kv739 server receives its datagrams through the text handler of the transport.
+        await UdpTransport.Manage(cluster.System(0), new SetTextHandler((text, reply) => reply.Send(text)));
+        using var udp = new UdpClient(AddressFamily.InterNetworkV6);
+        await udp.SendAsync("GET [k] [1]"u8.ToArray(), IPEndPoint.Parse(cluster.GetEndpoint(0)));
+        Assert.Equal("GET [k] [1]"u8.ToArray(), (await udp.ReceiveAsync().WaitAsync(Timeout)).Buffer);
+    }
+
+    [Fact]
+    public async Task SeedNodes_rejects_a_member_of_another_cluster_when_the_seed_is_forwarded()
+    {
+        await using var application = new ApplicationSystem(Options);
+        Address seed = new("akka.udp", "firecloud", "a", 1), other = new("akka.udp", "firecloud", "b", 1);
+        var seeds = new SeedNodes(application.System, [new Member("localhost", 2)]);
+        seeds.OnDiscovered(new SeedDiscovered(0, new Member("a", 1)));
+        Assert.True(seeds.MayUse(other));
+        PeerDirectory.For(application.System).HasForwardedPeers = true;
+        Assert.False(seeds.MayUse(other));
+        Assert.True(seeds.Verify(seed, clusterId: 7));
+        Assert.True(seeds.Verify(other, clusterId: 7));
+        Assert.False(seeds.Verify(other, clusterId: 8));
+    }
+
+    [Fact]
+    public async Task Discovery_rejects_a_second_process_with_the_address_of_a_known_peer()
+    {
+        await using var client = UdpSystem.Start();
+        await using var first = UdpSystem.Start(FreePorts.Udp(1)[0]);
+        var name = $"127.0.0.1:{first.Address.Port}";
+        using UdpForwarder a = new(name), b = new(name);
+        await UdpSystem.Until(() => Discover(a) == name, "the first process is discovered");
+        await first.Crash();
+        await using var second = UdpSystem.Start(first.Address.Port!.Value);
+        await UdpSystem.Until(() => Discover(b) is null && client.Statistics().Result.MessagesRefused > 0, "a rejection");
+        await UdpSystem.Until(() => Discover(a) == name, "the restarted process is accepted at the original endpoint");
+
+        string? Discover(UdpForwarder forwarder) =>
+            UdpTransport.DiscoverAsync(client.System, "127.0.0.1", IPEndPoint.Parse(forwarder.Endpoint).Port).Result;
+    }
+
+    [Theory]
+    [InlineData("[::1]:8808", "[::1]")]
+    [InlineData("[FD00:0::0A]:8808", "[fd00::a]")]
+    [InlineData("::1:8808", null)]
+    [InlineData("[::1]", null)]
+    [InlineData("[fe80::1%2]:8808", null)]
+    [InlineData("[::ffff:10.0.0.1]:8808", null)]
+    [InlineData("[host]:8808", null)]
+    public void HostPort_accepts_an_IPv6_address_only_in_brackets(string text, string? expected) =>
+        Assert.Equal(expected, HostPort.ParseOrGetError(text, out var host, out _) is null ? host : null);
+
+    private static UdpForwarder Forward(InProcessCluster cluster, int node) => new(cluster.GetEndpoint(node));
+
+    // Uses enough keys to involve shards of every member.
+    private static async Task AssertFeaturesWorkAsync(FirecloudClient client, string prefix)
+    {
+        using var stop = new CancellationTokenSource(Timeout);
+        var keys = Enumerable.Range(0, 16).Select(i => $"{prefix}{i}").ToArray();
+        foreach (var key in keys)
+        {
+            Assert.Equal(1, (await client.IncrementAsync(key)).Result);
+            Assert.Equal("1", (await client.GetAsync(key)).Result!.Text);
+        }
+        Assert.Equal(keys.Length, await client.KeysAsync(prefix, stop.Token).CountAsync(stop.Token));
+
+        await using var watch = client.WatchAsync(prefix, new() { OnlyChanges = true }, stop.Token).GetAsyncEnumerator();
+        Assert.True(await watch.MoveNextAsync());
+        var large = new string('x', 100_000);
+        Assert.True((await client.PutAsync(keys[0], large)).IsDone);
+        do Assert.True(await watch.MoveNextAsync());
+        while (watch.Current.Entry?.Text != large);
+
+        await using var held = await client.LockAsync($"lock/{prefix}", cancellationToken: stop.Token);
+        Assert.True(held.IsHeld);
+    }
+
+    // The status and doctor commands print this survey.
+    private static async Task AssertSurveyIsHealthyAsync(FirecloudClient client, string[] seeds, InProcessCluster cluster)
+    {
+        var survey = await ClusterSurvey.RunAsync(client, seeds, Timeout, null, CancellationToken.None);
+        var members = cluster.RunningNodes.Select(cluster.GetEndpoint).ToArray();
+        Assert.Equal(members, survey.Nodes.Select(n => n.Node));
+        Assert.Equal(members, survey.Nodes.Select(n => n.Status?.Address));
+    }
+
+    private sealed class ApplicationSystem(FirecloudClientOptions options) : IAsyncDisposable
+    {
+        public ActorSystem System { get; } = AkkaOverUdp.CreateSystem("application", ClientSystem.BuildConfig(options));
+
+        public async ValueTask DisposeAsync()
+        {
+            await UdpTransport.Manage(System, new Crash());
+            await System.Terminate();
+        }
+    }
+}

@@ -1,0 +1,88 @@
+// A node knows a client by the source address of the client's datagrams, but Akka gives an actor system one fixed address. Behind
+// a NAT the two differ, and the source address may even differ for each node. The client therefore replaces its own address in
+// the messages of such a session. The node needs no special case, and checks these clients like all others.
+//
+// The field numbers are those of AkkaProtocolMessage in Akka's WireFormats.proto. This class is immutable.
+using System.Text;
+using Akka.Actor;
+using Google.Protobuf;
+
+namespace Firecloud.Transport.Remoting;
+
+/// <summary>Converts between the address of the local actor system and the address by which one peer knows that system.</summary>
+/// <param name="local">The Akka address of the local actor system.</param>
+/// <param name="external">The Akka address that the local system claimed in its handshake with the peer.</param>
+internal sealed class AddressTranslation(Address local, Address external)
+{
+    private readonly byte[] _localRoot = Encoding.UTF8.GetBytes($"{local}/");
+    private readonly byte[] _externalRoot = Encoding.UTF8.GetBytes($"{external}/");
+
+    private static ReadOnlySpan<int> RecipientPath => [1, 2, 1, 1];
+
+    private static ReadOnlySpan<int> SenderPath => [1, 2, 4, 1];
+
+    private static ReadOnlySpan<int> HandshakeOrigin => [2, 2, 1];
+
+    /// <summary>Converts the path of a local actor to the path that the peer uses.</summary>
+    public byte[] ToExternalPath(ReadOnlySpan<byte> path) => ReplaceRoot(path, _localRoot, _externalRoot);
+
+    /// <summary>Converts a path that the peer uses to the path of the local actor.</summary>
+    public byte[] ToLocalPath(ReadOnlySpan<byte> path) => ReplaceRoot(path, _externalRoot, _localRoot);
+
+    /// <summary>Translates the sender of an outgoing message, or the origin of an Akka handshake.</summary>
+    public ReadOnlyMemory<byte> TranslateOutgoing(ReadOnlyMemory<byte> message)
+    {
+        var translated = Replace(message.Span, SenderPath, ToExternalPath) ?? Replace(message.Span, HandshakeOrigin, ToOrigin);
+        return translated is null ? message : translated;
+    }
+
+    /// <summary>Translates the recipient of an incoming message.</summary>
+    public ReadOnlyMemory<byte> TranslateIncoming(ReadOnlyMemory<byte> message) =>
+        Replace(message.Span, RecipientPath, ToLocalPath) is { } translated ? translated : message;
+
+    private static byte[] ReplaceRoot(ReadOnlySpan<byte> path, byte[] from, byte[] to) =>
+        path.StartsWith(from) ? [.. to, .. path[from.Length..]] : path.ToArray();
+
+    // Returns a copy of a protobuf message in which one nested field is replaced, or null if the message lacks the field.
+    private static byte[]? Replace(ReadOnlySpan<byte> message, ReadOnlySpan<int> fields, Func<ReadOnlySpan<byte>, byte[]> replace)
+    {
+        if (fields.IsEmpty)
+            return replace(message);
+        var reader = new ProtoReader(message);
+        for (var seen = 0u; reader.ReadNext(ref seen); )
+        {
+            if (reader.Field != fields[0] || !message.Overlaps(reader.Bytes, out var offset))
+                continue;
+            // The tag precedes the length. A continuation bit in that position means that the length is padded, which Akka
+            // never does.
+            var start = offset - CodedOutputStream.ComputeLengthSize(reader.Bytes.Length);
+            if (message[start - 1] >= 0x80 || Replace(reader.Bytes, fields[1..], replace) is not { } value)
+                return null;
+            return [.. message[..start], .. EncodeVarint(value.Length), .. value, .. message[(offset + reader.Bytes.Length)..]];
+        }
+        return null;
+    }
+
+    private static byte[] EncodeVarint(int value) =>
+        value < 0x80 ? [(byte)value] : [(byte)(value | 0x80), .. EncodeVarint(value >> 7)];
+
+    // Encodes an AddressData message, whose fields are the system, the host, the port and the protocol.
+    private byte[] ToOrigin(ReadOnlySpan<byte> origin)
+    {
+        var reader = new ProtoReader(origin);
+        ReadOnlySpan<byte> protocol = [];
+        for (var seen = 0u; reader.ReadNext(ref seen); )
+            protocol = reader.Field == 4 ? reader.Bytes : protocol;
+        return
+        [
+            .. EncodeField(1, Encoding.UTF8.GetBytes(external.System)),
+            .. EncodeField(2, Encoding.UTF8.GetBytes(external.Host!)),
+            3 << 3,
+            .. EncodeVarint(external.Port!.Value),
+            .. EncodeField(4, protocol),
+        ];
+
+        static byte[] EncodeField(int field, ReadOnlySpan<byte> value) =>
+            [(byte)(field << 3 | 2), .. EncodeVarint(value.Length), .. value];
+    }
+}
