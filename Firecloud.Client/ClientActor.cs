@@ -26,7 +26,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private const int RoundsPerRefresh = 8; // The number of heartbeat rounds between two configuration refreshes.
     private static readonly TimeSpan TickInterval = TimeSpan.FromMilliseconds(50);
 
-    private readonly IReadOnlyList<Member> _seeds;
+    private readonly SeedNodes _seeds;
     private readonly string _systemName;
     private readonly TaskCompletionSource _connected;
     private readonly Action<Membership> _publish;
@@ -65,8 +65,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         ClientLog log
     )
     {
-        (_seeds, _systemName, _limits, _connected, _publish, _log) = (seeds, systemName, limits, connected, publish, log);
-        _reporter = new RequestReporter(Send);
+        (_systemName, _limits, _connected, _publish, _log) = (systemName, limits, connected, publish, log);
+        (_seeds, _reporter) = (new SeedNodes(Context.System, seeds), new RequestReporter(Send));
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -109,6 +109,11 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 break;
             case PeerSuspected peer:
                 OnSuspicion(peer);
+                break;
+            case SeedDiscovered discovered:
+                _seeds.OnDiscovered(discovered);
+                if (discovered.Node is { } node && (_gateway is null || IsMember(node, _configuration!.Votes.AllMembers)))
+                    SendHeartbeat(ResolveMember(node));
                 break;
             case Tick:
                 OnTick();
@@ -210,7 +215,10 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             return; // Ignore frames that cannot be decoded.
         }
         if (message is ConfigurationReply reply && IsFrom(reply))
-            OnConfiguration(reply);
+        {
+            if (_seeds.Verify(Sender.Path.Address, Codec.PeekClusterId(frame.Bytes.Span)))
+                OnConfiguration(reply);
+        }
         else if (message is ReplyBatch batch && IsFrom(batch.From))
         {
             foreach (var item in batch.Replies)
@@ -245,9 +253,11 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private bool IsFrom(int member) => _byAddress.TryGetValue(Sender.Path.Address, out var sender) && sender == member;
 
     private bool IsFrom(ConfigurationReply reply) =>
-        _gateway is not null
-            ? _byAddress.ContainsKey(Sender.Path.Address)
-            : _seeds.Any(seed => ResolveMember(seed).Path.Address == Sender.Path.Address);
+        _gateway is not null ? _byAddress.ContainsKey(Sender.Path.Address) : _seeds.Contains(Sender.Path.Address);
+
+    private bool IsMember(Member node, MemberSet members) => members.Any(m => _configuration!.Members[m].HasSameAddress(node));
+
+    private bool MayUse(int member) => !_nodes[member].IsNobody() && _seeds.MayUse(_nodes[member].Path.Address);
 
     private void OnConfiguration(ConfigurationReply reply)
     {
@@ -343,16 +353,25 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             ServingMembers.IsEmpty ? _reachability.Reachable : ServingMembers,
             _reachability.Suspected | _warmingUp
         );
-        _log.OnReachability(_configuration!.Members, _reachability.Reachable);
-        _publish(Membership.From(MembersByHealth().Select(m => _configuration!.Members[m]), _sizeLimits));
+        var (members, reachable) = (_configuration!.Members, _reachability.Reachable);
+        _log.OnReachability(members, reachable);
+        var contacts = MembersByHealth().Where(MayUse).DefaultIfEmpty(MembersByHealth().First(m => !_nodes[m].IsNobody()));
+        var unreachable = reachable.IsEmpty ? [] : members.Where((_, m) => !reachable.Contains(m));
+        _publish(
+            Membership.From(contacts.Select(m => members[m]), _sizeLimits) with
+            {
+                Unreachable = Membership.From(unreachable).Nodes,
+            }
+        );
     }
 
-    // Orders the members by health. Reachable voting members precede all others, and suspicion is the second sort key. A
+    // Orders the members by health. Reachable voting members come first, and suspicion is the next sort key. A
     // hash of the client ID breaks ties, so that different clients send their watches and scans to different members.
     private IEnumerable<int> MembersByHealth() =>
         Enumerable
             .Range(0, _nodes.Length)
             .OrderByDescending(ServingMembers.Contains)
+            .ThenByDescending(_reachability.IsReachable)
             .ThenBy(_reachability.Suspected.Contains)
             .ThenBy(m => HashCode.Combine(_clientId, m));
 
@@ -371,14 +390,12 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         if (now - _lastHeartbeatMs < 250)
             return;
         _lastHeartbeatMs = now;
+        var isDue = _gateway is not null && ++_heartbeatRounds % RoundsPerRefresh == 0;
+        if (isDue || ServingMembers.IsEmpty)
+            _seeds.Discover(node => IsMember(node, _reachability.Reachable), Self);
         if (_gateway is null)
-        {
-            foreach (var seed in _seeds)
-                SendHeartbeat(ResolveMember(seed));
             return;
-        }
         SendReports();
-        var isDue = ++_heartbeatRounds % RoundsPerRefresh == 0;
         // A client normally learns of a new epoch from the ballots in responses, but an idle client receives none. Send a
         // periodic heartbeat to one member at a time, so that an idle client also discovers added members.
         if (isDue)
@@ -387,9 +404,13 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         // may have been removed from the cluster, which only the remaining members can report.
         var isAnyMemberDown = ServingMembers != _configuration!.Votes.AllMembers && isDue;
         var needsRefresh = isAnyMemberDown || _requestedEpoch > _configuration.Epoch;
+        // Behind forwarded ports, a member's own address may never be reachable, so it is tried less often.
+        var isProbeDue = isDue || _heartbeatRounds == 1 || ServingMembers.IsEmpty;
         for (var member = 0; member < _nodes.Length; member++)
-            if ((needsRefresh || !ServingMembers.Contains(member)) && !_nodes[member].IsNobody())
+        {
+            if (MayUse(member) ? needsRefresh || !ServingMembers.Contains(member) : isProbeDue && !_nodes[member].IsNobody())
                 SendHeartbeat(member);
+        }
         RenewUnresponsiveSessions(now);
     }
 
@@ -415,7 +436,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         request.Complete(
             OperationResult.Refused(
                 RefusalCode.TimedOut,
-                $"None of the nodes {string.Join(", ", _seeds)} responded within {request.TimeoutMs} ms. "
+                $"None of the nodes {_seeds} responded within {request.TimeoutMs} ms. "
                     + "Nothing was written. Check the node addresses."
             )
         );

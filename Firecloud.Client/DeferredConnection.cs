@@ -133,11 +133,9 @@ internal sealed class DeferredConnection : IClusterConnection
         {
             try
             {
-                var connection = new RemoteConnection(
-                    ClientSystem.Create(_nodes[attempt % _nodes.Count], _config, _options.LoggerFactory is { } factory ? new ClientLog(factory) : null),
-                    _nodes,
-                    _options
-                );
+                var local = await ClientSystem.FindLocalAddressAsync(_nodes[attempt % _nodes.Count]).ConfigureAwait(false);
+                var log = _options.LoggerFactory is { } factory ? new ClientLog(factory) : null;
+                var connection = new RemoteConnection(ClientSystem.Create(local, _config, log), _nodes, _options);
                 DrainQueue(connection);
                 _connectionSource.SetResult(connection);
                 return;

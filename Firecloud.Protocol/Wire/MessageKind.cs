@@ -179,4 +179,7 @@ internal enum MessageKind : byte
     /// A client's report of its completed requests. See <see cref="Firecloud.Protocol.Messages.RequestReport"/>.
     /// </summary>
     RequestReport = 41,
+
+    /// <summary>A request to forward to another member. See <see cref="Firecloud.Protocol.Messages.ForwardRequest"/>.</summary>
+    ForwardRequest = 42,
 }
