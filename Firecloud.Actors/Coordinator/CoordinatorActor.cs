@@ -59,6 +59,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _replies = new ReplyQueue(fastPath.HasCapacity, (gateway, batch) =>
         {
             _traces.End(batch);
+            batch = _node.TestHooks?.FilterReplies(batch) ?? batch;
             // The transport applies backpressure only to frames that are sent through its own wrapper of an actor reference.
             // The gateway's reference may come directly from Akka, so wrap it first.
             _node.EncodeToSend(batch).SendTo(fastPath.Wrap(gateway), Self);
@@ -77,6 +78,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             node.Boot,
             limits,
             new Random((int)node.Boot),
+            node.TestHooks?.Rules,
             gatewayId: RandomId.Next()
         );
     }
@@ -309,6 +311,12 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                     ),
                 ],
             };
+        }
+        if (_node.TestHooks is { } hooks && !isMember)
+        {
+            batch = hooks.FilterRequests(batch, out var replies);
+            if (replies.Count > 0)
+                _replies.Send(sender, new ReplyBatch(_node.Self, replies));
         }
         _traces.StartOwnerActivities(batch);
         _coordinator.OnRequests(batch, new ReplyTarget(sender), new Requester(address, address.Host, isTrusted));

@@ -27,17 +27,17 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     private readonly IActorRef _coordinator;
     private volatile NodeContext _context;
 
-    private FirecloudNode(ExtendedActorSystem system, NodeSettings settings)
+    private FirecloudNode(ExtendedActorSystem system, NodeSettings settings, INodeTestHooks? hooks)
     {
         var boot = RandomId.Next();
-        var store = OpenStore(settings, boot);
+        var store = hooks?.OpenStore(() => OpenStore(settings, boot)) ?? OpenStore(settings, boot);
         if (ValidateMembership(settings, store.Configuration, store.Identity) is { } error)
         {
             store.Dispose();
             throw new StoreRefusedException(error);
         }
         var log = Logging.GetLogger(system, typeof(FirecloudNode));
-        _context = new NodeContext(settings, store.Configuration, boot, log, system.Time());
+        _context = new NodeContext(settings, store.Configuration, boot, log, system.Time()) { TestHooks = hooks };
         var (context, reopenStore) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
         var onContextChanged = (Action<NodeContext>)(next => _context = next);
         var coordinatorCreated = new TaskCompletionSource<IActorRef>(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -93,6 +93,10 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// </exception>
     /// <exception cref="InvalidOperationException">The node's actors could not be started.</exception>
     public static FirecloudNode Start(ActorSystem system) => system.WithExtension<FirecloudNode, Provider>();
+
+    /// <summary>Starts a node of a test cluster.</summary>
+    internal static FirecloudNode StartWithHooks(ActorSystem system, INodeTestHooks hooks) =>
+        (FirecloudNode)system.RegisterExtension(new Provider { Hooks = hooks });
 
     /// <summary>Returns the node that runs in an actor system, or null if no node was started there.</summary>
     /// <param name="system">The actor system to search.</param>
@@ -264,7 +268,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 
     private sealed class Provider : ExtensionIdProvider<FirecloudNode>
     {
+        public INodeTestHooks? Hooks { get; init; }
+
         public override FirecloudNode CreateExtension(ExtendedActorSystem system) =>
-            new(system, NodeSettings.From(system.Settings.Config));
+            new(system, NodeSettings.From(system.Settings.Config), Hooks);
     }
 }

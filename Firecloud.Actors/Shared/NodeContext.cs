@@ -136,6 +136,9 @@ internal sealed class NodeContext
 
     public NodeCounters Counters => _shared.Counters;
 
+    /// <summary>Gets the hooks of a node in a test cluster, or null for any other node.</summary>
+    public INodeTestHooks? TestHooks { get; init; }
+
     /// <summary>Gets the clock of the node, which also drives the timers of the actors.</summary>
     public TimeProvider Time => _shared.Time;
 
@@ -146,7 +149,8 @@ internal sealed class NodeContext
     public IReadOnlyList<Peer> Others => _others.Value;
 
     /// <summary>Returns a context for the same node with a newly installed configuration.</summary>
-    public NodeContext WithConfiguration(ConfigurationRecord record) => new(Settings, record, Boot, _shared);
+    public NodeContext WithConfiguration(ConfigurationRecord record) =>
+        new(Settings, record, Boot, _shared) { TestHooks = TestHooks };
 
     /// <summary>Returns true if the address belongs to another member of the cluster.</summary>
     public bool IsMember(Address address) => Others.Any(p => p.Coordinator.Path.Address == address);

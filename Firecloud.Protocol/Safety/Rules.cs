@@ -1,5 +1,6 @@
 // Each virtual member in this folder implements one protocol rule that is required for correctness. Production code always uses
-// Rules.Protocol, and the public API offers no way to replace it.
+// Rules.Protocol, and the public API offers no way to replace it. The nodes of Firecloud.Testing replace one expiration rule, so
+// that leases follow the test's clock.
 //
 // The members are virtual for mutation testing. Each mutant disables one rule, and the simulator must detect the resulting
 // violation. The mutants are listed in docs/internals/testing.md and under "Mutants" in docs/internals/protocol.md.

@@ -1,0 +1,55 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Testing;
+
+/// <summary>Decides which client requests fail. This class is thread-safe.</summary>
+internal sealed class InjectedFailures
+{
+    private readonly Lock _gate = new();
+
+    // The writes that end with an unknown outcome, and whether each one is applied. A client may send a request several times
+    // and to several nodes, and every attempt must be treated alike.
+    private readonly Dictionary<RequestId, bool> _unknownWrites = [];
+    private long _remainingWrites;
+    private bool _appliesWrites;
+    private bool _isQuorumLost;
+
+    public void LoseQuorum()
+    {
+        lock (_gate)
+            _isQuorumLost = true;
+    }
+
+    public void MakeWriteOutcomesUnknown(bool applied, long count)
+    {
+        lock (_gate)
+            (_appliesWrites, _remainingWrites) = (applied, count);
+    }
+
+    public void Clear()
+    {
+        lock (_gate)
+            (_isQuorumLost, _remainingWrites) = (false, 0);
+    }
+
+    /// <summary>Returns the status with which a request fails, or null if the node should execute the request.</summary>
+    public ReplyStatus? OnRequest(Request request)
+    {
+        lock (_gate)
+        {
+            if (_isQuorumLost)
+                return ReplyStatus.NoQuorum;
+            if (_remainingWrites > 0 && !request.Operation.IsGet && _unknownWrites.TryAdd(request.Id, _appliesWrites))
+                _remainingWrites--;
+            return _unknownWrites.TryGetValue(request.Id, out var isApplied) && !isApplied ? ReplyStatus.Unknown : null;
+        }
+    }
+
+    /// <summary>Returns true if the client must not receive the result of an executed request.</summary>
+    public bool IsOutcomeHidden(RequestId id)
+    {
+        lock (_gate)
+            return _unknownWrites.ContainsKey(id);
+    }
+}
