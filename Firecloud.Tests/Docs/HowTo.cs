@@ -4,14 +4,15 @@ using Akka.Actor;
 using Akka.Actor.Dsl;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
+using Firecloud.Extensions;
 using Firecloud.Server;
 using Firecloud.Tests.Extensions;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.DataProtection;
 using Microsoft.AspNetCore.Http;
-using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
 
 namespace Firecloud.Tests.Docs;
 
@@ -20,10 +21,8 @@ internal static class HowTo
     public static async Task<string> CacheAsync(IServiceCollection services, Func<int, Task<string>> load)
     {
         // Start of the code sample in cache.md.
-        services.AddFirecloud(o => o.Nodes.Add("127.0.0.1:8808"));
-        services.AddFirecloudCache();
-        services.AddHybridCache();
-        services.AddFirecloudCacheInvalidation(); // Evicts local copies on all instances when an entry changes.
+        services.AddFirecloud("127.0.0.1:8808");
+        services.AddFirecloudHybridCache();
         // End of the code sample in cache.md.
         await using var provider = services.BuildServiceProvider();
         var cache = provider.GetRequiredService<HybridCache>();
@@ -36,7 +35,8 @@ internal static class HowTo
         );
         // End of the code sample in cache.md.
         // HybridCache writes to the distributed cache in the background, so wait for the write before disposing the services.
-        await provider.GetRequiredService<IDistributedCache>().WaitForKeyAsync($"page {id}");
+        var client = provider.GetRequiredService<IFirecloudClient>();
+        await new FirecloudCache(client, "hybrid-cache:", TimeProvider.System).WaitForKeyAsync($"page {id}");
         return page;
     }
 
@@ -113,6 +113,13 @@ internal static class HowTo
             settings[key.Text["settings:".Length..]] = entry.Text;
         // End of the code sample in configuration.md.
         return settings["colour"];
+    }
+
+    public static void AddConfigurationSource(HostApplicationBuilder builder)
+    {
+        // Start of the code sample in configuration.md.
+        builder.Configuration.AddFirecloud(prefix: "settings:");
+        // End of the code sample in configuration.md.
     }
 
     public static async Task WatchSettingsAsync(

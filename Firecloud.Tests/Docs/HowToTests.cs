@@ -10,6 +10,7 @@ using Firecloud.Tests.Client;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
 using Xunit;
 
 namespace Firecloud.Tests.Docs;
@@ -130,6 +131,11 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     {
         Assert.Equal("green", await HowTo.ConfigureAsync(_client));
         Assert.Equal("blue", await HowTo.ConfigureAsync(_client));
+        var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
+        using var configuration = builder.Configuration;
+        configuration["ConnectionStrings:Firecloud"] = fixture.Cluster.GetEndpoint(0);
+        HowTo.AddConfigurationSource(builder);
+        Assert.Equal("blue", configuration["colour"]);
     }
 
     [Fact]

@@ -6,9 +6,7 @@ using Firecloud.Client;
 using Firecloud.Tests.Client;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.Hybrid;
-using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.DependencyInjection;
-using Microsoft.Extensions.Hosting;
 using Xunit;
 
 namespace Firecloud.Tests.Extensions;
@@ -31,12 +29,11 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     private readonly ServiceProvider _services;
     private readonly IBufferDistributedCache _cache;
     private readonly string _key = Guid.NewGuid().ToString();
-    private readonly string _node;
     private readonly FirecloudClient _client;
 
     public CacheTests(ClientFixture fixture)
     {
-        (_node, _client) = (fixture.Cluster.GetEndpoint(0), fixture.Remote);
+        _client = fixture.Remote;
         _services = new ServiceCollection()
             .AddFirecloud(o => o.Nodes.Add(fixture.Cluster.GetEndpoint(0)))
             .AddFirecloudCache()
@@ -199,60 +196,47 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
         Assert.Null(await _cache.GetAsync(_key));
     }
 
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public async Task HybridCache_evicts_its_local_copy_when_another_instance_removes_the_entry(bool startWatchFirst)
+    [Fact]
+    public async Task Cache_throws_OperationCanceledException_when_an_operation_is_cancelled()
     {
-        await using var firstInstance = CreateInstance();
-        await using var secondInstance = CreateInstance();
-        var (firstCache, secondCache) = (
-            firstInstance.GetRequiredService<HybridCache>(),
-            secondInstance.GetRequiredService<HybridCache>()
-        );
-        if (startWatchFirst)
-            await StartInvalidationAsync(secondInstance);
-        Assert.Equal("old", await firstCache.GetOrCreateAsync(_key, _ => ValueTask.FromResult("old")));
-        await _cache.WaitForKeyAsync(_key);
-        Assert.Equal("old", await secondCache.GetOrCreateAsync(_key, _ => ValueTask.FromResult("never")));
-        await firstCache.RemoveAsync(_key);
-        if (!startWatchFirst)
-            await StartInvalidationAsync(secondInstance);
-        for (
-            var stopwatch = Stopwatch.StartNew();
-            await secondCache.GetOrCreateAsync(_key, _ => ValueTask.FromResult("new")) == "old";
-
-        )
+        await using var node = new ScriptedNode { OnCancel = request => request.Complete(ScriptedNode.Unknown) };
+        await using var services = new ServiceCollection().AddSingleton(node.Client).AddFirecloudCache().BuildServiceProvider();
+        var cache = services.GetRequiredService<IDistributedCache>();
+        Func<CancellationToken, Task>[] operations =
+        [
+            token => cache.GetAsync(_key, token),
+            token => cache.RefreshAsync(_key, token),
+            token => cache.SetAsync(_key, [1], token),
+            token => cache.RemoveAsync(_key, token),
+        ];
+        foreach (var operation in operations)
         {
-            Assert.True(
-                stopwatch.Elapsed < TimeSpan.FromSeconds(20),
-                "The other instance still returns the removed value after 20 seconds."
-            );
-            await Task.Delay(5);
+            using var cancellation = new CancellationTokenSource();
+            var inFlight = operation(cancellation.Token);
+            await node.NextAsync();
+            await cancellation.CancelAsync();
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => inFlight);
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => operation(cancellation.Token));
         }
-        foreach (var service in secondInstance.GetServices<IHostedService>())
-            await service.StopAsync(default);
     }
 
-    // Starts the invalidation service and waits until it is watching for changes. The service clears the in-memory cache when its
-    // watch starts, so this method adds an entry and waits for the eviction.
-    private static async Task StartInvalidationAsync(ServiceProvider instance)
+    [Fact]
+    public async Task Cache_rejects_null_arguments_and_accepts_the_maximum_expirations()
     {
-        var evicted = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        var options = new MemoryCacheEntryOptions().RegisterPostEvictionCallback((_, _, _, _) => evicted.SetResult());
-        instance.GetRequiredService<IMemoryCache>().Set("earlier", 0, options);
-        foreach (var service in instance.GetServices<IHostedService>())
-            await service.StartAsync(default);
-        await evicted.Task.WaitAsync(TimeSpan.FromSeconds(20));
-    }
-
-    private ServiceProvider CreateInstance()
-    {
-        var services = new ServiceCollection()
-            .AddFirecloud(o => o.Nodes.Add(_node))
-            .AddFirecloudCache()
-            .AddFirecloudCacheInvalidation();
-        services.AddHybridCache();
-        return services.BuildServiceProvider();
+        await Assert.ThrowsAsync<ArgumentNullException>(() => _cache.GetAsync(null!));
+        await Assert.ThrowsAsync<ArgumentNullException>(() => _cache.RemoveAsync(null!));
+        await Assert.ThrowsAsync<ArgumentNullException>(() => _cache.SetAsync(_key, null!, new DistributedCacheEntryOptions()));
+        await Assert.ThrowsAsync<ArgumentNullException>(() => _cache.SetAsync(_key, [1], null!));
+        DistributedCacheEntryOptions[] maximums =
+        [
+            new() { AbsoluteExpirationRelativeToNow = TimeSpan.MaxValue },
+            new() { AbsoluteExpiration = DateTimeOffset.MaxValue },
+            new() { SlidingExpiration = TimeSpan.MaxValue },
+        ];
+        foreach (var options in maximums)
+        {
+            await _cache.SetAsync(_key, [1], options);
+            Assert.Null((await _client.GetAsync($"cache:{_key}"))!.ExpiresAt);
+        }
     }
 }

@@ -1,3 +1,4 @@
+using Firecloud.Client;
 using Firecloud.Tests.Client;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
@@ -61,9 +62,42 @@ public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<Cl
     }
 
     [Fact]
+    public void Configuration_throws_when_a_required_source_cannot_be_loaded()
+    {
+        var unreachable = new ConfigurationBuilder().AddFirecloud("127.0.0.1:1", startupTimeout: TimeSpan.FromMilliseconds(50));
+        var message = Assert.Throws<FirecloudRefusedException>(unreachable.Build).Message;
+        Assert.Matches("'config:' was not loaded from 127.0.0.1:1 within .*optional: true", message);
+        var invalid = new ConfigurationBuilder().AddFirecloud(fixture.Cluster.GetEndpoint(0), new string('x', 1025));
+        Assert.Contains("1025 bytes", Assert.Throws<FirecloudRefusedException>(invalid.Build).Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Configuration_loads_an_optional_source_after_startup()
+    {
+        await fixture.Remote.PutAsync("late:a", "1");
+        var configuration = new ConfigurationBuilder()
+            .AddFirecloud(fixture.Cluster.GetEndpoint(0), "late:", TimeSpan.Zero, optional: true)
+            .Build();
+        using var provider = (IDisposable)configuration;
+        using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(20));
+        while (configuration["a"] != "1")
+            await Task.Delay(5, timeout.Token);
+    }
+
+    [Fact]
+    public async Task Configuration_takes_its_connection_string_from_the_earlier_sources()
+    {
+        await fixture.Remote.PutAsync("earlier:a", "1");
+        using var configuration = new ConfigurationManager();
+        configuration.AddInMemoryCollection([new("ConnectionStrings:Firecloud", fixture.Cluster.GetEndpoint(0))]);
+        configuration.AddFirecloud(prefix: "earlier:", startupTimeout: TimeSpan.MaxValue);
+        Assert.Equal("1", configuration["a"]);
+    }
+
+    [Fact]
     public void Configuration_can_be_disposed_twice()
     {
-        var builder = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add("127.0.0.1:1"), startupTimeout: TimeSpan.Zero);
+        var builder = new ConfigurationBuilder().AddFirecloud("127.0.0.1:1", startupTimeout: TimeSpan.Zero, optional: true);
         var configuration = (IDisposable)builder.Build();
         configuration.Dispose();
         Assert.Null(Xunit.Record.Exception(configuration.Dispose));

@@ -43,7 +43,7 @@ public sealed class NotificationLossTests
         await using var library = local.WatchKeyAsync("k", new WatchOptions { OnlyChanges = true }).GetAsyncEnumerator();
         Assert.True(await library.MoveNextAsync());
         using var memory = new MemoryCache(new MemoryCacheOptions());
-        using var invalidation = new LocalCacheInvalidation(local, memory, "k");
+        using var invalidation = new LocalCacheInvalidation(local, "k", memory.Remove, memory.Clear);
         var evicted = AddCacheEntry(memory);
         await invalidation.StartAsync(default);
         await evicted.WaitAsync(Timeout);

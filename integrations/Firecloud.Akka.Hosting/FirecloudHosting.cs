@@ -4,6 +4,8 @@ using Akka.Hosting;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Transport.Settings;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.DependencyInjection.Extensions;
 
 namespace Firecloud.Hosting;
 
@@ -16,10 +18,14 @@ public static class FirecloudHosting
     /// </summary>
     /// <param name="builder">The builder of the actor system.</param>
     /// <param name="nodes">
-    /// The addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically.
+    /// The addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically. An empty list
+    /// selects the node that <see cref="WithFirecloudNode"/> adds.
     /// </param>
-    /// <param name="options">The client options. Only Secret, AllowInsecure and FastPath are used.</param>
+    /// <param name="options">
+    /// The client options, or null to use the defaults. By default, the client logs to the application's logger factory.
+    /// </param>
     /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use the Akka.Coordination defaults.</param>
+    /// <exception cref="ArgumentException">The list is null, or an address or a lease timeout is invalid.</exception>
     public static AkkaConfigurationBuilder WithFirecloud(
         this AkkaConfigurationBuilder builder,
         IEnumerable<string> nodes,
@@ -27,10 +33,18 @@ public static class FirecloudHosting
         FirecloudLeaseOption? lease = null
     )
     {
-        (lease ?? new FirecloudLeaseOption()).Apply(builder);
+        ArgumentNullException.ThrowIfNull(builder);
+        ArgumentNullException.ThrowIfNull(nodes);
+        string[] addresses = [.. nodes];
+        if (addresses.Length > 0)
+            _ = ClientSystem.ParseAddresses(addresses);
+        builder.AddHocon(FirecloudLeaseOption.Default, HoconAddMode.Append);
+        lease?.Apply(builder);
+        if (options is not null)
+            builder.AddSetup(new SystemClient.OptionsSetup(options));
         var secret = options?.Secret is { } text ? $"secret = {ClientSystem.Quote(text)}\n" : "";
         return builder.AddHocon(
-            $"{SystemClient.Section} {{\nnodes = [{string.Join(", ", nodes.Select(ClientSystem.Quote))}]\n{secret}"
+            $"{SystemClient.Section} {{\nnodes = [{string.Join(", ", addresses.Select(ClientSystem.Quote))}]\n{secret}"
                 + (options?.FastPath == false ? "fast-path = off\n" : "")
                 + $"allow-insecure = {(options?.AllowInsecure == true ? "on" : "off")}\n}}",
             HoconAddMode.Prepend
@@ -39,26 +53,44 @@ public static class FirecloudHosting
 
     /// <summary>
     /// Runs a Firecloud node inside the actor system. All remoting of the actor system, including Akka.Cluster, then uses UDP.
-    /// The actor system must have the same name on all nodes.
+    /// The actor system must have the same name on all nodes. Call <see cref="AddFirecloudFromActorSystem"/> to make the
+    /// node's client available for dependency injection.
     /// </summary>
     /// <param name="builder">The builder of the actor system.</param>
     /// <param name="settings">The node's settings as HOCON, including its secrets. See docs/reference/configuration.md.</param>
     /// <exception cref="ConfigurationException">A setting is invalid.</exception>
     public static AkkaConfigurationBuilder WithFirecloudNode(this AkkaConfigurationBuilder builder, string settings)
     {
+        ArgumentNullException.ThrowIfNull(builder);
+        ArgumentNullException.ThrowIfNull(settings);
         HoconValidator.Check(nameof(settings), settings);
         var config = ConfigurationFactory.ParseString(settings);
         HoconValidator.CheckSubstitutions(nameof(settings), config);
         return builder
             .AddHocon(FirecloudNode.SystemConfig(config), HoconAddMode.Prepend)
             .AddHocon(FirecloudLeaseOption.Default, HoconAddMode.Append)
-            .AddStartup(
-                (system, _) =>
-                {
-                    RejectHiddenSecrets(system.Settings.Config);
-                    FirecloudNode.Start(system);
-                }
-            );
+            .AddSetup(new SystemClient.NodeSetup())
+            .AddStartup((system, _) => StartNode(system));
+    }
+
+    /// <summary>
+    /// Registers the client of the actor system as <see cref="IFirecloudClient"/> and <see cref="FirecloudClient"/>, unless the
+    /// application has already registered one. The actor system can have any name.
+    /// </summary>
+    /// <remarks>
+    /// Configure the actor system with <see cref="WithFirecloudNode"/> or <see cref="WithFirecloud"/>. Those methods cannot
+    /// register the client themselves, because Akka.Hosting runs them after the service provider has been built.
+    /// </remarks>
+    /// <param name="services">The service collection, in which <c>AddAkka</c> must also register the actor system.</param>
+    /// <exception cref="ArgumentNullException">The service collection is null.</exception>
+    /// <example>
+    /// <code>builder.Services.AddAkka("shop", akka => akka.WithFirecloudNode(settings)).AddFirecloudFromActorSystem();</code>
+    /// </example>
+    public static IServiceCollection AddFirecloudFromActorSystem(this IServiceCollection services)
+    {
+        services.TryAddSingleton(s => s.GetRequiredService<ActorSystem>().Firecloud());
+        services.TryAddSingleton<IFirecloudClient>(s => s.GetRequiredService<FirecloudClient>());
+        return services;
     }
 
     /// <summary>
@@ -67,7 +99,18 @@ public static class FirecloudHosting
     /// <exception cref="ConfigurationException">
     /// No node addresses are configured, and the actor system does not run a node.
     /// </exception>
-    public static FirecloudClient Firecloud(this ActorSystem system) => SystemClient.Get(system).Client;
+    public static FirecloudClient Firecloud(this ActorSystem system)
+    {
+        ArgumentNullException.ThrowIfNull(system);
+        return SystemClient.Get(system).Client;
+    }
+
+    /// <summary>Starts the node that <see cref="WithFirecloudNode"/> has configured, unless it is already running.</summary>
+    internal static void StartNode(ActorSystem system)
+    {
+        RejectHiddenSecrets(system.Settings.Config);
+        FirecloudNode.Start(system);
+    }
 
     // Throws if secrets are configured outside WithFirecloudNode. The node's settings override the application's other HOCON, so
     // those secrets would be ignored and the node would silently start without any.

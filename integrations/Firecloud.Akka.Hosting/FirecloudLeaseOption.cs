@@ -46,6 +46,23 @@ public sealed class FirecloudLeaseOption : LeaseOptionBase
     /// </summary>
     /// <param name="builder">The builder of the actor system.</param>
     /// <param name="setup">An Akka setup object. This parameter is ignored.</param>
-    public override void Apply(AkkaConfigurationBuilder builder, Setup? setup = null) =>
+    /// <exception cref="ArgumentOutOfRangeException">
+    /// <see cref="OperationTimeout"/> is not between 25 ms and 20 minutes, <see cref="HeartbeatTimeout"/> is not between 25 ms
+    /// and 1 day, or <see cref="HeartbeatInterval"/> is less than 1 ms or not less than half of the heartbeat timeout.
+    /// </exception>
+    public override void Apply(AkkaConfigurationBuilder builder, Setup? setup = null)
+    {
+        ArgumentNullException.ThrowIfNull(builder);
+        var millisecond = TimeSpan.FromMilliseconds(1);
+        CheckRange(OperationTimeout, 25 * millisecond, TimeSpan.FromMinutes(20), nameof(OperationTimeout));
+        CheckRange(HeartbeatTimeout, 25 * millisecond, TimeSpan.FromDays(1), nameof(HeartbeatTimeout));
+        CheckRange(HeartbeatInterval, millisecond, (HeartbeatTimeout / 2) - millisecond, nameof(HeartbeatInterval));
         builder.AddHocon(Hocon, HoconAddMode.Prepend);
+    }
+
+    private static void CheckRange(TimeSpan value, TimeSpan minimum, TimeSpan maximum, string name)
+    {
+        if (value < minimum || value > maximum)
+            throw new ArgumentOutOfRangeException(name, value, $"{name} must be between {minimum} and {maximum}.");
+    }
 }

@@ -1,8 +1,11 @@
 using Akka.Actor;
+using Akka.Actor.Setup;
 using Akka.Configuration;
+using Akka.DependencyInjection;
 using Firecloud.Client;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Transport.Settings;
+using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Hosting;
 
@@ -23,6 +26,10 @@ public sealed class SystemClient : IExtension
         SettingTypes.Check(system.Settings.Config, Defaults);
         var config = system.Settings.Config.WithFallback(Defaults).GetConfig(Section);
         var nodes = SettingTypes.GetStrings(config, "nodes");
+        var setup = system.Settings.Setup;
+        // Dependency injection can request the client before Akka.Hosting has run the startup task that starts the node.
+        if (nodes.Count == 0 && setup.Get<NodeSetup>().HasValue)
+            FirecloudHosting.StartNode(system);
         if (nodes.Count == 0 && LocalGateways.Find(system) is null)
         {
             throw new ConfigurationException(
@@ -30,8 +37,11 @@ public sealed class SystemClient : IExtension
             );
         }
         var secret = config.GetString("secret", "");
-        var options = new FirecloudClientOptions
+        var options = setup.Get<OptionsSetup>().GetOrElse(null!)?.Options ?? new FirecloudClientOptions();
+        var services = setup.Get<DependencyResolverSetup>().GetOrElse(null!)?.DependencyResolver;
+        options = options with
         {
+            LoggerFactory = options.LoggerFactory ?? services?.GetService<ILoggerFactory>(),
             Secret = secret.Length == 0 ? null : secret,
             AllowInsecure = ReadBoolean(config, "allow-insecure"),
             FastPath = ReadBoolean(config, "fast-path"),
@@ -51,6 +61,15 @@ public sealed class SystemClient : IExtension
             "off" or "false" or "no" => false,
             _ => throw SettingTypes.CreateMismatchError($"{Section}.{key}", config.GetValue(key), "on or off"),
         };
+
+    /// <summary>Carries the client options, most of which have no HOCON setting, to the actor system.</summary>
+    internal sealed class OptionsSetup(FirecloudClientOptions options) : Setup
+    {
+        public FirecloudClientOptions Options => options;
+    }
+
+    /// <summary>Marks an actor system that is configured to run a node.</summary>
+    internal sealed class NodeSetup : Setup;
 
     private sealed class Provider : ExtensionIdProvider<SystemClient>
     {

@@ -3,7 +3,7 @@
 //
 // A stored value starts with a one-byte tag, and ends with the cached data. Tag 0 has no further header. Tag 1 marks an entry
 // with both a sliding and an absolute expiration, and is followed by the absolute expiration as 8 bytes (milliseconds since the
-// Unix epoch).
+// Unix epoch). Tag 2 is a removal marker, which has no data and is read as a cache miss.
 using System.Buffers;
 using System.Buffers.Binary;
 using Firecloud.Client;
@@ -15,15 +15,19 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
 {
     private const byte PlainTag = 0;
     private const byte AbsoluteExpirationTag = 1;
+    private const byte RemovedTag = 2;
     private const int TimestampSize = 8;
 
+    // A removal marker must outlive the factory calls that were running when the entry was removed.
+    private static readonly Expiry MarkerExpiry = Expiry.After(TimeSpan.FromMinutes(5));
+
     public async Task<byte[]?> GetAsync(string key, CancellationToken token = default) =>
-        (await ReadAsync(key, token).ConfigureAwait(false))?.ToArray();
+        (await ReadAsync(key, token).ConfigureAwait(false)).Value?.ToArray();
 
     public async ValueTask<bool> TryGetAsync(string key, IBufferWriter<byte> destination, CancellationToken token = default)
     {
         ArgumentNullException.ThrowIfNull(destination);
-        if (await ReadAsync(key, token).ConfigureAwait(false) is not { } value)
+        if (await ReadAsync(key, token).ConfigureAwait(false) is not ({ } value, _))
             return false;
         destination.Write(value.Span);
         return true;
@@ -35,11 +39,20 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
         return SetAsync(key, new ReadOnlySequence<byte>(value), options, token).AsTask();
     }
 
-    public async ValueTask SetAsync(
+    public ValueTask SetAsync(
         string key,
         ReadOnlySequence<byte> value,
         DistributedCacheEntryOptions options,
         CancellationToken token = default
+    ) => new(WriteAsync(key, value, options, null, token));
+
+    /// <summary>Writes an entry, and returns false if an expected version is given and the key has a different version.</summary>
+    public async Task<bool> WriteAsync(
+        string key,
+        ReadOnlySequence<byte> value,
+        DistributedCacheEntryOptions options,
+        EntryVersion? expected,
+        CancellationToken token
     )
     {
         ArgumentNullException.ThrowIfNull(options);
@@ -69,8 +82,21 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
             : options.AbsoluteExpirationRelativeToNow is { } relative ? Expiry.After(relative)
             : absoluteExpiration is { } expiresAt ? Expiry.At(expiresAt)
             : Expiry.Never;
+        if (expected is { } version)
+        {
+            var write = client.CompareAndSetAsync(GetKey(key), version, bytes, expires, token);
+            return (await WaitForWriteAsync(write, token).ConfigureAwait(false)).Swapped;
+        }
         await WaitForWriteAsync(client.PutAsync(GetKey(key), bytes, expires, token), token).ConfigureAwait(false);
+        return true;
     }
+
+    /// <summary>
+    /// Replaces an entry with a removal marker. Unlike a delete, this changes the version and notifies watches even if the key
+    /// does not exist.
+    /// </summary>
+    public Task MarkRemovedAsync(string key, CancellationToken token) =>
+        WaitForWriteAsync(client.PutAsync(GetKey(key), new[] { RemovedTag }, MarkerExpiry, token), token);
 
     public Task RefreshAsync(string key, CancellationToken token = default) => ReadAsync(key, token);
 
@@ -94,11 +120,11 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
 
     // The client reports a write that was cancelled in flight as an unknown outcome, but the callers of IDistributedCache expect
     // OperationCanceledException. The inner exception preserves the outcome.
-    private static async Task WaitForWriteAsync(Task write, CancellationToken token)
+    private static async Task<T> WaitForWriteAsync<T>(Task<T> write, CancellationToken token)
     {
         try
         {
-            await write.ConfigureAwait(false);
+            return await write.ConfigureAwait(false);
         }
         catch (FirecloudOutcomeUnknownException e) when (token.IsCancellationRequested)
         {
@@ -108,11 +134,13 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
 
     private string GetKey(string key) => prefix + (key ?? throw new ArgumentNullException(nameof(key)));
 
-    // Reads an entry and resets its sliding expiration in a single operation.
-    private async Task<ReadOnlyMemory<byte>?> ReadAsync(string key, CancellationToken token)
+    /// <summary>Reads an entry and resets its sliding expiration in a single operation.</summary>
+    /// <returns>The cached data, which is null for a cache miss, and the version of the key.</returns>
+    public async Task<(ReadOnlyMemory<byte>? Value, EntryVersion Version)> ReadAsync(string key, CancellationToken token)
     {
-        if (await client.GetAndRenewAsync(GetKey(key), token).ConfigureAwait(false) is not { } entry)
-            return null;
+        var entry = await client.GetAndRenewAsync(GetKey(key), token).ConfigureAwait(false);
+        if (entry is null || entry.Value.Span is [RemovedTag])
+            return (null, entry?.Version ?? EntryVersion.None);
         var headerSize = entry.Value.Span switch
         {
             [PlainTag, ..] => 1,
@@ -120,11 +148,11 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
             _ => throw new InvalidDataException($"{prefix}{key} was not written by this cache."),
         };
         if (headerSize == 1 || !IsExpired(entry.Value.Span[1..]))
-            return entry.Value[headerSize..];
+            return (entry.Value[headerSize..], entry.Version);
         // The absolute expiration has passed, so delete the entry. Otherwise each read would renew its sliding expiration and
         // keep it stored. If the delete fails, the next read retries it.
         _ = await client.CompareAndDeleteAsync(GetKey(key), entry.Version, token).AsResult().ConfigureAwait(false);
-        return null;
+        return (null, EntryVersion.None);
     }
 
     private bool IsExpired(ReadOnlySpan<byte> absoluteExpiration) =>

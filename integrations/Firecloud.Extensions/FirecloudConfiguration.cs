@@ -8,13 +8,12 @@ namespace Firecloud.Extensions;
 /// <param name="prefix">
 /// The key prefix. The rest of each key is the name of the setting, with ':' as the section separator.
 /// </param>
-/// <param name="startupTimeout">
-/// The maximum time to wait for the settings at startup. After this time, the application starts without the settings.
-/// </param>
-internal sealed class FirecloudConfigurationSource(FirecloudOptions options, string prefix, TimeSpan startupTimeout)
+/// <param name="startupTimeout">The maximum time to wait for the settings at startup.</param>
+/// <param name="optional">True to start without the settings if they cannot be loaded in time; false to throw.</param>
+internal sealed class FirecloudConfigurationSource(FirecloudOptions options, string prefix, TimeSpan startupTimeout, bool optional)
     : IConfigurationSource
 {
-    public IConfigurationProvider Build(IConfigurationBuilder builder) => new Provider(options, prefix, startupTimeout);
+    public IConfigurationProvider Build(IConfigurationBuilder builder) => new Provider(options, prefix, startupTimeout, optional);
 
     /// <summary>Returns an error message for each Firecloud configuration source that currently cannot reload.</summary>
     public static IEnumerable<string> GetErrors(IConfiguration? configuration) =>
@@ -27,12 +26,12 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
             }
         );
 
-    private sealed class Provider(FirecloudOptions options, string prefix, TimeSpan startupTimeout)
+    private sealed class Provider(FirecloudOptions options, string prefix, TimeSpan startupTimeout, bool optional)
         : ConfigurationProvider,
             IDisposable
     {
         private readonly CancellationTokenSource _stopSource = new();
-        private readonly ManualResetEventSlim _initialLoad = new();
+        private readonly TaskCompletionSource<bool> _initialLoad = new(); // The result is false if the watch failed first.
         private volatile FirecloudClient? _client;
         private volatile string? _failure;
 
@@ -48,7 +47,23 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
                 _client = client;
                 _ = Task.Run(() => WatchAsync(client, stop), CancellationToken.None);
             }
-            _initialLoad.Wait(startupTimeout);
+            var hasEnded = _initialLoad.Task.Wait((int)Math.Min(startupTimeout.TotalMilliseconds, int.MaxValue));
+            if (hasEnded && _initialLoad.Task.Result)
+                return;
+            var message =
+                $"The configuration '{prefix}' was not loaded from {string.Join(", ", options.Nodes)}"
+                + (hasEnded ? "." : $" within {startupTimeout.TotalSeconds:0.###} s.")
+                + string.Concat(Errors.Select(error => $" {error}"));
+            if (optional)
+            {
+                _client.Log.Error($"{message} The application continues without these settings.");
+                return;
+            }
+            Dispose(); // The configuration builder does not dispose a provider that fails to load.
+            throw new FirecloudRefusedException(
+                hasEnded ? RefusalReason.InvalidRequest : RefusalReason.TimedOut,
+                $"{message} Check the options and the cluster, or pass optional: true to start without these settings."
+            );
         }
 
         public void Dispose()
@@ -60,9 +75,8 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
         }
 
         // Triggers the configuration reload token and catches exceptions from its callbacks, so that a failing callback does not
-        // stop future reloads. Errors go to standard error, because no logger is available while the configuration is being
-        // built.
-        private void NotifyReload()
+        // stop future reloads.
+        private void NotifyReload(FirecloudClient client)
         {
             try
             {
@@ -70,7 +84,7 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
             }
             catch (AggregateException e)
             {
-                Console.Error.WriteLine($"Firecloud: a callback failed when the configuration '{prefix}' changed. {e.Flatten()}");
+                client.Log.Error($"A callback failed when the configuration '{prefix}' changed. {e.Message}", e);
             }
         }
 
@@ -107,8 +121,8 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
                     foreach (var (key, value) in data)
                         settings[key] = value;
                     Data = settings;
-                    _initialLoad.Set();
-                    NotifyReload();
+                    _initialLoad.TrySetResult(true);
+                    NotifyReload(client);
                 }
             }
             catch (OperationCanceledException) when (stop.IsCancellationRequested)
@@ -122,7 +136,7 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
                 var failure = $"The configuration '{prefix}' is no longer reloaded. {e.Message}";
                 _failure = failure;
                 client.Log.Error(failure, e);
-                _initialLoad.Set();
+                _initialLoad.TrySetResult(false);
             }
             finally
             {

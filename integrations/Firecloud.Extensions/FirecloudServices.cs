@@ -4,11 +4,10 @@ using Medallion.Threading;
 using Microsoft.AspNetCore.DataProtection;
 using Microsoft.AspNetCore.DataProtection.KeyManagement;
 using Microsoft.Extensions.Caching.Distributed;
-using Microsoft.Extensions.Caching.Memory;
+using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
-using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Options;
 
 // The extension methods are in this namespace by convention, so that applications need no additional using directive.
 namespace Microsoft.Extensions.DependencyInjection;
@@ -20,105 +19,174 @@ namespace Microsoft.Extensions.DependencyInjection;
 public static class FirecloudServices
 {
     /// <summary>
-    /// Registers a singleton <see cref="FirecloudClient"/> that connects in the background. By default, the options are bound
-    /// from the "Firecloud" configuration section.
+    /// Registers a singleton client as <see cref="IFirecloudClient"/> and <see cref="FirecloudClient"/>. The client connects in
+    /// the background. Its options come from the "Firecloud" configuration section, then from <c>ConnectionStrings:Firecloud</c>,
+    /// and then from the arguments. Invalid options prevent the host from starting.
     /// </summary>
+    /// <remarks>
+    /// If the application registers its own <see cref="IFirecloudClient"/>, the other Firecloud services use that client, and the
+    /// options are not required.
+    /// </remarks>
     /// <param name="services">The service collection to add the client to.</param>
-    /// <param name="configure">
-    /// An optional callback that sets the options. If a callback is given, the configuration section is not read.
+    /// <param name="configure">An optional callback that changes the options after all other sources have been applied.</param>
+    /// <exception cref="ArgumentNullException">The service collection is null.</exception>
+    /// <example><code>builder.Services.AddFirecloud(o => o.OperationTimeout = TimeSpan.FromSeconds(2));</code></example>
+    public static IServiceCollection AddFirecloud(this IServiceCollection services, Action<FirecloudOptions>? configure = null) =>
+        ClientRegistration.Add(services, null, configure);
+
+    /// <param name="services">The service collection to add the client to.</param>
+    /// <param name="connectionString">
+    /// Node addresses and optional settings, for example <c>db1:8808,db2:8808,operationTimeout=2s</c>. The addresses replace the
+    /// configured addresses. See <see cref="FirecloudClient.Create(string, FirecloudClientOptions)"/> for the format.
     /// </param>
-    public static IServiceCollection AddFirecloud(this IServiceCollection services, Action<FirecloudOptions>? configure = null)
-    {
-        AddClientOptions(services, Options.Options.DefaultName, "Firecloud", configure);
-        return services.AddSingleton(s => CreateClient(s, Options.Options.DefaultName));
-    }
+    /// <param name="configure">An optional callback that changes the options after all other sources have been applied.</param>
+    /// <exception cref="ArgumentException">The connection string is null or empty, or has an invalid setting.</exception>
+    /// <inheritdoc cref="AddFirecloud(IServiceCollection, Action{FirecloudOptions})" path="/summary|/remarks"/>
+    public static IServiceCollection AddFirecloud(
+        this IServiceCollection services,
+        string connectionString,
+        Action<FirecloudOptions>? configure = null
+    ) => services.AddFirecloud(UseConnectionString(connectionString) + configure);
 
     /// <summary>
-    /// Registers a keyed <see cref="FirecloudClient"/> for an additional cluster, which can be injected with
-    /// <c>[FromKeyedServices(name)]</c>. By default, the options are bound from the "Firecloud:{name}" configuration section.
+    /// Registers a keyed <see cref="IFirecloudClient"/> and <see cref="FirecloudClient"/> for an additional cluster, which can be
+    /// injected with <c>[FromKeyedServices(name)]</c>. The options come from the "Firecloud:{name}" configuration section, then
+    /// from <c>ConnectionStrings:{name}</c>, and then from the arguments.
     /// </summary>
     /// <param name="services">The service collection to add the client to.</param>
-    /// <param name="name">The service key of the client, which is also the name of its configuration subsection.</param>
-    /// <param name="configure">
-    /// An optional callback that sets the options. If a callback is given, the configuration section is not read.
-    /// </param>
+    /// <param name="name">The service key of the client, which also names its section and its connection string.</param>
+    /// <param name="configure">An optional callback that changes the options after all other sources have been applied.</param>
+    /// <exception cref="ArgumentException">The name is null or empty.</exception>
     public static IServiceCollection AddKeyedFirecloud(
         this IServiceCollection services,
         string name,
         Action<FirecloudOptions>? configure = null
     )
     {
-        AddClientOptions(services, name, $"Firecloud:{name}", configure);
-        return services.AddKeyedSingleton(name, (s, _) => CreateClient(s, name));
+        ArgumentException.ThrowIfNullOrWhiteSpace(name);
+        return ClientRegistration.Add(services, name, configure);
     }
+
+    /// <param name="services">The service collection to add the client to.</param>
+    /// <param name="name">The service key of the client, which also names its section and its connection string.</param>
+    /// <param name="connectionString">Node addresses and optional settings, which override the configuration.</param>
+    /// <param name="configure">An optional callback that changes the options after all other sources have been applied.</param>
+    /// <exception cref="ArgumentException">An argument is null or empty, or a setting is invalid.</exception>
+    /// <inheritdoc cref="AddKeyedFirecloud(IServiceCollection, string, Action{FirecloudOptions})" path="/summary"/>
+    public static IServiceCollection AddKeyedFirecloud(
+        this IServiceCollection services,
+        string name,
+        string connectionString,
+        Action<FirecloudOptions>? configure = null
+    ) => services.AddKeyedFirecloud(name, UseConnectionString(connectionString) + configure);
 
     /// <summary>
     /// Registers an <see cref="IDistributedCache"/> that stores its entries in Firecloud. All instances of the application share
-    /// the cache, which can back session state or HybridCache.
+    /// the cache, which can back session state. A failed operation throws <see cref="FirecloudException"/>, and a cancelled
+    /// operation throws <see cref="OperationCanceledException"/>.
     /// </summary>
-    /// <param name="services">The service collection, in which a client must also be registered with <c>AddFirecloud</c>.</param>
+    /// <param name="services">The service collection, in which an <see cref="IFirecloudClient"/> must be registered.</param>
     /// <param name="prefix">The prefix that is added to every cache key.</param>
-    public static IServiceCollection AddFirecloudCache(this IServiceCollection services, string prefix = "cache:") =>
-        services.AddSingleton<IDistributedCache>(s => new FirecloudCache(s.GetRequiredService<FirecloudClient>(), prefix, TimeProvider.System));
+    /// <exception cref="ArgumentException">The prefix is null or empty.</exception>
+    public static IServiceCollection AddFirecloudCache(this IServiceCollection services, string prefix = "cache:")
+    {
+        ArgumentException.ThrowIfNullOrEmpty(prefix);
+        return services.AddSingleton<IDistributedCache>(s => CreateCache(s, prefix));
+    }
 
     /// <summary>
-    /// Registers a background service that evicts an entry from HybridCache's in-memory cache as soon as another instance changes
-    /// or removes the entry. Without this service, the entry is served from memory until its local expiration. The entire
-    /// <c>IMemoryCache</c> is cleared at startup, after changes may have been missed, and every 6 seconds while no node delivers
-    /// changes. The <c>IMemoryCache</c> must be a <c>MemoryCache</c>.
+    /// Registers a <see cref="HybridCache"/> that stores its entries in Firecloud, and a background service that invalidates the
+    /// local copies when another instance changes or removes an entry or a tag. The cache does not use the application's
+    /// <c>IMemoryCache</c> or <see cref="IDistributedCache"/>. Call <c>AddHybridCache</c> as well to set its options.
     /// </summary>
-    /// <param name="services">
-    /// The service collection, in which HybridCache and <c>AddFirecloudCache</c> must also be registered.
-    /// </param>
-    /// <param name="prefix">The key prefix, which must match the prefix passed to <c>AddFirecloudCache</c>.</param>
-    public static IServiceCollection AddFirecloudCacheInvalidation(this IServiceCollection services, string prefix = "cache:") =>
-        services
-            .AddMemoryCache()
-            .AddHostedService(s => new LocalCacheInvalidation(
-                s.GetRequiredService<FirecloudClient>(),
-                s.GetRequiredService<IMemoryCache>(),
-                prefix
-            ));
+    /// <param name="services">The service collection, in which an <see cref="IFirecloudClient"/> must be registered.</param>
+    /// <param name="prefix">The prefix that is added to every cache key.</param>
+    /// <returns>A builder to which serializers can be added.</returns>
+    /// <exception cref="ArgumentException">The prefix is null or empty.</exception>
+    public static IHybridCacheBuilder AddFirecloudHybridCache(this IServiceCollection services, string prefix = "hybrid-cache:")
+    {
+        ArgumentException.ThrowIfNullOrEmpty(prefix);
+        var builder = services.AddHybridCache();
+        services.TryAddSingleton(s => new FirecloudHybridCache(s, CreateCache(s, prefix)));
+        services.Replace(ServiceDescriptor.Singleton<HybridCache>(s => s.GetRequiredService<FirecloudHybridCache>()));
+        services.AddHostedService(s =>
+        {
+            var cache = s.GetRequiredService<FirecloudHybridCache>();
+            return new LocalCacheInvalidation(ClientRegistration.Resolve(s), prefix, cache.Invalidate, cache.Reset);
+        });
+        return builder;
+    }
 
     /// <summary>
-    /// Adds a configuration source that reads settings from Firecloud keys and reloads them whenever a key changes.
+    /// Adds a configuration source that reads settings from Firecloud keys and reloads them whenever a key changes. The source
+    /// has its own client. If the builder is a <c>ConfigurationManager</c>, as in a host builder, the client's options first come
+    /// from the "Firecloud" section and from <c>ConnectionStrings:Firecloud</c> in the sources that were added earlier.
     /// </summary>
     /// <param name="builder">The configuration builder to add the source to.</param>
-    /// <param name="configure">A callback that sets the options for connecting to the cluster.</param>
+    /// <param name="configure">An optional callback that changes the options for connecting to the cluster.</param>
     /// <param name="prefix">
     /// The prefix of the keys that hold settings. With the default prefix, the key "config:Logging:LogLevel:Default" provides the
     /// setting Logging:LogLevel:Default.
     /// </param>
     /// <param name="startupTimeout">
-    /// The maximum time to wait for the cluster at startup. After this time, the application starts without these settings and
-    /// loads them when the cluster becomes available. The default is 10 seconds.
+    /// The maximum time to wait for the settings, or <see cref="Timeout.InfiniteTimeSpan"/>. The default is 10 seconds.
     /// </param>
+    /// <param name="optional">
+    /// True to log an error and start without the settings if they cannot be loaded in time. They are then loaded when the
+    /// cluster becomes available. By default, loading the configuration throws instead.
+    /// </param>
+    /// <exception cref="ArgumentException">The prefix is null, the timeout is negative, or an option is invalid.</exception>
+    /// <exception cref="FirecloudRefusedException">
+    /// The source is not optional and could not be loaded. A builder that loads its sources later throws this from <c>Build</c>.
+    /// </exception>
     public static IConfigurationBuilder AddFirecloud(
         this IConfigurationBuilder builder,
-        Action<FirecloudOptions> configure,
+        Action<FirecloudOptions>? configure = null,
         string prefix = "config:",
-        TimeSpan? startupTimeout = null
+        TimeSpan? startupTimeout = null,
+        bool optional = false
     )
     {
+        ArgumentNullException.ThrowIfNull(builder);
+        ArgumentNullException.ThrowIfNull(prefix);
+        var timeout = startupTimeout ?? TimeSpan.FromSeconds(10);
+        if (timeout != Timeout.InfiniteTimeSpan)
+            ArgumentOutOfRangeException.ThrowIfLessThan(timeout, TimeSpan.Zero, nameof(startupTimeout));
         var options = new FirecloudOptions();
-        configure(options);
-        return builder.Add(new FirecloudConfigurationSource(options, prefix, startupTimeout ?? TimeSpan.FromSeconds(10)));
+        options.Bind(builder as IConfiguration, null);
+        configure?.Invoke(options);
+        return builder.Add(new FirecloudConfigurationSource(options, prefix, timeout, optional));
     }
+
+    /// <param name="builder">The configuration builder to add the source to.</param>
+    /// <param name="connectionString">Node addresses and optional settings, which override the configuration.</param>
+    /// <param name="prefix">The prefix of the keys that hold settings.</param>
+    /// <param name="startupTimeout">The maximum time to wait for the settings. The default is 10 seconds.</param>
+    /// <param name="optional">True to start without the settings if they cannot be loaded in time; false to throw.</param>
+    /// <inheritdoc cref="AddFirecloud(IConfigurationBuilder, Action{FirecloudOptions}, string, TimeSpan?, bool)"
+    ///     path="/summary|/exception"/>
+    public static IConfigurationBuilder AddFirecloud(
+        this IConfigurationBuilder builder,
+        string connectionString,
+        string prefix = "config:",
+        TimeSpan? startupTimeout = null,
+        bool optional = false
+    ) => builder.AddFirecloud(UseConnectionString(connectionString), prefix, startupTimeout, optional);
 
     /// <summary>
     /// Registers an <see cref="IDistributedLockProvider"/> for the DistributedLock library that uses Firecloud locks.
     /// </summary>
-    /// <param name="services">The service collection, in which a client must also be registered with <c>AddFirecloud</c>.</param>
-    /// <param name="options">The lock options, such as the lease duration, or null to use the defaults.</param>
+    /// <param name="services">The service collection, in which an <see cref="IFirecloudClient"/> must be registered.</param>
+    /// <param name="options">
+    /// The lock options, or null to use the defaults. The timeout of each call replaces <see cref="LockOptions.Wait"/>.
+    /// </param>
     public static IServiceCollection AddFirecloudLocks(this IServiceCollection services, LockOptions? options = null) =>
-        services.AddSingleton<IDistributedLockProvider>(s => new FirecloudLockProvider(
-            s.GetRequiredService<FirecloudClient>(),
-            options
-        ));
+        services.AddSingleton<IDistributedLockProvider>(s => new FirecloudLockProvider(ClientRegistration.Resolve(s), options));
 
     /// <summary>
     /// Adds a health check for Firecloud. The check reports Unhealthy if a key cannot be read from a quorum. It reports Degraded
-    /// while a watch is stalled, either in the client or in a Firecloud configuration source.
+    /// while a watch is stalled, either in the client or in a Firecloud configuration source. The stalled watches of a custom
+    /// <see cref="IFirecloudClient"/> implementation are not reported.
     /// </summary>
     /// <param name="builder">The builder to add the health check to.</param>
     /// <param name="name">The name of the health check.</param>
@@ -131,7 +199,7 @@ public static class FirecloudServices
         builder.Add(
             new HealthCheckRegistration(
                 name,
-                s => new FirecloudHealth(s.GetRequiredService<FirecloudClient>(), s.GetService<IConfiguration>()),
+                s => new FirecloudHealth(ClientRegistration.Resolve(s), s.GetService<IConfiguration>()),
                 null,
                 tags
             )
@@ -143,37 +211,30 @@ public static class FirecloudServices
     /// </summary>
     /// <param name="builder">The Data Protection builder to configure.</param>
     /// <param name="key">The Firecloud key that stores the key ring. Use a different key for each application.</param>
+    /// <exception cref="ArgumentException">The key is null or empty.</exception>
     public static IDataProtectionBuilder PersistKeysToFirecloud(
         this IDataProtectionBuilder builder,
         string key = "data-protection"
     )
     {
+        ArgumentNullException.ThrowIfNull(builder);
+        ArgumentException.ThrowIfNullOrEmpty(key);
         builder
             .Services.AddOptions<KeyManagementOptions>()
-            .Configure<FirecloudClient>((options, client) => options.XmlRepository = new FirecloudXmlRepository(client, key));
+            .Configure<IServiceProvider>((o, s) => o.XmlRepository = new FirecloudXmlRepository(ClientRegistration.Resolve(s), key));
         return builder;
     }
 
-    private static FirecloudClient CreateClient(IServiceProvider services, string name) =>
-        services
-            .GetRequiredService<IOptionsMonitor<FirecloudOptions>>()
-            .Get(name)
-            .CreateClient(services.GetService<ILoggerFactory>());
-
-    private static void AddClientOptions(
-        IServiceCollection services,
-        string name,
-        string section,
-        Action<FirecloudOptions>? configure
-    )
+    private static FirecloudCache CreateCache(IServiceProvider services, string prefix)
     {
-        var options = services.AddOptions<FirecloudOptions>(name).ValidateOnStart();
-        if (configure is null)
-            options
-                .Configure<IConfiguration>((_, configuration) => FirecloudOptions.CheckTypes(configuration.GetSection(section)))
-                .BindConfiguration(section);
-        else
-            options.Configure(configure);
-        services.AddSingleton<IValidateOptions<FirecloudOptions>, FirecloudOptions.Validator>();
+        var client = ClientRegistration.Resolve(services);
+        return new FirecloudCache(client, prefix, (client as FirecloudClient)?.Time ?? TimeProvider.System);
+    }
+
+    private static Action<FirecloudOptions> UseConnectionString(string connectionString)
+    {
+        ArgumentException.ThrowIfNullOrWhiteSpace(connectionString);
+        _ = ConnectionString.Parse(connectionString, null); // Report an invalid setting at the call that passed it.
+        return options => options.Apply(connectionString);
     }
 }

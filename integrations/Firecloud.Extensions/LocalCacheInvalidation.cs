@@ -1,33 +1,27 @@
 using Firecloud.Client;
-using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.Hosting;
 
 namespace Firecloud.Extensions;
 
-/// <summary>
-/// Evicts entries from the in-memory cache when another instance changes them in the distributed cache. HybridCache keeps local
-/// copies under the same keys, and would otherwise serve the copies until their local expiration.
-/// </summary>
-internal sealed class LocalCacheInvalidation(FirecloudClient client, IMemoryCache memoryCache, string prefix) : BackgroundService
+/// <summary>Watches the keys of a distributed cache and invalidates the local copies of the entries that change.</summary>
+/// <param name="client">The client that runs the watch.</param>
+/// <param name="prefix">The prefix of the cache keys.</param>
+/// <param name="invalidate">Invalidates one key, which is passed without the prefix.</param>
+/// <param name="reset">Discards all local copies.</param>
+internal sealed class LocalCacheInvalidation(IFirecloudClient client, string prefix, Action<string> invalidate, Action reset)
+    : BackgroundService
 {
-    private readonly MemoryCache _memoryCache =
-        memoryCache as MemoryCache
-        ?? throw new InvalidOperationException(
-            $"AddFirecloudCacheInvalidation requires a MemoryCache, because it must be able to clear the cache. The registered cache is a {memoryCache.GetType()}."
-        );
-
     protected override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
-        // Clear the local cache while the watch is stalled, because other instances may change entries without this instance
+        // Discard the local copies while the watch is stalled, because other instances may change entries without this instance
         // being notified.
-        var options = new WatchOptions { OnlyChanges = true, OnStall = _ => _memoryCache.Clear() };
-        await foreach (var watchEvent in client.WatchAsync(prefix, options, stoppingToken))
+        var options = new WatchOptions { OnlyChanges = true, OnStall = _ => reset() };
+        await foreach (var watchEvent in client.WatchAsync(prefix, options, stoppingToken).ConfigureAwait(false))
         {
-            if (watchEvent.Key.Bytes is not null)
-                _memoryCache.Remove(watchEvent.Key.Text[prefix.Length..]);
+            if (watchEvent.Kind is WatchEventKind.Set or WatchEventKind.Deleted)
+                invalidate(watchEvent.Key.Text[prefix.Length..]);
             else if (watchEvent.Kind == WatchEventKind.CaughtUp)
-                // Clear the local cache, because entries may have changed before the watch was established or during a gap.
-                _memoryCache.Clear();
+                reset(); // Entries may have changed before the watch was established or during a gap.
         }
     }
 }

@@ -1,0 +1,105 @@
+using Microsoft.Extensions.Caching.Distributed;
+using Microsoft.Extensions.Caching.Hybrid;
+using Microsoft.Extensions.Caching.Memory;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Options;
+
+namespace Firecloud.Extensions;
+
+/// <summary>
+/// Runs the standard <see cref="HybridCache"/> on <see cref="HybridCacheStorage"/>, and applies the changes of other instances.
+/// </summary>
+internal sealed class FirecloudHybridCache : HybridCache
+{
+    // The standard implementation is an internal class, so it can be created only through its service descriptor.
+    private static readonly ServiceDescriptor Standard = new DescriptorList()
+        .AddHybridCache()
+        .Services.Single(descriptor => descriptor.ServiceType == typeof(HybridCache));
+
+    private readonly IServiceProvider _services;
+    private readonly FirecloudCache _distributed;
+    private volatile Generation _current;
+
+    public FirecloudHybridCache(IServiceProvider services, FirecloudCache distributed)
+    {
+        (_services, _distributed) = (services, distributed);
+        _current = new Generation(services, distributed);
+    }
+
+    public override ValueTask<T> GetOrCreateAsync<TState, T>(
+        string key,
+        TState state,
+        Func<TState, CancellationToken, ValueTask<T>> factory,
+        HybridCacheEntryOptions? options = null,
+        IEnumerable<string>? tags = null,
+        CancellationToken cancellationToken = default
+    ) => _current.Cache.GetOrCreateAsync(key, state, factory, options, tags, cancellationToken);
+
+    public override async ValueTask SetAsync<T>(
+        string key,
+        T value,
+        HybridCacheEntryOptions? options = null,
+        IEnumerable<string>? tags = null,
+        CancellationToken cancellationToken = default
+    )
+    {
+        ArgumentNullException.ThrowIfNull(key);
+        var current = _current;
+        current.Storage.BeginOverwrite(key);
+        await current.Cache.SetAsync(key, value, options, tags, cancellationToken).ConfigureAwait(false);
+    }
+
+    public override ValueTask RemoveAsync(string key, CancellationToken cancellationToken = default) =>
+        _current.Cache.RemoveAsync(key, cancellationToken);
+
+    public override ValueTask RemoveByTagAsync(string tag, CancellationToken cancellationToken = default) =>
+        _current.Cache.RemoveByTagAsync(tag, cancellationToken);
+
+    /// <summary>Invalidates the local copies that a change of a key in the distributed cache affects.</summary>
+    public void Invalidate(string key)
+    {
+        if (key.StartsWith(HybridCacheStorage.TagKeyPrefix, StringComparison.Ordinal))
+        {
+            var tag = key[HybridCacheStorage.TagKeyPrefix.Length..];
+            _ = _current.Cache.RemoveByTagAsync(tag, HybridCacheStorage.LocalOnly).AsTask(); // This completes synchronously.
+        }
+        else
+        {
+            _current.Storage.Invalidate(key);
+        }
+    }
+
+    /// <summary>
+    /// Discards all local state. This requires a new instance of the standard implementation, because an instance reads the
+    /// removal time of each tag only once.
+    /// </summary>
+    public void Reset() => _current = new Generation(_services, _distributed);
+
+    // Replaces ServiceCollection, whose name is ambiguous because of an old transitive version of its former assembly.
+    private sealed class DescriptorList : List<ServiceDescriptor>, IServiceCollection;
+
+    // An instance of the standard implementation, and the service provider that substitutes its two caches.
+    private sealed class Generation : IServiceProvider
+    {
+        private readonly IServiceProvider _services;
+
+        public Generation(IServiceProvider services, FirecloudCache distributed)
+        {
+            _services = services;
+            Storage = new HybridCacheStorage(distributed, services.GetRequiredService<IOptions<MemoryCacheOptions>>());
+            Cache = (HybridCache)(
+                Standard.ImplementationFactory?.Invoke(this)
+                ?? ActivatorUtilities.CreateInstance(this, Standard.ImplementationType!)
+            );
+        }
+
+        public HybridCacheStorage Storage { get; }
+
+        public HybridCache Cache { get; }
+
+        public object? GetService(Type serviceType) =>
+            serviceType == typeof(IMemoryCache) || serviceType == typeof(IDistributedCache) ? Storage
+            : serviceType == typeof(IServiceProvider) ? this
+            : _services.GetService(serviceType);
+    }
+}

@@ -1,0 +1,190 @@
+// The in-memory cache and the distributed cache of one HybridCache instance.
+//
+// After a local miss, HybridCache performs a "fill": it reads the distributed cache, calls the factory if necessary, and writes
+// the value to both caches. An invalidation during a fill makes that value stale, so both writes are conditional. The local write
+// requires that the key was not invalidated since the read began. The distributed write requires that the key still has the
+// version that was read. All steps of a fill run in one asynchronous flow, so an AsyncLocal connects the read with the writes.
+using System.Buffers;
+using Firecloud.Client;
+using Microsoft.Extensions.Caching.Distributed;
+using Microsoft.Extensions.Caching.Memory;
+using Microsoft.Extensions.Options;
+using Microsoft.Extensions.Primitives;
+
+namespace Firecloud.Extensions;
+
+internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<MemoryCacheOptions> memoryOptions)
+    : IMemoryCache,
+        IDistributedCache
+{
+    /// <summary>The prefix of the keys in which HybridCache stores the time at which a tag was removed.</summary>
+    public const string TagKeyPrefix = "__MSFT_HCT__";
+
+    private const string WildcardTagKey = TagKeyPrefix + "*";
+
+    private static readonly AsyncLocal<Fill?> CurrentFill = new();
+    private static readonly CancellationTokenSource LocalOnlySource = new();
+
+    private readonly MemoryCache _memory = new(memoryOptions);
+    private readonly Lock _lock = new();
+
+    // The number of invalidations per hash bucket of keys. A collision only prevents one fill from storing its local copy.
+    private readonly int[] _invalidations = new int[4096];
+
+    // Completes when HybridCache has received the removal time of the wildcard tag, which it requests in its constructor. Until
+    // then, HybridCache would treat removed entries as valid, so the other reads wait for this task.
+    private Task _wildcardDelivered = Task.CompletedTask;
+
+    /// <summary>
+    /// Gets a token that suppresses the write to which it is passed. HybridCache has no other way to remove a tag only locally.
+    /// </summary>
+    public static CancellationToken LocalOnly => LocalOnlySource.Token;
+
+    /// <summary>Evicts the local copy of a key, and prevents the fills in flight from storing one.</summary>
+    public void Invalidate(string key)
+    {
+        lock (_lock)
+        {
+            GetInvalidations(key)++;
+            _memory.Remove(key);
+        }
+    }
+
+    /// <summary>Makes the writes of the calling flow unconditional, even if the caller is the factory of a fill.</summary>
+    public void BeginOverwrite(string key)
+    {
+        CurrentFill.Value = null;
+        Invalidate(key);
+    }
+
+    public bool TryGetValue(object key, out object? value) => _memory.TryGetValue(key, out value);
+
+    public ICacheEntry CreateEntry(object key) =>
+        FindFill(key) is { } fill ? new ConditionalEntry(this, fill, _memory.CreateEntry(key)) : _memory.CreateEntry(key);
+
+    public void Remove(object key) => _memory.Remove(key);
+
+    public void Dispose() => _memory.Dispose();
+
+    // This method must not be async, because the caller would then not see the new value of the AsyncLocal.
+    public Task<byte[]?> GetAsync(string key, CancellationToken token = default)
+    {
+        var read = ReadAsync(CurrentFill.Value = new Fill(this, key, Volatile.Read(ref GetInvalidations(key))), token);
+        if (key != WildcardTagKey)
+            return read;
+        // This source runs HybridCache's continuation synchronously, so the continuation ends before the delivery does.
+        var response = new TaskCompletionSource<byte[]?>();
+        _wildcardDelivered = read.ContinueWith(response.SetFromTask, TaskScheduler.Default);
+        return response.Task;
+    }
+
+    public async Task SetAsync(string key, byte[] value, DistributedCacheEntryOptions options, CancellationToken token = default)
+    {
+        if (token == LocalOnly)
+            return;
+        var write = distributed.WriteAsync(key, new ReadOnlySequence<byte>(value), options, FindFill(key)?.Version, token);
+        if (!await write.ConfigureAwait(false))
+            Invalidate(key);
+    }
+
+    public async Task RemoveAsync(string key, CancellationToken token = default)
+    {
+        try
+        {
+            await distributed.MarkRemovedAsync(key, token).ConfigureAwait(false);
+        }
+        finally
+        {
+            Invalidate(key);
+        }
+    }
+
+    public Task RefreshAsync(string key, CancellationToken token = default) => distributed.RefreshAsync(key, token);
+
+    // HybridCache calls only the asynchronous methods of the distributed cache.
+    byte[]? IDistributedCache.Get(string key) => throw new NotSupportedException();
+
+    void IDistributedCache.Set(string key, byte[] value, DistributedCacheEntryOptions options) =>
+        throw new NotSupportedException();
+
+    void IDistributedCache.Refresh(string key) => throw new NotSupportedException();
+
+    void IDistributedCache.Remove(string key) => throw new NotSupportedException();
+
+    private async Task<byte[]?> ReadAsync(Fill fill, CancellationToken token)
+    {
+        await _wildcardDelivered.WaitAsync(token).ConfigureAwait(false);
+        (var value, fill.Version) = await distributed.ReadAsync(fill.Key, token).ConfigureAwait(false);
+        return value?.ToArray();
+    }
+
+    private Fill? FindFill(object key) => CurrentFill.Value is { } fill && fill.Owner == this && key.Equals(fill.Key) ? fill : null;
+
+    private ref int GetInvalidations(string key) =>
+        ref _invalidations[(uint)key.GetHashCode(StringComparison.Ordinal) % _invalidations.Length];
+
+    private void Commit(Fill fill, ICacheEntry entry)
+    {
+        lock (_lock)
+        {
+            // MemoryCache does not store an expired entry, but runs its eviction callbacks, which release HybridCache's buffers.
+            if (GetInvalidations(fill.Key) != fill.Invalidations)
+                entry.AbsoluteExpiration = DateTimeOffset.UnixEpoch;
+            entry.Dispose();
+        }
+    }
+
+    private sealed record Fill(HybridCacheStorage Owner, string Key, int Invalidations)
+    {
+        /// <summary>Gets or sets the version that was read. After a failed read, the fill can only create a new key.</summary>
+        public EntryVersion Version { get; set; } = EntryVersion.None;
+    }
+
+    // Disposing an ICacheEntry adds it to the cache. This wrapper intercepts that step.
+    private sealed class ConditionalEntry(HybridCacheStorage storage, Fill fill, ICacheEntry entry) : ICacheEntry
+    {
+        public object Key => entry.Key;
+
+        public IList<IChangeToken> ExpirationTokens => entry.ExpirationTokens;
+
+        public IList<PostEvictionCallbackRegistration> PostEvictionCallbacks => entry.PostEvictionCallbacks;
+
+        public object? Value
+        {
+            get => entry.Value;
+            set => entry.Value = value;
+        }
+
+        public DateTimeOffset? AbsoluteExpiration
+        {
+            get => entry.AbsoluteExpiration;
+            set => entry.AbsoluteExpiration = value;
+        }
+
+        public TimeSpan? AbsoluteExpirationRelativeToNow
+        {
+            get => entry.AbsoluteExpirationRelativeToNow;
+            set => entry.AbsoluteExpirationRelativeToNow = value;
+        }
+
+        public TimeSpan? SlidingExpiration
+        {
+            get => entry.SlidingExpiration;
+            set => entry.SlidingExpiration = value;
+        }
+
+        public CacheItemPriority Priority
+        {
+            get => entry.Priority;
+            set => entry.Priority = value;
+        }
+
+        public long? Size
+        {
+            get => entry.Size;
+            set => entry.Size = value;
+        }
+
+        public void Dispose() => storage.Commit(fill, entry);
+    }
+}
