@@ -7,14 +7,21 @@ internal static class Batches
 {
     private const int MaxBatchSize = 4096; // A quarter of the client's limit on in-flight requests.
 
-    public static async Task<IReadOnlyList<Entry?>> GetAsync(FirecloudClient client, IEnumerable<StoreKey> keys, CancellationToken cancellationToken)
+    public static async Task<IReadOnlyList<Entry?>> GetAsync(
+        FirecloudClient client,
+        IEnumerable<StoreKey> keys,
+        CancellationToken cancellationToken
+    )
     {
         ArgumentNullException.ThrowIfNull(keys);
-        var results = await RunAsync(client, keys.Select(k => (k, ClientOperations.Get)), cancellationToken).ConfigureAwait(false);
+        var results = await RunAsync(client, keys.Select(k => (k, ClientOperations.Get)), cancellationToken)
+            .ConfigureAwait(false);
         return results.ConvertAll(ResultConverter.ToEntry);
     }
 
-    public static async Task<IReadOnlyList<EntryVersion>> PutAsync(FirecloudClient client, IEnumerable<KeyValuePair<StoreKey, StoreValue>> entries,
+    public static async Task<IReadOnlyList<EntryVersion>> PutAsync(
+        FirecloudClient client,
+        IEnumerable<KeyValuePair<StoreKey, StoreValue>> entries,
         Expiry expiry,
         CancellationToken cancellationToken
     )
@@ -24,7 +31,11 @@ internal static class Batches
         return (await RunAsync(client, puts, cancellationToken).ConfigureAwait(false)).ConvertAll(ResultConverter.ToVersion);
     }
 
-    public static async Task<int> DeleteAsync(FirecloudClient client, IEnumerable<StoreKey> keys, CancellationToken cancellationToken)
+    public static async Task<int> DeleteAsync(
+        FirecloudClient client,
+        IEnumerable<StoreKey> keys,
+        CancellationToken cancellationToken
+    )
     {
         ArgumentNullException.ThrowIfNull(keys);
         var deletes = keys.Select(k => (k, ClientOperations.Delete));
@@ -32,11 +43,17 @@ internal static class Batches
     }
 
     // Executes operations of one kind in batches, and stops after the first batch that contains a failure.
-    private static async Task<List<OperationResult>> RunAsync(FirecloudClient client, IEnumerable<(StoreKey Key, Operation Operation)> operations,
+    private static async Task<List<OperationResult>> RunAsync(
+        FirecloudClient client,
+        IEnumerable<(StoreKey Key, Operation Operation)> operations,
         CancellationToken cancellationToken
     )
     {
-        var (all, results) = (operations.Select(o => (Key: client.CheckCall(o.Key), o.Operation)).ToList(), new List<OperationResult>());
+        var (all, results) = (
+            operations.Select(o => (Key: client.CheckCall(o.Key), o.Operation)).ToList(),
+            new List<OperationResult>()
+        );
+        ObjectDisposedException.ThrowIf(!client.IsOpen, client);
         cancellationToken.ThrowIfCancellationRequested();
         foreach (var batch in all.Chunk(MaxBatchSize))
         {
@@ -48,7 +65,10 @@ internal static class Batches
             // A refusal promises that nothing was written, so a partially applied batch must not report one.
             if (batch[0].Operation.IsGet || results.TrueForAll(r => r.Kind == ResultKind.Refused))
                 throw cause;
-            var (done, unknown) = (results.Count(r => r.Kind == ResultKind.Done), results.Count(r => r.Kind == ResultKind.Unknown));
+            var (done, unknown) = (
+                results.Count(r => r.Kind == ResultKind.Done),
+                results.Count(r => r.Kind == ResultKind.Unknown)
+            );
             throw new FirecloudOutcomeUnknownException(
                 $"{done} of {all.Count} writes were applied, {unknown} have an unknown outcome, and the others were not applied. "
                     + $"The first failure was at index {failed}: {cause.Message}",

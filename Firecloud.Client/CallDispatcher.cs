@@ -40,9 +40,7 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         bool isInternal
     )
     {
-        var calls = operations
-            .Select(o => RegisterCall(o.Key, o.Operation, r => r, timeout, null))
-            .ToArray();
+        var calls = operations.Select(o => RegisterCall(o.Key, o.Operation, r => r, timeout, null)).ToArray();
         PendingRequest[] sent = [.. calls.Where(call => !call.IsCompleted)];
         foreach (var call in sent)
             call.IsInternal = isInternal;
@@ -60,8 +58,12 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
     }
 
     /// <summary>Submits one operation. The task never faults, because the result describes any failure.</summary>
-    public Task<OperationResult> RunAsync(StoreKey key, Operation operation, TimeSpan timeout, CancellationToken cancellationToken) =>
-        SubmitAsync(RegisterCall(key, operation, r => r, timeout, null), cancellationToken);
+    public Task<OperationResult> RunAsync(
+        StoreKey key,
+        Operation operation,
+        TimeSpan timeout,
+        CancellationToken cancellationToken
+    ) => SubmitAsync(RegisterCall(key, operation, r => r, timeout, null), cancellationToken);
 
     /// <summary>Submits one operation and converts its result. The task faults if the operation fails.</summary>
     public Task<T> CallAsync<T>(

@@ -197,9 +197,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _gateway?.Cancel(request);
         if (_awaitingConnection.RemoveAll(w => w.Request == request) > 0)
         {
-            request.Complete(
-                OperationResult.Refused(RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.")
-            );
+            request.Complete(OperationResult.Refused(RefusalCode.Cancelled, "The operation was cancelled. Nothing was written."));
         }
     }
 

@@ -14,7 +14,7 @@ internal sealed partial class ClientLog(ILoggerFactory? factory)
     private volatile bool _hasNoQuorum;
 
     /// <summary>Logs an error that no operation reports to its caller. This method is thread-safe.</summary>
-    public void Error(string message, Exception? cause = null)
+    public void ReportError(string message, Exception? cause = null)
     {
         if (_logger is null)
             Console.Error.WriteLine($"Firecloud: {message}");

@@ -31,16 +31,28 @@ internal static class ClientOperations
             : expiry.ApplyTo(Operation.Put(value.RequireBytes()));
 
     public static Operation CreateCompareAndSet(EntryVersion expected, StoreValue value, Expiry expiry) =>
-        CreateConditional(UpdateCondition.VersionEquals, value, expiry) with { ExpectedVersion = expected.Value };
+        CreateConditional(UpdateCondition.VersionEquals, value, expiry) with
+        {
+            ExpectedVersion = expected.Value,
+        };
 
     public static Operation CreateCompareAndSet(StoreValue expected, StoreValue value, Expiry expiry) =>
-        CreateConditional(UpdateCondition.ValueEquals, value, expiry) with { Expected = expected.RequireBytes() };
+        CreateConditional(UpdateCondition.ValueEquals, value, expiry) with
+        {
+            Expected = expected.RequireBytes(),
+        };
 
     public static Operation CreateCompareAndDelete(EntryVersion expected) =>
-        CreateConditional(UpdateCondition.VersionEquals, default(StoreValue?), default) with { ExpectedVersion = expected.Value };
+        CreateConditional(UpdateCondition.VersionEquals, default(StoreValue?), default) with
+        {
+            ExpectedVersion = expected.Value,
+        };
 
     public static Operation CreateCompareAndDelete(StoreValue expected) =>
-        CreateConditional(UpdateCondition.ValueEquals, default(StoreValue?), default) with { Expected = expected.RequireBytes() };
+        CreateConditional(UpdateCondition.ValueEquals, default(StoreValue?), default) with
+        {
+            Expected = expected.RequireBytes(),
+        };
 
     private static Operation CreateConditional(UpdateCondition condition, StoreValue? value, Expiry expiry)
     {

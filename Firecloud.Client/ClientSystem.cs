@@ -77,7 +77,7 @@ internal static class ClientSystem
         protected override void OnReceive(object message)
         {
             if (message is Error error)
-                log.Error($"{error.Message}", error.Cause);
+                log.ReportError($"{error.Message}", error.Cause);
         }
     }
 
@@ -93,7 +93,7 @@ internal static class ClientSystem
         var members = new List<Member>();
         foreach (var text in nodes)
         {
-            if (HostPort.ParseOrGetError(text, out var host, out var port) is { } error)
+            if (HostPort.ParseOrGetError(text ?? "", out var host, out var port) is { } error)
                 throw new ArgumentException(error, nameof(nodes));
             members.Add(new Member(host, port));
         }

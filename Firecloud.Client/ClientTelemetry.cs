@@ -37,7 +37,7 @@ public static class ClientTelemetry
     internal static Activity? StartActivity(PendingRequest call)
     {
         var caller = Activity.Current;
-        var activity = Source.StartActivity($"{call.Operation.Kind}", ActivityKind.Client);
+        var activity = Source.StartActivity(GetName(call.Operation), ActivityKind.Client);
         // Restore the caller's activity. If that activity has stopped, for example because a background task outlived its
         // request, it cannot be made current again, so clear the current activity instead.
         Activity.Current = caller is { IsStopped: true } ? null : caller;
@@ -54,15 +54,16 @@ public static class ClientTelemetry
     /// </param>
     internal static async Task<T> RecordAsync<T>(ClientCall<T> call, Task<T> resultTask, Activity? activity)
     {
-        var name = $"{call.Operation.Kind}";
+        var name = GetName(call.Operation);
         using var ends = activity;
         activity?.SetTag("db.system.name", System).SetTag("db.operation.name", name);
         var start = Stopwatch.GetTimestamp();
         await ((Task)resultTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        var error = call.Kind switch
+        var error = (call.Kind, resultTask.Exception?.InnerException) switch
         {
-            ResultKind.Done => null,
-            ResultKind.Refused => call.Reason.ToString(),
+            (_, FirecloudRefusedException refused) => refused.Reason.ToString(),
+            (ResultKind.Done, _) => null,
+            (ResultKind.Refused, _) => call.Reason.ToString(),
             _ => "Unknown",
         };
         var tags = new TagList { { "db.system.name", System }, { "db.operation.name", name } };
@@ -74,4 +75,15 @@ public static class ClientTelemetry
         Duration.Record(Stopwatch.GetElapsedTime(start).TotalSeconds, tags);
         return await resultTask.ConfigureAwait(false);
     }
+
+    // The protocol expresses several client operations as updates, which would otherwise share one name.
+    private static string GetName(Operation operation) =>
+        operation.Update switch
+        {
+            { If: UpdateCondition.VersionEquals or UpdateCondition.ValueEquals, Change: not UpdateChange.Keep } =>
+                "CompareAndSet",
+            { Change: UpdateChange.Delete } => "Delete",
+            { } update when HashEdit.IsHashChange(update.Change) => $"{update.Change}",
+            _ => $"{operation.Kind}",
+        };
 }

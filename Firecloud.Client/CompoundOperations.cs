@@ -27,7 +27,9 @@ internal static class CompoundOperations
         }
     }
 
-    public static async Task<Entry?> UpdateAsync(FirecloudClient client, StoreKey key,
+    public static async Task<Entry?> UpdateAsync(
+        FirecloudClient client,
+        StoreKey key,
         Func<Entry?, EntryChange> update,
         CancellationToken cancellationToken
     )
@@ -49,7 +51,12 @@ internal static class CompoundOperations
             {
                 // The response to a retried write may lack the expiration time, so a kept expiration is taken from the old entry.
                 var entry = ResultConverter.ToEntry(result with { Value = change.Value?.Bytes });
-                return entry is not null && change.Expiry.Rule == ExpiryRule.Keep ? entry with { ExpiresAt = existing?.ExpiresAt } : entry;
+                return entry is not null && change.Expiry.Rule == ExpiryRule.Keep
+                    ? entry with
+                    {
+                        ExpiresAt = existing?.ExpiresAt,
+                    }
+                    : entry;
             }
             existing = result.ValueKnown
                 ? ResultConverter.ToEntry(result)
@@ -57,7 +64,8 @@ internal static class CompoundOperations
         }
 
         FirecloudClient WithRemainingTime() =>
-            client.OperationTimeout - Stopwatch.GetElapsedTime(start) is var remaining && remaining >= FirecloudClientOptions.MinTimeout
+            client.OperationTimeout - Stopwatch.GetElapsedTime(start) is var remaining
+            && remaining >= FirecloudClientOptions.MinTimeout
                 ? client.WithTimeout(remaining)
                 : throw new FirecloudRefusedException(
                     RefusalReason.TimedOut,

@@ -40,7 +40,10 @@ internal static class ConnectionString
     // Errors quote node addresses, so "user:password@host:port" and a mistyped secret setting must not be treated as addresses.
     private static bool MayContainSecret(string item) =>
         item.AsSpan().ContainsAny('=', '@')
-        || (item.StartsWith("secret", StringComparison.OrdinalIgnoreCase) && HostPort.ParseOrGetError(item, out _, out _) is not null);
+        || (
+            item.StartsWith("secret", StringComparison.OrdinalIgnoreCase)
+            && HostPort.ParseOrGetError(item, out _, out _) is not null
+        );
 
     private static TimeSpan? ParseDuration(string text)
     {

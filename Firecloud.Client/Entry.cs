@@ -30,7 +30,10 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     /// <summary>Returns true if both entries have the same bytes, version and expiration time.</summary>
     /// <param name="other">The entry to compare with.</param>
     public bool Equals(Entry? other) =>
-        other is not null && Version == other.Version && ExpiresAt == other.ExpiresAt && Value.Span.SequenceEqual(other.Value.Span);
+        other is not null
+        && Version == other.Version
+        && ExpiresAt == other.ExpiresAt
+        && Value.Span.SequenceEqual(other.Value.Span);
 
     /// <inheritdoc/>
     public override int GetHashCode() => HashCode.Combine(Version, Value.Length);

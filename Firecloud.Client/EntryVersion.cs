@@ -75,7 +75,9 @@ public readonly record struct EntryVersion : IComparable<EntryVersion>, IParsabl
         $"'{text}' is not a Firecloud version. Use a string that EntryVersion.ToString returned.";
 }
 
-/// <summary>Converts an <see cref="EntryVersion"/> to and from a JSON string. Source-generated serializers use this class.</summary>
+/// <summary>
+/// Converts an <see cref="EntryVersion"/> to and from a JSON string. Source-generated serializers use this class.
+/// </summary>
 [EditorBrowsable(EditorBrowsableState.Never)]
 public sealed class EntryVersionJsonConverter : JsonConverter<EntryVersion>
 {

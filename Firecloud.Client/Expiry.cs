@@ -78,7 +78,14 @@ public readonly record struct Expiry
         : $"{_kind} {TimeSpan.FromMilliseconds((double)_ms)}";
 
     internal Operation ApplyTo(Operation operation) =>
-        _ms == 0 ? operation : operation with { ExpiresAt = _ms, ExpiresFromNow = _kind != Kind.At, IsLease = _kind == Kind.Sliding };
+        _ms == 0
+            ? operation
+            : operation with
+            {
+                ExpiresAt = _ms,
+                ExpiresFromNow = _kind != Kind.At,
+                IsLease = _kind == Kind.Sliding,
+            };
 
     private static Expiry FromDuration(Kind kind, TimeSpan duration) =>
         duration == Timeout.InfiniteTimeSpan || duration == TimeSpan.MaxValue ? Never

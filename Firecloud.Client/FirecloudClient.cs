@@ -39,7 +39,13 @@ public sealed class FirecloudClient : IFirecloudClient
 
     private FirecloudClient(FirecloudClient owner, TimeSpan timeout)
     {
-        (_connection, _options, _calls, OperationTimeout, _isView) = (owner._connection, owner._options, owner._calls, timeout, true);
+        (_connection, _options, _calls, OperationTimeout, _isView) = (
+            owner._connection,
+            owner._options,
+            owner._calls,
+            timeout,
+            true
+        );
         (Log, Nodes, Watches, Time) = (owner.Log, owner.Nodes, owner.Watches, owner.Time);
     }
 
@@ -286,8 +292,11 @@ public sealed class FirecloudClient : IFirecloudClient
     ) => CompareAsync(key, ClientOperations.CreateCompareAndDelete(expected), cancellationToken);
 
     /// <inheritdoc/>
-    public Task<Entry?> UpdateAsync(StoreKey key, Func<Entry?, EntryChange> update, CancellationToken cancellationToken = default) =>
-        CompoundOperations.UpdateAsync(this, CheckCall(key), update, cancellationToken);
+    public Task<Entry?> UpdateAsync(
+        StoreKey key,
+        Func<Entry?, EntryChange> update,
+        CancellationToken cancellationToken = default
+    ) => CompoundOperations.UpdateAsync(this, CheckCall(key), update, cancellationToken);
 
     /// <inheritdoc/>
     public Task<bool> ExpireAsync(StoreKey key, Expiry expiry, CancellationToken cancellationToken = default)
@@ -309,7 +318,11 @@ public sealed class FirecloudClient : IFirecloudClient
         Batches.GetAsync(this, keys, cancellationToken);
 
     /// <inheritdoc/>
-    public Task<IReadOnlyList<EntryVersion>> PutManyAsync(IEnumerable<KeyValuePair<StoreKey, StoreValue>> entries, Expiry expiry = default, CancellationToken cancellationToken = default) => Batches.PutAsync(this, entries, expiry, cancellationToken);
+    public Task<IReadOnlyList<EntryVersion>> PutManyAsync(
+        IEnumerable<KeyValuePair<StoreKey, StoreValue>> entries,
+        Expiry expiry = default,
+        CancellationToken cancellationToken = default
+    ) => Batches.PutAsync(this, entries, expiry, cancellationToken);
 
     /// <inheritdoc/>
     public Task<int> DeleteManyAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default) =>
@@ -320,12 +333,18 @@ public sealed class FirecloudClient : IFirecloudClient
         Hashes.GetField(await GetAsync(key, cancellationToken).ConfigureAwait(false), field);
 
     /// <inheritdoc/>
-    public async Task<IReadOnlyDictionary<StoreKey, StoreValue>> HashGetAllAsync(StoreKey key, CancellationToken cancellationToken = default) =>
-        Hashes.GetAllFields(await GetAsync(key, cancellationToken).ConfigureAwait(false));
+    public async Task<IReadOnlyDictionary<StoreKey, StoreValue>> HashGetAllAsync(
+        StoreKey key,
+        CancellationToken cancellationToken = default
+    ) => Hashes.GetAllFields(await GetAsync(key, cancellationToken).ConfigureAwait(false));
 
     /// <inheritdoc/>
-    public Task<bool> HashSetAsync(StoreKey key, StoreKey field, StoreValue value, CancellationToken cancellationToken = default) =>
-        CallAsync(key, Hashes.CreateChange(UpdateChange.HashSet, field, value), r => r.Number > 0, cancellationToken);
+    public Task<bool> HashSetAsync(
+        StoreKey key,
+        StoreKey field,
+        StoreValue value,
+        CancellationToken cancellationToken = default
+    ) => CallAsync(key, Hashes.CreateChange(UpdateChange.HashSet, field, value), r => r.Number > 0, cancellationToken);
 
     /// <inheritdoc/>
     public Task<int> HashSetAsync(
@@ -339,8 +358,12 @@ public sealed class FirecloudClient : IFirecloudClient
         CallAsync(key, Hashes.CreateChange(UpdateChange.HashRemove, field, ""), ResultConverter.IsApplied, cancellationToken);
 
     /// <inheritdoc/>
-    public Task<long> HashIncrementAsync(StoreKey key, StoreKey field, long delta = 1, CancellationToken cancellationToken = default) =>
-        CallAsync(key, Hashes.CreateIncrement(field, delta), r => r.Number, cancellationToken);
+    public Task<long> HashIncrementAsync(
+        StoreKey key,
+        StoreKey field,
+        long delta = 1,
+        CancellationToken cancellationToken = default
+    ) => CallAsync(key, Hashes.CreateIncrement(field, delta), r => r.Number, cancellationToken);
 
     /// <inheritdoc/>
     public IAsyncEnumerable<StoreKey> KeysAsync(string prefix = "", CancellationToken cancellationToken = default) =>
@@ -367,12 +390,18 @@ public sealed class FirecloudClient : IFirecloudClient
     ) => FirecloudWatches.WatchKeyAsync(this, CheckCall(key), options, cancellationToken);
 
     /// <inheritdoc/>
-    public Task<IFirecloudLock> LockAsync(StoreKey name, LockOptions? options = null, CancellationToken cancellationToken = default) =>
-        FirecloudLocks.LockAsync(this, name, options ?? new(), cancellationToken);
+    public Task<IFirecloudLock> LockAsync(
+        StoreKey name,
+        LockOptions? options = null,
+        CancellationToken cancellationToken = default
+    ) => FirecloudLocks.LockAsync(this, name, options ?? new(), cancellationToken);
 
     /// <inheritdoc/>
-    public Task<IFirecloudLock?> TryLockAsync(StoreKey name, LockOptions? options = null, CancellationToken cancellationToken = default) =>
-        FirecloudLocks.AcquireAsync(this, name, options ?? new(), TimeSpan.Zero, cancellationToken);
+    public Task<IFirecloudLock?> TryLockAsync(
+        StoreKey name,
+        LockOptions? options = null,
+        CancellationToken cancellationToken = default
+    ) => FirecloudLocks.AcquireAsync(this, name, options ?? new(), TimeSpan.Zero, cancellationToken);
 
     /// <summary>Requests the status of one node, which includes that node's view of the other members.</summary>
     /// <param name="node">The address of the node, as host:port.</param>
@@ -387,7 +416,9 @@ public sealed class FirecloudClient : IFirecloudClient
         _connection.RaiseFloors(floor);
     }
 
-    /// <summary>Closes the client. Pending operations are refused, or have an unknown outcome if a write was already sent.</summary>
+    /// <summary>
+    /// Closes the client. Pending operations are refused, or have an unknown outcome if a write was already sent.
+    /// </summary>
     public async ValueTask DisposeAsync()
     {
         if (_isView)

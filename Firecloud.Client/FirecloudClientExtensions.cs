@@ -30,5 +30,6 @@ public static class FirecloudClientExtensions
         StoreValue value,
         Expiry expiry = default,
         CancellationToken cancellationToken = default
-    ) => (await client.CompareAndSetAsync(key, EntryVersion.None, value, expiry, cancellationToken).ConfigureAwait(false)).Swapped;
+    ) =>
+        (await client.CompareAndSetAsync(key, EntryVersion.None, value, expiry, cancellationToken).ConfigureAwait(false)).Swapped;
 }

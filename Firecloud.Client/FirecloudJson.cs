@@ -37,7 +37,12 @@ public static class FirecloudJson
     /// <returns>The deserialized value and its version, or null if the key does not exist.</returns>
     /// <exception cref="JsonException">The stored value is not valid JSON for the type.</exception>
     /// <inheritdoc cref="IFirecloudClient.GetAsync" path="/exception"/>
-    public static async Task<JsonEntry<T>?> GetJsonAsync<T>(this IFirecloudClient client, StoreKey key, JsonTypeInfo<T> type, CancellationToken cancellationToken = default)
+    public static async Task<JsonEntry<T>?> GetJsonAsync<T>(
+        this IFirecloudClient client,
+        StoreKey key,
+        JsonTypeInfo<T> type,
+        CancellationToken cancellationToken = default
+    )
     {
         ArgumentNullException.ThrowIfNull(type);
         return Deserialize(await client.GetAsync(key, cancellationToken).ConfigureAwait(false), type);
@@ -53,7 +58,12 @@ public static class FirecloudJson
     /// <exception cref="JsonException">The stored value is not valid JSON for the type.</exception>
     /// <inheritdoc cref="IFirecloudClient.GetAsync" path="/exception"/>
     [RequiresUnreferencedCode(UsesReflection), RequiresDynamicCode(UsesReflection)]
-    public static Task<JsonEntry<T>?> GetJsonAsync<T>(this IFirecloudClient client, StoreKey key, JsonSerializerOptions? options = null, CancellationToken cancellationToken = default) => client.GetJsonAsync(key, GetTypeInfo<T>(options), cancellationToken);
+    public static Task<JsonEntry<T>?> GetJsonAsync<T>(
+        this IFirecloudClient client,
+        StoreKey key,
+        JsonSerializerOptions? options = null,
+        CancellationToken cancellationToken = default
+    ) => client.GetJsonAsync(key, GetTypeInfo<T>(options), cancellationToken);
 
     /// <summary>Serializes a value to JSON and stores it under a key.</summary>
     /// <typeparam name="T">The type of the value.</typeparam>
@@ -65,7 +75,14 @@ public static class FirecloudJson
     /// <param name="cancellationToken">A token that cancels the operation.</param>
     /// <returns>The version of the new value.</returns>
     /// <inheritdoc cref="IFirecloudClient.PutAsync" path="/exception"/>
-    public static Task<EntryVersion> PutJsonAsync<T>(this IFirecloudClient client, StoreKey key, T value, JsonTypeInfo<T> type, Expiry expiry = default, CancellationToken cancellationToken = default) => client.PutAsync(key, JsonSerializer.SerializeToUtf8Bytes(value, type), expiry, cancellationToken);
+    public static Task<EntryVersion> PutJsonAsync<T>(
+        this IFirecloudClient client,
+        StoreKey key,
+        T value,
+        JsonTypeInfo<T> type,
+        Expiry expiry = default,
+        CancellationToken cancellationToken = default
+    ) => client.PutAsync(key, JsonSerializer.SerializeToUtf8Bytes(value, type), expiry, cancellationToken);
 
     /// <summary>Serializes a value to JSON and stores it under a key.</summary>
     /// <typeparam name="T">The type of the value.</typeparam>
@@ -78,26 +95,45 @@ public static class FirecloudJson
     /// <returns>The version of the new value.</returns>
     /// <inheritdoc cref="IFirecloudClient.PutAsync" path="/exception"/>
     [RequiresUnreferencedCode(UsesReflection), RequiresDynamicCode(UsesReflection)]
-    public static Task<EntryVersion> PutJsonAsync<T>(this IFirecloudClient client, StoreKey key, T value, Expiry expiry = default, JsonSerializerOptions? options = null, CancellationToken cancellationToken = default) => client.PutJsonAsync(key, value, GetTypeInfo<T>(options), expiry, cancellationToken);
+    public static Task<EntryVersion> PutJsonAsync<T>(
+        this IFirecloudClient client,
+        StoreKey key,
+        T value,
+        Expiry expiry = default,
+        JsonSerializerOptions? options = null,
+        CancellationToken cancellationToken = default
+    ) => client.PutJsonAsync(key, value, GetTypeInfo<T>(options), expiry, cancellationToken);
 
     /// <summary>Serializes a value to JSON and stores it if the key has the expected version.</summary>
     /// <typeparam name="T">The type of the value.</typeparam>
     /// <param name="client">The client that executes the operation.</param>
     /// <param name="key">The key, from 1 byte up to the cluster's key size limit.</param>
-    /// <param name="expected">The version that the key must have, or <see cref="EntryVersion.None"/> if the key must not exist.</param>
+    /// <param name="expected">
+    /// The version that the key must have, or <see cref="EntryVersion.None"/> if the key must not exist.
+    /// </param>
     /// <param name="value">The value to serialize and store.</param>
     /// <param name="type">The JSON metadata of the type, for example <c>MyContext.Default.Order</c>.</param>
     /// <param name="expiry">The new expiration. By default, the key keeps its current expiration.</param>
     /// <param name="cancellationToken">A token that cancels the operation.</param>
     /// <returns>The result of the comparison. A failed comparison does not throw.</returns>
     /// <inheritdoc cref="IFirecloudClient.PutAsync" path="/exception"/>
-    public static Task<CompareAndSetResult> CompareAndSetJsonAsync<T>(this IFirecloudClient client, StoreKey key, EntryVersion expected, T value, JsonTypeInfo<T> type, Expiry expiry = default, CancellationToken cancellationToken = default) => client.CompareAndSetAsync(key, expected, JsonSerializer.SerializeToUtf8Bytes(value, type), expiry, cancellationToken);
+    public static Task<CompareAndSetResult> CompareAndSetJsonAsync<T>(
+        this IFirecloudClient client,
+        StoreKey key,
+        EntryVersion expected,
+        T value,
+        JsonTypeInfo<T> type,
+        Expiry expiry = default,
+        CancellationToken cancellationToken = default
+    ) => client.CompareAndSetAsync(key, expected, JsonSerializer.SerializeToUtf8Bytes(value, type), expiry, cancellationToken);
 
     /// <summary>Serializes a value to JSON and stores it if the key has the expected version.</summary>
     /// <typeparam name="T">The type of the value.</typeparam>
     /// <param name="client">The client that executes the operation.</param>
     /// <param name="key">The key, from 1 byte up to the cluster's key size limit.</param>
-    /// <param name="expected">The version that the key must have, or <see cref="EntryVersion.None"/> if the key must not exist.</param>
+    /// <param name="expected">
+    /// The version that the key must have, or <see cref="EntryVersion.None"/> if the key must not exist.
+    /// </param>
     /// <param name="value">The value to serialize and store.</param>
     /// <param name="expiry">The new expiration. By default, the key keeps its current expiration.</param>
     /// <param name="options">The serializer options, or null to use the defaults.</param>
@@ -105,20 +141,41 @@ public static class FirecloudJson
     /// <returns>The result of the comparison. A failed comparison does not throw.</returns>
     /// <inheritdoc cref="IFirecloudClient.PutAsync" path="/exception"/>
     [RequiresUnreferencedCode(UsesReflection), RequiresDynamicCode(UsesReflection)]
-    public static Task<CompareAndSetResult> CompareAndSetJsonAsync<T>(this IFirecloudClient client, StoreKey key, EntryVersion expected, T value, Expiry expiry = default, JsonSerializerOptions? options = null, CancellationToken cancellationToken = default) => client.CompareAndSetJsonAsync(key, expected, value, GetTypeInfo<T>(options), expiry, cancellationToken);
+    public static Task<CompareAndSetResult> CompareAndSetJsonAsync<T>(
+        this IFirecloudClient client,
+        StoreKey key,
+        EntryVersion expected,
+        T value,
+        Expiry expiry = default,
+        JsonSerializerOptions? options = null,
+        CancellationToken cancellationToken = default
+    ) => client.CompareAndSetJsonAsync(key, expected, value, GetTypeInfo<T>(options), expiry, cancellationToken);
 
-    /// <summary>Atomically replaces a JSON value with the result of a function. To delete the key or to skip the write, use <see cref="IFirecloudClient.UpdateAsync"/>.</summary>
+    /// <summary>
+    /// Atomically replaces a JSON value with the result of a function. To delete the key or to skip the write, use
+    /// <see cref="IFirecloudClient.UpdateAsync"/>.
+    /// </summary>
     /// <typeparam name="T">The type of the value.</typeparam>
     /// <param name="client">The client that executes the operation.</param>
     /// <param name="key">The key, from 1 byte up to the cluster's key size limit.</param>
-    /// <param name="update">A function without side effects that receives the current value, or the default value of the type if the key does not exist, and returns the new value. The function may be called several times.</param>
+    /// <param name="update">
+    /// A function without side effects that receives the current value, or the default value of the type if the key does not
+    /// exist, and returns the new value. The function may be called several times.
+    /// </param>
     /// <param name="type">The JSON metadata of the type, for example <c>MyContext.Default.Order</c>.</param>
     /// <param name="expiry">The new expiration. By default, the key keeps its current expiration.</param>
     /// <param name="cancellationToken">A token that cancels the operation.</param>
     /// <returns>The new value and its version.</returns>
     /// <exception cref="JsonException">The stored value is not valid JSON for the type.</exception>
     /// <inheritdoc cref="IFirecloudClient.PutAsync" path="/exception"/>
-    public static async Task<JsonEntry<T>> UpdateJsonAsync<T>(this IFirecloudClient client, StoreKey key, Func<T?, T> update, JsonTypeInfo<T> type, Expiry expiry = default, CancellationToken cancellationToken = default)
+    public static async Task<JsonEntry<T>> UpdateJsonAsync<T>(
+        this IFirecloudClient client,
+        StoreKey key,
+        Func<T?, T> update,
+        JsonTypeInfo<T> type,
+        Expiry expiry = default,
+        CancellationToken cancellationToken = default
+    )
     {
         ArgumentNullException.ThrowIfNull(update);
         ArgumentNullException.ThrowIfNull(type);
@@ -132,11 +189,17 @@ public static class FirecloudJson
                 );
     }
 
-    /// <summary>Atomically replaces a JSON value with the result of a function. To delete the key or to skip the write, use <see cref="IFirecloudClient.UpdateAsync"/>.</summary>
+    /// <summary>
+    /// Atomically replaces a JSON value with the result of a function. To delete the key or to skip the write, use
+    /// <see cref="IFirecloudClient.UpdateAsync"/>.
+    /// </summary>
     /// <typeparam name="T">The type of the value.</typeparam>
     /// <param name="client">The client that executes the operation.</param>
     /// <param name="key">The key, from 1 byte up to the cluster's key size limit.</param>
-    /// <param name="update">A function without side effects that receives the current value, or the default value of the type if the key does not exist, and returns the new value. The function may be called several times.</param>
+    /// <param name="update">
+    /// A function without side effects that receives the current value, or the default value of the type if the key does not
+    /// exist, and returns the new value. The function may be called several times.
+    /// </param>
     /// <param name="expiry">The new expiration. By default, the key keeps its current expiration.</param>
     /// <param name="options">The serializer options, or null to use the defaults.</param>
     /// <param name="cancellationToken">A token that cancels the operation.</param>
@@ -144,12 +207,22 @@ public static class FirecloudJson
     /// <exception cref="JsonException">The stored value is not valid JSON for the type.</exception>
     /// <inheritdoc cref="IFirecloudClient.PutAsync" path="/exception"/>
     [RequiresUnreferencedCode(UsesReflection), RequiresDynamicCode(UsesReflection)]
-    public static Task<JsonEntry<T>> UpdateJsonAsync<T>(this IFirecloudClient client, StoreKey key, Func<T?, T> update, Expiry expiry = default, JsonSerializerOptions? options = null, CancellationToken cancellationToken = default) => client.UpdateJsonAsync(key, update, GetTypeInfo<T>(options), expiry, cancellationToken);
+    public static Task<JsonEntry<T>> UpdateJsonAsync<T>(
+        this IFirecloudClient client,
+        StoreKey key,
+        Func<T?, T> update,
+        Expiry expiry = default,
+        JsonSerializerOptions? options = null,
+        CancellationToken cancellationToken = default
+    ) => client.UpdateJsonAsync(key, update, GetTypeInfo<T>(options), expiry, cancellationToken);
 
     private static JsonEntry<T>? Deserialize<T>(Entry? entry, JsonTypeInfo<T> type) =>
         entry is null
             ? null
-            : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, type)!, entry.Version) { ExpiresAt = entry.ExpiresAt };
+            : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, type)!, entry.Version)
+            {
+                ExpiresAt = entry.ExpiresAt,
+            };
 
     [RequiresUnreferencedCode(UsesReflection), RequiresDynamicCode(UsesReflection)]
     private static JsonTypeInfo<T> GetTypeInfo<T>(JsonSerializerOptions? options)

@@ -50,13 +50,17 @@ public sealed record LockOptions
         init =>
             field =
                 value < TimeSpan.Zero && value != Timeout.InfiniteTimeSpan
-                    ? throw new ArgumentOutOfRangeException(nameof(Wait), value, "The wait time must be zero, positive or infinite.")
+                    ? throw new ArgumentOutOfRangeException(
+                        nameof(Wait),
+                        value,
+                        "The wait time must be zero, positive or infinite."
+                    )
                     : value;
     }
 
     /// <summary>
-    /// Gets a value indicating whether the client watches the lock's key, so that <see cref="IFirecloudLock.Lost"/> is cancelled
-    /// immediately if the key is deleted or overwritten. Without a watch, the next renewal detects the loss. The watch starts 250
+    /// Gets a value indicating whether the client watches the lock, so that <see cref="IFirecloudLock.Lost"/> is cancelled
+    /// immediately if an operator breaks the lock. Without a watch, the next renewal detects the loss. The watch starts 250
     /// ms after the lock is acquired, and a client watches at most 32 locks at a time. The default is true.
     /// </summary>
     public bool Watch { get; init; } = true;

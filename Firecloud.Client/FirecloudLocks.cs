@@ -7,7 +7,12 @@ internal static class FirecloudLocks
 {
     private const int MaxRetryDelayMs = 250;
 
-    public static async Task<IFirecloudLock> LockAsync(FirecloudClient client, StoreKey name, LockOptions options, CancellationToken cancellationToken) =>
+    public static async Task<IFirecloudLock> LockAsync(
+        FirecloudClient client,
+        StoreKey name,
+        LockOptions options,
+        CancellationToken cancellationToken
+    ) =>
         await AcquireAsync(client, name, options, Timeout.InfiniteTimeSpan, cancellationToken).ConfigureAwait(false)
         ?? throw new FirecloudRefusedException(
             RefusalReason.TimedOut,
@@ -15,7 +20,9 @@ internal static class FirecloudLocks
         );
 
     /// <summary>Returns the lock, or null if another holder still has it at the end of the wait.</summary>
-    public static async Task<IFirecloudLock?> AcquireAsync(FirecloudClient client, StoreKey name,
+    public static async Task<IFirecloudLock?> AcquireAsync(
+        FirecloudClient client,
+        StoreKey name,
         LockOptions options,
         TimeSpan defaultWait,
         CancellationToken cancellationToken

@@ -86,7 +86,12 @@ internal static class FirecloudWatches
     // event, so a caller that was interrupted during the listing cannot silently miss keys.
     private static readonly string GapToken = WatchTokens.Format(new WatchToken([]));
 
-    public static IAsyncEnumerable<WatchEvent> WatchKeyAsync(FirecloudClient client, StoreKey key, WatchOptions? options, CancellationToken cancellationToken) =>
+    public static IAsyncEnumerable<WatchEvent> WatchKeyAsync(
+        FirecloudClient client,
+        StoreKey key,
+        WatchOptions? options,
+        CancellationToken cancellationToken
+    ) =>
         key.ValidationError is { } error
             ? throw new ArgumentException(error, nameof(key))
             : RunAsync(client, new WatchRequest(key.Bytes, 0, 0, null) { IsExactKey = true }, options, cancellationToken);

@@ -16,7 +16,8 @@ internal static class Hashes
             : throw new ArgumentException("The collection of fields is empty. Specify at least one field.", nameof(fields));
     }
 
-    public static Operation CreateChange(UpdateChange change, StoreKey field, StoreValue value) => CreateChange(change, [new(field, value)]);
+    public static Operation CreateChange(UpdateChange change, StoreKey field, StoreValue value) =>
+        CreateChange(change, [new(field, value)]);
 
     public static Operation CreateIncrement(StoreKey field, long delta) =>
         CreateChange(UpdateChange.HashAdd, field, delta.ToString(CultureInfo.InvariantCulture));

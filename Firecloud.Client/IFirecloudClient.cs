@@ -321,8 +321,8 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// An event can already be outdated when it arrives, so read the key if you need its current value.
     /// </para>
     /// <para>
-    /// A watch is stalled if no node has served it for 6 seconds. A stalled watch keeps retrying, and the client reports the stall
-    /// to its log and to the health check.
+    /// A watch is stalled if no node has served it for 6 seconds. A stalled watch keeps retrying, and the client reports the
+    /// stall to its log and to the health check.
     /// </para>
     /// </remarks>
     /// <param name="prefix">The key prefix, or an empty string to watch all keys.</param>
@@ -378,7 +378,9 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// </example>
     Task<IFirecloudLock> LockAsync(StoreKey name, LockOptions? options = null, CancellationToken cancellationToken = default);
 
-    /// <summary>Acquires a distributed lock if it is free. The call waits only if <see cref="LockOptions.Wait"/> is set.</summary>
+    /// <summary>
+    /// Acquires a distributed lock if it is free. The call waits only if <see cref="LockOptions.Wait"/> is set.
+    /// </summary>
     /// <returns>The acquired lock, or null if another holder has it. Dispose the lock to release it.</returns>
     /// <inheritdoc cref="LockAsync" path="/param|/exception"/>
     Task<IFirecloudLock?> TryLockAsync(StoreKey name, LockOptions? options = null, CancellationToken cancellationToken = default);

@@ -41,7 +41,9 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     public async Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) =>
         await RequestAsync(node, ActorNames.Clients, new StatusRequest(), timeout).ConfigureAwait(false) is StatusReply reply
             ? NodeStatus.FromJson(reply.Json)!
-            : throw new FirecloudRefusedException($"{node} did not return its status. Check that the node runs a compatible version.");
+            : throw new FirecloudRefusedException(
+                $"{node} did not return its status. Check that the node runs a compatible version."
+            );
 
     /// <summary>Sends an admin command to a node.</summary>
     public Task<AdminReply> ExecuteCommandAsync(

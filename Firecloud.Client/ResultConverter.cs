@@ -41,7 +41,11 @@ internal static class ResultConverter
             };
 
     public static ReplaceResult ToReplaceResult(OperationResult result) =>
-        new(result.Value is null ? default(StoreValue?) : new StoreValue([.. result.Value]), result.ValueKnown, ToVersion(result));
+        new(
+            result.Value is null ? default(StoreValue?) : new StoreValue([.. result.Value]),
+            result.ValueKnown,
+            ToVersion(result)
+        );
 
     public static CompareAndSetResult ToCompareAndSetResult(OperationResult result) =>
         IsApplied(result)

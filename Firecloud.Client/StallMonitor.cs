@@ -33,7 +33,7 @@ internal sealed class StallMonitor(FirecloudClient client, WatchRequest watch, A
                 onStall?.Invoke(message);
                 client.Watches.Stalled[this] = message;
                 if (stalls == 1)
-                    client.Log.Error($"{message} The client keeps retrying.");
+                    client.Log.ReportError($"{message} The client keeps retrying.");
             }
         }
         finally

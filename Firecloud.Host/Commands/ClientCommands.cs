@@ -109,17 +109,14 @@ internal static class ClientCommands
         };
         var command = CreateKeyCommand("delete", "Delete a key.", key);
         command.Options.Add(printPrevious);
-        command.SetAction(
-            (parseResult, cancellationToken) =>
-                RunAsync(parseResult, async (client, _) =>
+        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, async (client, _) =>
                 {
                     var (name, json) = (KeyValueArguments.GetKey(parseResult, key), parseResult.GetValue(JsonOption));
                     if (parseResult.GetValue(printPrevious))
                         return Printer.PrintDeleteResult(await client.GetAndDeleteAsync(name, cancellationToken), json);
                     await client.DeleteAsync(name, cancellationToken);
                     return Printer.PrintDone(json);
-                })
-        );
+                }));
         return command;
     }
 

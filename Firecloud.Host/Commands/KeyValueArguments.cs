@@ -70,7 +70,10 @@ internal static class KeyValueArguments
         StoreKey parsed = parseResult.GetValue(KeyBase64Option) ? TryDecodeBase64(text)! : text;
         return parsed.Bytes.Length > 0
             ? parsed
-            : throw new FirecloudRefusedException(RefusalReason.InvalidRequest, "The key is empty. A key must have at least one byte.");
+            : throw new FirecloudRefusedException(
+                RefusalReason.InvalidRequest,
+                "The key is empty. A key must have at least one byte."
+            );
     }
 
     /// <summary>

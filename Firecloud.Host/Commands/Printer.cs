@@ -34,35 +34,33 @@ internal static class Printer
     public static string FormatCount(long number, string singularNoun) => $"{number} {singularNoun}{(number == 1 ? "" : "s")}";
 
     public static int PrintEntry(Entry? entry, bool json, bool raw)
-        {
-            var bytesOnly = raw && !json;
-            if (entry is null)
-                return bytesOnly
-                    ? ExitCodes.NegativeResult
-                    : PrintResult(json, ExitCodes.NegativeResult, Absent, ("found", false));
-            if (bytesOnly)
-                StandardOutput.Write(entry.Value.Span);
-            else
-                PrintResult(
-                    json,
-                    ExitCodes.Success,
-                    json || Console.IsOutputRedirected ? entry.Value : EscapeValue(entry.Value, Absent),
-                    ("found", true),
-                    CreateJsonField("value", entry.Value),
-                    ("version", $"{entry.Version}")
-                );
-            return ExitCodes.Success;
-        }
+    {
+        var bytesOnly = raw && !json;
+        if (entry is null)
+            return bytesOnly ? ExitCodes.NegativeResult : PrintResult(json, ExitCodes.NegativeResult, Absent, ("found", false));
+        if (bytesOnly)
+            StandardOutput.Write(entry.Value.Span);
+        else
+            PrintResult(
+                json,
+                ExitCodes.Success,
+                json || Console.IsOutputRedirected ? entry.Value : EscapeValue(entry.Value, Absent),
+                ("found", true),
+                CreateJsonField("value", entry.Value),
+                ("version", $"{entry.Version}")
+            );
+        return ExitCodes.Success;
+    }
 
     public static int PrintTimeToLive(Entry? entry, bool json, TimeProvider clock)
-        {
-            if (entry is null)
-                return PrintResult(json, ExitCodes.NegativeResult, "absent");
-            if (entry.ExpiresAt is not { } time)
-                return PrintResult(json, ExitCodes.Success, "never", ("seconds", null));
-            var seconds = Math.Round((time - clock.GetUtcNow()).TotalSeconds, 3);
-            return PrintResult(json, ExitCodes.Success, seconds.ToString(CultureInfo.InvariantCulture), ("seconds", seconds));
-        }
+    {
+        if (entry is null)
+            return PrintResult(json, ExitCodes.NegativeResult, "absent");
+        if (entry.ExpiresAt is not { } time)
+            return PrintResult(json, ExitCodes.Success, "never", ("seconds", null));
+        var seconds = Math.Round((time - clock.GetUtcNow()).TotalSeconds, 3);
+        return PrintResult(json, ExitCodes.Success, seconds.ToString(CultureInfo.InvariantCulture), ("seconds", seconds));
+    }
 
     public static int PrintVersion(EntryVersion version, bool json) =>
         PrintResult(json, ExitCodes.Success, "done", ("version", $"{version}"));
@@ -90,7 +88,8 @@ internal static class Printer
                 ("version", swap.Current?.Version.ToString())
             );
 
-    public static int PrintNumber(long number, bool json) => PrintResult(json, ExitCodes.Success, $"{number}", ("number", number));
+    public static int PrintNumber(long number, bool json) =>
+        PrintResult(json, ExitCodes.Success, $"{number}", ("number", number));
 
     /// <summary>
     /// Prints a failure. The status is "unknown" if the operation may have taken effect, and "refused" otherwise.

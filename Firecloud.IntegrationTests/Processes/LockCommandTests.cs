@@ -18,7 +18,9 @@ public sealed class LockCommandTests
         Assert.Matches("^\\w{58}\\s+$", completed.Output);
 
         var holder = RunAsync(cluster, "lock", "job", "--lease", "3", "--", "sh", "-c", "echo begun > /dev/stderr; sleep 60");
-        while (!holder.IsCompleted && (await cluster.GetAsync(0, Encoding.UTF8.GetString(LockNames.ToKey("job"u8)))).Value is null)
+        while (
+            !holder.IsCompleted && (await cluster.GetAsync(0, Encoding.UTF8.GetString(LockNames.ToKey("job"u8)))).Value is null
+        )
             await Task.Delay(20);
         var contender = await RunAsync(cluster, "lock", "job", "--wait", "0", "--", "true");
         Assert.Equal((1, "held: The lock is held by another client.\n"), (contender.ExitCode, contender.Errors));

@@ -229,10 +229,7 @@ internal sealed class Gateway
                 Finish(pending, FailureResults.DiskFull(pending, reply.VotesReachable, _configuration.Votes.Quorum));
                 break;
             case ReplyStatus.Invalid:
-                Finish(
-                    pending,
-                    FailureResults.Create(pending, RefusalCode.BadRequest, $"{GetMemberName(from)}: {reply.Reason}")
-                );
+                Finish(pending, FailureResults.Create(pending, RefusalCode.BadRequest, $"{GetMemberName(from)}: {reply.Reason}"));
                 break;
             case ReplyStatus.Unknown:
                 Finish(pending, FailureResults.DedupEntryEvicted());

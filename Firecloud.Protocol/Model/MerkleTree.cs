@@ -38,7 +38,13 @@ internal sealed class MerkleTree
     /// <param name="expiresAt">
     /// The record's expiration time in Unix milliseconds. It is included in the digest even for a tombstone.
     /// </param>
-    internal static ulong ComputeDigest(Key key, RecordVersion version, ReadOnlySpan<byte> value, bool isTombstone, long expiresAt)
+    internal static ulong ComputeDigest(
+        Key key,
+        RecordVersion version,
+        ReadOnlySpan<byte> value,
+        bool isTombstone,
+        long expiresAt
+    )
     {
         Span<byte> fixedPart = stackalloc byte[56];
         var ballot = version.Ballot;

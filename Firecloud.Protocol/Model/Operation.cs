@@ -252,7 +252,9 @@ public sealed record Operation
             return Decision.NoChange(Outcome.NotANumber);
         var text = Encoding.ASCII.GetBytes(sum.ToString(CultureInfo.InvariantCulture));
         var (expiresAt, leaseMs) =
-            ExpiresAt != 0 && record.EffectiveExpiresAt == 0 ? (ResolveExpiry(wallMs), LeaseMs) : (record.ExpiresAt, record.LeaseMs);
+            ExpiresAt != 0 && record.EffectiveExpiresAt == 0
+                ? (ResolveExpiry(wallMs), LeaseMs)
+                : (record.ExpiresAt, record.LeaseMs);
         return Decision.Write(text, expiresAt, false) with { Number = sum, LeaseMs = leaseMs };
     }
 
@@ -273,8 +275,7 @@ public sealed record Operation
 
     /// <summary>Parses a 64-bit integer that consists of an optional sign and decimal digits.</summary>
     internal static bool TryReadNumber(ReadOnlySpan<byte> text, out long number) =>
-        long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out number)
-        && text[^1] != 0; // long.TryParse accepts trailing NUL bytes.
+        long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out number) && text[^1] != 0; // long.TryParse accepts trailing NUL bytes.
 
     private static bool ValuesEqual(byte[]? left, byte[]? right) =>
         left is null || right is null ? left is null && right is null : left.AsSpan().SequenceEqual(right);

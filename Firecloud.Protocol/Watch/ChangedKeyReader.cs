@@ -195,5 +195,10 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// </param>
     /// <param name="Version">The version of the value, or of the write that deleted the value.</param>
     /// <param name="Exists">True if the key had a value.</param>
-    private readonly record struct PublishedState(RecordVersion Chosen, RecordVersion Abandoned, RecordVersion Version, bool Exists);
+    private readonly record struct PublishedState(
+        RecordVersion Chosen,
+        RecordVersion Abandoned,
+        RecordVersion Version,
+        bool Exists
+    );
 }

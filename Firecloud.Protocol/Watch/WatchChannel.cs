@@ -65,8 +65,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     public long NextResponseMs { get; set; }
 
     /// <summary>Returns true if changes of the key are published on this channel.</summary>
-    public bool Covers(Key key) =>
-        key.Span.StartsWith(prefix) && (!IsExactKey || key.Length == prefix.Length) && CanPublish(key);
+    public bool Covers(Key key) => key.Span.StartsWith(prefix) && (!IsExactKey || key.Length == prefix.Length) && CanPublish(key);
 
     /// <summary>Returns true if a watcher can continue from the given channel ID and position.</summary>
     public bool CanContinueFrom(ulong channelId, long position) =>

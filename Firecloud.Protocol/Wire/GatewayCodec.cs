@@ -19,7 +19,8 @@ internal static class GatewayCodec
     private const byte IsLease = 16;
     private const byte FailsOnHash = 32;
     private const byte HasInitialExpiry = 64;
-    private const byte OperationFlags = HasInitialExpiry | ReturnsOld | ReturnsExpiry | ReturnsNew | ExpiresFromNow | IsLease | FailsOnHash;
+    private const byte OperationFlags =
+        HasInitialExpiry | ReturnsOld | ReturnsExpiry | ReturnsNew | ExpiresFromNow | IsLease | FailsOnHash;
 
     // The flag that marks a request with a trace context. It is stored in the same byte as the RequestMode flags.
     private const byte HasTrace = 128;

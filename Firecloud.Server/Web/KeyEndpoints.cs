@@ -226,12 +226,13 @@ internal sealed class KeyEndpoints
     }
 
     private static Task WriteCompareAndSetResultAsync(HttpContext context, CompareAndSetResult result) =>
-        result.Swapped ? WriteVersionAsync(context, result.Version)
-        : JsonResponses.WriteErrorAsync(
-            context,
-            StatusCodes.Status412PreconditionFailed,
-            "The key was modified and no longer has the expected version. Read the key again and retry."
-        );
+        result.Swapped
+            ? WriteVersionAsync(context, result.Version)
+            : JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status412PreconditionFailed,
+                "The key was modified and no longer has the expected version. Read the key again and retry."
+            );
 
     private static Task WriteVersionAsync(HttpContext context, EntryVersion version) =>
         JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json => json.WriteString("version", version.ToString()));
@@ -239,8 +240,16 @@ internal sealed class KeyEndpoints
     private static Task WriteFailureAsync(HttpContext context, FirecloudException failure) =>
         failure switch
         {
-            FirecloudRefusedException { Reason: RefusalReason.InvalidRequest } => JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, failure.Message),
-            FirecloudRefusedException => JsonResponses.WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, failure.Message),
+            FirecloudRefusedException { Reason: RefusalReason.InvalidRequest } => JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status400BadRequest,
+                failure.Message
+            ),
+            FirecloudRefusedException => JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status503ServiceUnavailable,
+                failure.Message
+            ),
             _ => JsonResponses.WriteErrorAsync(context, StatusCodes.Status504GatewayTimeout, failure.Message, "unknown"),
         };
 

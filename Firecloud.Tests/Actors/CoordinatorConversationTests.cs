@@ -164,7 +164,11 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
 
         // Build the record that the master writes for the increment. In this scenario, only member 2 stores the record before the
         // master fails.
-        var incremented = Record.None.Apply(new RecordVersion(MasterBallot, 1), request.Id, request.Operation.Decide(Record.None));
+        var incremented = Record.None.Apply(
+            new RecordVersion(MasterBallot, 1),
+            request.Id,
+            request.Operation.Decide(Record.None)
+        );
         SetReachable(1, 2, 3);
         var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [1, 2, 3]);
         RespondWith(Record.None, prepare, from: [1, 3]);

@@ -10,8 +10,8 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
-using Firecloud.TestSupport.Data;
 using Firecloud.Tests.Protocol;
+using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
 

@@ -100,10 +100,7 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
         }
     }
 
-    private static Response ToCheckerResult<T>(
-        FirecloudResult<T> clientResult,
-        Func<T, Response> convert
-    ) =>
+    private static Response ToCheckerResult<T>(FirecloudResult<T> clientResult, Func<T, Response> convert) =>
         clientResult switch
         {
             Done<T> result => convert(result.Value),

@@ -157,9 +157,9 @@ public sealed class ClientFeatureTests(ClientFixture fixture) : IClassFixture<Cl
         await _client.PutAsync("telemetry", "v");
         await _client.GetAsync(new byte[200]).AsResult();
         Assert.Contains("db.client.operation.duration True firecloud Put", recorded);
-        Assert.Contains("db.client.operation.duration True firecloud Get BadRequest", recorded);
+        Assert.Contains("db.client.operation.duration True firecloud Get InvalidRequest", recorded);
         Assert.Contains("Client Put ", recorded);
-        Assert.Contains("Client Get BadRequest", recorded);
+        Assert.Contains("Client Get InvalidRequest", recorded);
     }
 
     [Fact]

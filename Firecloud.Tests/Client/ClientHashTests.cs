@@ -47,9 +47,8 @@ public sealed class ClientHashTests(SingleNodeFixture fixture)
     public async Task Hash_operations_are_refused_when_the_value_is_not_a_hash()
     {
         var version = await _client.PutAsync(_key, "text");
-        await Assert.AllAsync(
-            ClientCalls.All.Where(call => call.Key.StartsWith("Hash", StringComparison.Ordinal)),
-            call => AssertRefusedAsync(RefusalReason.WrongType, call.Value(_client, _key, default))
+        await Assert.AllAsync(ClientCalls.All.Where(call => call.Key.StartsWith("Hash", StringComparison.Ordinal)), call =>
+            AssertRefusedAsync(RefusalReason.WrongType, call.Value(_client, _key, default))
         );
         var entry = await _client.GetAsync(_key);
         Assert.Equal((version, false), (entry!.Version, entry.IsHash));

@@ -49,7 +49,9 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
     public async Task UpdateJson_creates_the_value_and_loses_no_concurrent_update()
     {
         var type = OrderContext.Default.Order;
-        var updates = Enumerable.Range(0, 20).Select(_ => _client.UpdateJsonAsync(_key, o => new("tea", (o?.Count ?? 0) + 1), type));
+        var updates = Enumerable
+            .Range(0, 20)
+            .Select(_ => _client.UpdateJsonAsync(_key, o => new("tea", (o?.Count ?? 0) + 1), type));
         Assert.Equal(Enumerable.Range(1, 20), (await Task.WhenAll(updates)).Select(entry => entry.Value.Count).Order());
     }
 

@@ -66,7 +66,10 @@ public sealed class ClientLifecycleTests
         Assert.Equal(originalConfig, system.Settings.Config.ToString());
         await system.Terminate();
         for (var stopwatch = Stopwatch.StartNew(); client.IsOpen; await Polling.DelayAsync(stopwatch.Elapsed))
-            Assert.True(stopwatch.Elapsed < TimeSpan.FromSeconds(10), "The client is still open after its ActorSystem terminated.");
+            Assert.True(
+                stopwatch.Elapsed < TimeSpan.FromSeconds(10),
+                "The client is still open after its ActorSystem terminated."
+            );
         await Assert.ThrowsAsync<ObjectDisposedException>(() => client.PutAsync("k", "v"));
     }
 
@@ -78,7 +81,10 @@ public sealed class ClientLifecycleTests
         await using var client = FirecloudClient.Create([cluster.GetEndpoint(0)]);
         await using var unresolvableClient = FirecloudClient.Create(["no-such-host.invalid:1"]);
         var put = client.WithTimeout(TimeSpan.FromSeconds(60)).PutAsync("early", "v");
-        var unresolvedResult = await unresolvableClient.WithTimeout(TimeSpan.FromMilliseconds(300)).PutAsync("early", "v").AsResult();
+        var unresolvedResult = await unresolvableClient
+            .WithTimeout(TimeSpan.FromMilliseconds(300))
+            .PutAsync("early", "v")
+            .AsResult();
         Assert.Contains(
             "no-such-host.invalid",
             Assert.IsType<Refused<EntryVersion>>(unresolvedResult).Message,

@@ -149,7 +149,9 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
         new Random(5).NextBytes(value);
         await GetClient(remote).PutAsync(_key, value);
         Assert.Equal(value, (await GetClient(!remote).GetAsync(_key))!.Value.ToArray());
-        var refused = Assert.IsType<Refused<EntryVersion>>(await GetClient(remote).PutAsync(_key, new byte[(1 << 20) + 1]).AsResult());
+        var refused = Assert.IsType<Refused<EntryVersion>>(
+            await GetClient(remote).PutAsync(_key, new byte[(1 << 20) + 1]).AsResult()
+        );
         Assert.Equal(RefusalReason.InvalidRequest, refused.Reason);
         Assert.Contains(
             "1048577 bytes, but the limit is 1048576 (firecloud.limits.value)",

@@ -17,7 +17,10 @@ public sealed partial class EntryVersionTests
         foreach (var version in new[] { Older, Newer, EntryVersion.None })
         {
             var text = version.ToString();
-            Assert.Equal((version, version, text), (EntryVersion.Parse(text), Parse<EntryVersion>(text), Uri.EscapeDataString(text)));
+            Assert.Equal(
+                (version, version, text),
+                (EntryVersion.Parse(text), Parse<EntryVersion>(text), Uri.EscapeDataString(text))
+            );
         }
 
         static T Parse<T>(string text)
@@ -34,7 +37,11 @@ public sealed partial class EntryVersionTests
     public void Parse_rejects_and_quotes_a_string_that_is_not_a_version(string text)
     {
         Assert.Equal((false, EntryVersion.None), (EntryVersion.TryParse(text, out var version), version));
-        Assert.Contains($"'{text}'", Assert.Throws<FormatException>(() => EntryVersion.Parse(text)).Message, StringComparison.Ordinal);
+        Assert.Contains(
+            $"'{text}'",
+            Assert.Throws<FormatException>(() => EntryVersion.Parse(text)).Message,
+            StringComparison.Ordinal
+        );
     }
 
     [Fact]

@@ -27,30 +27,24 @@ public sealed class FailureTests : IAsyncLifetime
 
     [Fact]
     public Task Every_operation_throws_a_refusal_with_its_reason_when_there_is_no_quorum() =>
-        ForEachAsync(
-            [.. ClientCalls.SingleWrites, .. ClientCalls.Updates, .. ClientCalls.Reads],
-            async call =>
-            {
-                var task = call(Client, "k", default);
-                await _node.RespondAsync(OneOfTwoVotes);
-                var e = await Assert.ThrowsAsync<FirecloudRefusedException>(() => task);
-                Assert.Equal((RefusalReason.NoQuorum, 1, 2, "No quorum."), (e.Reason, e.VotesReachable, e.VotesNeeded, e.Message));
-            }
-        );
+        ForEachAsync([.. ClientCalls.SingleWrites, .. ClientCalls.Updates, .. ClientCalls.Reads], async call =>
+        {
+            var task = call(Client, "k", default);
+            await _node.RespondAsync(OneOfTwoVotes);
+            var e = await Assert.ThrowsAsync<FirecloudRefusedException>(() => task);
+            Assert.Equal((RefusalReason.NoQuorum, 1, 2, "No quorum."), (e.Reason, e.VotesReachable, e.VotesNeeded, e.Message));
+        });
 
     [Fact]
     public Task Every_write_throws_and_is_not_repeated_when_its_outcome_is_unknown() =>
-        ForEachAsync(
-            [.. ClientCalls.SingleWrites, .. ClientCalls.Updates],
-            async call =>
-            {
-                var task = call(Client, "k", default);
-                (await NextWriteAsync()).Complete(Unknown);
-                var e = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => task);
-                Assert.Contains("No response.", e.Message, StringComparison.Ordinal);
-                Assert.Equal(0, _node.QueuedRequestCount);
-            }
-        );
+        ForEachAsync([.. ClientCalls.SingleWrites, .. ClientCalls.Updates], async call =>
+        {
+            var task = call(Client, "k", default);
+            (await NextWriteAsync()).Complete(Unknown);
+            var e = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => task);
+            Assert.Contains("No response.", e.Message, StringComparison.Ordinal);
+            Assert.Equal(0, _node.QueuedRequestCount);
+        });
 
     [Fact]
     public async Task AsResult_returns_each_of_the_three_outcomes_as_a_value()
@@ -63,7 +57,9 @@ public sealed class FailureTests : IAsyncLifetime
     [Fact]
     public async Task AsResult_propagates_cancellation_and_other_exceptions()
     {
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => Client.GetAsync("k", new CancellationToken(true)).AsResult());
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() =>
+            Client.GetAsync("k", new CancellationToken(true)).AsResult()
+        );
         await Assert.ThrowsAsync<ArgumentNullException>(() => Client.UpdateAsync("k", null!).AsResult());
     }
 
@@ -85,44 +81,34 @@ public sealed class FailureTests : IAsyncLifetime
     }
 
     [Fact]
-    public Task Every_operation_sends_nothing_when_its_token_is_already_cancelled() =>
-        ForEachAsync(
-            ClientCalls.All,
-            async call =>
-            {
-                var task = call(Client, "k", new CancellationToken(true)).WaitAsync(ScriptedNode.Timeout);
-                await Assert.ThrowsAnyAsync<OperationCanceledException>(() => task);
-                Assert.Equal(0, _node.QueuedRequestCount);
-            }
-        );
+    public Task Every_operation_sends_nothing_when_its_token_is_already_cancelled() => ForEachAsync(ClientCalls.All, async call =>
+        {
+            var task = call(Client, "k", new CancellationToken(true)).WaitAsync(ScriptedNode.Timeout);
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => task);
+            Assert.Equal(0, _node.QueuedRequestCount);
+        });
 
     [Fact]
     public Task Every_write_reports_an_unknown_outcome_when_it_is_cancelled_after_it_was_sent() =>
-        ForEachAsync(
-            [.. ClientCalls.SingleWrites, .. ClientCalls.Updates],
-            async call =>
-            {
-                using var cancellation = new CancellationTokenSource();
-                var task = call(Client, "k", cancellation.Token);
-                await SendAndCancelAsync(await NextWriteAsync(), cancellation);
-                var e = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => task.WaitAsync(ScriptedNode.Timeout));
-                Assert.Equal(cancellation.Token, Assert.IsType<OperationCanceledException>(e.InnerException).CancellationToken);
-            }
-        );
+        ForEachAsync([.. ClientCalls.SingleWrites, .. ClientCalls.Updates], async call =>
+        {
+            using var cancellation = new CancellationTokenSource();
+            var task = call(Client, "k", cancellation.Token);
+            await SendAndCancelAsync(await NextWriteAsync(), cancellation);
+            var e = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => task.WaitAsync(ScriptedNode.Timeout));
+            Assert.Equal(cancellation.Token, Assert.IsType<OperationCanceledException>(e.InnerException).CancellationToken);
+        });
 
     [Fact]
     public Task Every_read_throws_OperationCanceledException_when_it_is_cancelled_after_it_was_sent() =>
-        ForEachAsync(
-            ClientCalls.Reads,
-            async call =>
-            {
-                using var cancellation = new CancellationTokenSource();
-                var task = call(Client, "k", cancellation.Token);
-                await SendAndCancelAsync(await _node.NextAsync(), cancellation);
-                var e = await Assert.ThrowsAnyAsync<OperationCanceledException>(() => task.WaitAsync(ScriptedNode.Timeout));
-                Assert.Equal((cancellation.Token, true), (e.CancellationToken, task.IsCanceled));
-            }
-        );
+        ForEachAsync(ClientCalls.Reads, async call =>
+        {
+            using var cancellation = new CancellationTokenSource();
+            var task = call(Client, "k", cancellation.Token);
+            await SendAndCancelAsync(await _node.NextAsync(), cancellation);
+            var e = await Assert.ThrowsAnyAsync<OperationCanceledException>(() => task.WaitAsync(ScriptedNode.Timeout));
+            Assert.Equal((cancellation.Token, true), (e.CancellationToken, task.IsCanceled));
+        });
 
     [Fact]
     public async Task Put_returns_its_version_when_it_succeeds_despite_a_cancellation()
@@ -223,7 +209,9 @@ public sealed class FailureTests : IAsyncLifetime
         var view = Client.WithTimeout(TimeSpan.FromSeconds(1));
         await Client.DisposeAsync();
         foreach (var client in new[] { Client, view })
-            await ForEachAsync(ClientCalls.All, call => Assert.ThrowsAsync<ObjectDisposedException>(() => call(client, "k", default)));
+            await ForEachAsync(ClientCalls.All, call =>
+                Assert.ThrowsAsync<ObjectDisposedException>(() => call(client, "k", default))
+            );
         Assert.Equal(0, _node.QueuedRequestCount);
     }
 
@@ -231,7 +219,9 @@ public sealed class FailureTests : IAsyncLifetime
     public async Task Every_operation_throws_ArgumentException_when_the_key_is_empty_or_default()
     {
         foreach (var key in new StoreKey[] { "", default })
-            await ForEachAsync(ClientCalls.WithKey, call => Assert.ThrowsAsync<ArgumentException>(() => call(Client, key, default)));
+            await ForEachAsync(ClientCalls.WithKey, call =>
+                Assert.ThrowsAsync<ArgumentException>(() => call(Client, key, default))
+            );
         await Assert.ThrowsAsync<ArgumentException>(() => Client.DeleteManyAsync(["valid", ""]));
         Assert.Equal(0, _node.QueuedRequestCount);
     }
@@ -266,9 +256,8 @@ public sealed class FailureTests : IAsyncLifetime
             () => FirecloudClient.Create(default(string)!),
             () => FirecloudClient.Create(default(string[])!),
         ];
-        await Assert.AllAsync(
-            calls,
-            call => Assert.ThrowsAsync<ArgumentNullException>(() => ((Task)call()).WaitAsync(ScriptedNode.Timeout))
+        await Assert.AllAsync(calls, call =>
+            Assert.ThrowsAsync<ArgumentNullException>(() => ((Task)call()).WaitAsync(ScriptedNode.Timeout))
         );
         await Assert.ThrowsAsync<ArgumentException>(() => Client.HashSetAsync("k", []));
         Assert.Equal(0, _node.QueuedRequestCount);

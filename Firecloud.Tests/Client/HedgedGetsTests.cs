@@ -1,8 +1,8 @@
 using Firecloud.Client;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.TestSupport.Data;
 using Firecloud.Tests.Protocol;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Client;

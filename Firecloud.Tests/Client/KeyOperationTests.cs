@@ -22,9 +22,8 @@ public sealed class KeyOperationTests(SingleNodeFixture fixture)
         var before = await client.GetManyAsync(keys);
         foreach (var key in keys)
         {
-            await Assert.AllAsync(
-                ClientCalls.All,
-                call => Assert.ThrowsAnyAsync<OperationCanceledException>(() => call.Value(client, key, new CancellationToken(true)))
+            await Assert.AllAsync(ClientCalls.All, call =>
+                Assert.ThrowsAnyAsync<OperationCanceledException>(() => call.Value(client, key, new CancellationToken(true)))
             );
         }
         Assert.Equal(before, await client.GetManyAsync(keys));
@@ -104,7 +103,9 @@ public sealed class KeyOperationTests(SingleNodeFixture fixture)
     {
         var tooLarge = KeyValuePair.Create<StoreKey, StoreValue>($"{_key} large", new byte[1001]);
         await Assert.ThrowsAsync<FirecloudRefusedException>(() => _client.PutManyAsync([tooLarge]));
-        var e = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => _client.PutManyAsync([new(_key, "v"), tooLarge]));
+        var e = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() =>
+            _client.PutManyAsync([new(_key, "v"), tooLarge])
+        );
         Assert.Contains("1 of 2 writes were applied", e.Message, StringComparison.Ordinal);
         Assert.Contains("index 1", e.Message, StringComparison.Ordinal);
         Assert.Equal(["v", null], (await _client.GetManyAsync([_key, tooLarge.Key])).Select(entry => entry?.Text));

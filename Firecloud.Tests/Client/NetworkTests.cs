@@ -42,7 +42,9 @@ public sealed class NetworkTests
     public async Task Client_behind_port_forwarders_keeps_working_when_a_node_is_killed()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], SecretSettings, host: Ipv6);
-        using UdpForwarder a = Forward(cluster, 0), b = Forward(cluster, 1), c = Forward(cluster, 2);
+        using UdpForwarder a = Forward(cluster, 0),
+            b = Forward(cluster, 1),
+            c = Forward(cluster, 2);
         string[] seeds = [a.Endpoint, b.Endpoint, c.Endpoint];
         await using var client = await FirecloudClient.ConnectAsync(seeds, Options with { Secret = TestSecrets.Old });
         await UdpSystem.Until(() => client.Nodes.Contacts.Count == 3, "the client has discovered all three nodes");
@@ -81,9 +83,16 @@ public sealed class NetworkTests
         await using var cluster = await InProcessCluster.StartAsync([1, 1], SecretSettings);
         await using var client = await FirecloudClient.ConnectAsync(
             [cluster.GetEndpoint(0)],
-            Options with { Secret = TestSecrets.Old }
+            Options with
+            {
+                Secret = TestSecrets.Old,
+            }
         );
-        byte[][] requests = [[Codec.Format, (byte)MessageKind.ScanRequest], [Codec.Format, (byte)MessageKind.AdminRequest]];
+        byte[][] requests =
+        [
+            [Codec.Format, (byte)MessageKind.ScanRequest],
+            [Codec.Format, (byte)MessageKind.AdminRequest],
+        ];
         using var stop = new CancellationTokenSource();
         var rejected = requests.Select(header => ForwardAsync([.. header, .. new byte[8]])).ToArray();
         await cluster.UntilAsync(0, status => status.Counters["badFrames"] == requests.Length);
@@ -157,7 +166,8 @@ public sealed class NetworkTests
     public async Task SeedNodes_rejects_a_member_of_another_cluster_when_the_seed_is_forwarded()
     {
         await using var application = new ApplicationSystem(Options);
-        Address seed = new("akka.udp", "firecloud", "a", 1), other = new("akka.udp", "firecloud", "b", 1);
+        Address seed = new("akka.udp", "firecloud", "a", 1),
+            other = new("akka.udp", "firecloud", "b", 1);
         var seeds = new SeedNodes(application.System, [new Member("localhost", 2)]);
         seeds.OnDiscovered(new SeedDiscovered(0, new Member("a", 1)));
         Assert.True(seeds.MayUse(other));
@@ -174,7 +184,8 @@ public sealed class NetworkTests
         await using var client = UdpSystem.Start();
         await using var first = UdpSystem.Start(FreePorts.Udp(1)[0]);
         var name = $"127.0.0.1:{first.Address.Port}";
-        using UdpForwarder a = new(name), b = new(name);
+        using UdpForwarder a = new(name),
+            b = new(name);
         await UdpSystem.Until(() => Discover(a) == name, "the first process is discovered");
         await first.Crash();
         await using var second = UdpSystem.Start(first.Address.Port!.Value);

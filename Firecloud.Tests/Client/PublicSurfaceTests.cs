@@ -32,7 +32,9 @@ public sealed class PublicSurfaceTests
 
         static IEnumerable<string> Describe(IEnumerable<MethodInfo> methods) =>
             methods
-                .Select(m => $"{m.Name}({string.Join(", ", m.GetParameters().Select(p => $"{p} {p.IsOptional} {p.DefaultValue}"))})")
+                .Select(m =>
+                    $"{m.Name}({string.Join(", ", m.GetParameters().Select(p => $"{p} {p.IsOptional} {p.DefaultValue}"))})"
+                )
                 .Order(StringComparer.Ordinal);
     }
 

@@ -4,9 +4,9 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
-using Firecloud.TestSupport.Data;
 using Firecloud.Tests.Protocol;
 using Firecloud.Tests.Wire;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Client;

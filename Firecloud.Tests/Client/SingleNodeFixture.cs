@@ -1,6 +1,6 @@
 using Firecloud.Client;
-using Firecloud.TestSupport.Clusters;
 using Firecloud.Tests.Cluster;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Client;

@@ -1,11 +1,11 @@
 using Akka.Actor;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
+using Firecloud.Tests.Transport;
+using Firecloud.Tests.Transport.Sealing;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
-using Firecloud.Tests.Transport;
-using Firecloud.Tests.Transport.Sealing;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
 using Xunit;

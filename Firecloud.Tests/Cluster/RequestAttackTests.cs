@@ -8,10 +8,10 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Server.Kv739;
+using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
-using Firecloud.Tests.Transport;
 using Firecloud.Transport.Remoting;
 using Xunit;
 

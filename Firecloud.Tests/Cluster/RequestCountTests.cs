@@ -10,9 +10,9 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Kv739;
+using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
-using Firecloud.Tests.Transport;
 using Xunit;
 
 namespace Firecloud.Tests.Cluster;

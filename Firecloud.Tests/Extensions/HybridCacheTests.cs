@@ -163,7 +163,10 @@ public sealed class HybridCacheTests(ClientFixture fixture) : IClassFixture<Clie
 
     private sealed class Instance : IAsyncDisposable
     {
-        private readonly Channel<(WatchEvent, TaskCompletionSource)> _events = Channel.CreateUnbounded<(WatchEvent, TaskCompletionSource)>();
+        private readonly Channel<(WatchEvent, TaskCompletionSource)> _events = Channel.CreateUnbounded<(
+            WatchEvent,
+            TaskCompletionSource
+        )>();
         private readonly ServiceProvider _services;
         private readonly string _prefix;
         private (string Key, Hold Hold) _heldRead;
@@ -219,7 +222,9 @@ public sealed class HybridCacheTests(ClientFixture fixture) : IClassFixture<Clie
                 ConditionalWrite.TrySetResult(write);
             if (result is Task<Entry?> read && $"{arguments[0]}" == _heldRead.Key)
                 return _heldRead.Hold.PassAsync(read);
-            return result is IAsyncEnumerable<WatchEvent> && !UsesRealWatch ? WatchAsync((CancellationToken)arguments[2]!) : result;
+            return result is IAsyncEnumerable<WatchEvent> && !UsesRealWatch
+                ? WatchAsync((CancellationToken)arguments[2]!)
+                : result;
         }
 
         private async IAsyncEnumerable<WatchEvent> WatchAsync([EnumeratorCancellation] CancellationToken stop)

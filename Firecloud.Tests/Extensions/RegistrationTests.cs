@@ -90,7 +90,10 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
         await host.StartAsync();
         await host.Services.GetRequiredService<IDistributedCache>().RemoveAsync("own");
         await (await host.Services.GetRequiredService<IDistributedLockProvider>().AcquireLockAsync("own")).DisposeAsync();
-        Assert.Equal(HealthStatus.Healthy, (await host.Services.GetRequiredService<HealthCheckService>().CheckHealthAsync()).Status);
+        Assert.Equal(
+            HealthStatus.Healthy,
+            (await host.Services.GetRequiredService<HealthCheckService>().CheckHealthAsync()).Status
+        );
         await host.StopAsync();
         var services = new ServiceCollection().AddSingleton(own).AddDataProtection().PersistKeysToFirecloud("own keys").Services;
         await using var provider = services.BuildServiceProvider();

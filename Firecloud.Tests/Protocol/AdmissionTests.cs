@@ -5,8 +5,8 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Wire;
-using Firecloud.TestSupport.Data;
 using Firecloud.Tests.Wire;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

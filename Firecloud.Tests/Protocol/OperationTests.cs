@@ -133,7 +133,14 @@ public class OperationTests
         }
 
         static Record CreateCounter(long time, long lease) =>
-            Record.ForBlindWrite(Make.Version(1, 1), Make.Id(1), Decision.Write(Make.Bytes("1"), time, false) with { LeaseMs = lease });
+            Record.ForBlindWrite(
+                Make.Version(1, 1),
+                Make.Id(1),
+                Decision.Write(Make.Bytes("1"), time, false) with
+                {
+                    LeaseMs = lease,
+                }
+            );
     }
 
     [Fact]

@@ -20,8 +20,8 @@ internal sealed class KernelDrops(IPEndPoint local, string? file = null)
     private const int LocalAddressColumn = 1;
     private const int DropsColumn = 12;
 
-    private readonly string _file =
-        file ?? (local.AddressFamily == AddressFamily.InterNetworkV6 ? "/proc/net/udp6" : "/proc/net/udp");
+    private readonly string _file = file
+        ?? (local.AddressFamily == AddressFamily.InterNetworkV6 ? "/proc/net/udp6" : "/proc/net/udp");
     private readonly string _local = FormatEndPoint(local);
     private long _nextPollAtUs;
     private long _reported;

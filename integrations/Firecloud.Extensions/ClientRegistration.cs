@@ -38,16 +38,20 @@ internal static class ClientRegistration
     {
         // The container disposes the result of a factory, so an instance that the application owns is registered as an instance.
         var existing = Find<FirecloudClient>(services, name);
-        if ((name is null ? existing?.ImplementationInstance : existing?.KeyedImplementationInstance) is IFirecloudClient instance)
+        if (
+            (name is null ? existing?.ImplementationInstance : existing?.KeyedImplementationInstance) is IFirecloudClient instance
+        )
             services.TryAddKeyedSingleton(name, instance);
         services.TryAddKeyedSingleton<IFirecloudClient>(name, (s, _) => s.GetRequiredKeyedService<FirecloudClient>(name));
-        services.TryAddKeyedSingleton(
-            name,
-            (s, _) => s.GetRequiredService<IOptionsMonitor<FirecloudOptions>>().Get(name).CreateClient(s.GetService<ILoggerFactory>())
+        services.TryAddKeyedSingleton(name, (s, _) =>
+            s.GetRequiredService<IOptionsMonitor<FirecloudOptions>>().Get(name).CreateClient(s.GetService<ILoggerFactory>())
         );
         services.TryAddEnumerable(ServiceDescriptor.Singleton<IValidateOptions<FirecloudOptions>, FirecloudOptions.Validator>());
         services.AddKeyedSingleton<StartupCheck>(name);
-        services.AddOptions<StartupCheck>(name).Configure<IServiceProvider>((_, s) => StartupCheck.Run(s, name)).ValidateOnStart();
+        services
+            .AddOptions<StartupCheck>(name)
+            .Configure<IServiceProvider>((_, s) => StartupCheck.Run(s, name))
+            .ValidateOnStart();
     }
 
     private static ServiceDescriptor? Find<T>(IServiceCollection services, string? name) =>

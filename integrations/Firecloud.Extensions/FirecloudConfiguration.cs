@@ -10,8 +10,12 @@ namespace Firecloud.Extensions;
 /// </param>
 /// <param name="startupTimeout">The maximum time to wait for the settings at startup.</param>
 /// <param name="optional">True to start without the settings if they cannot be loaded in time; false to throw.</param>
-internal sealed class FirecloudConfigurationSource(FirecloudOptions options, string prefix, TimeSpan startupTimeout, bool optional)
-    : IConfigurationSource
+internal sealed class FirecloudConfigurationSource(
+    FirecloudOptions options,
+    string prefix,
+    TimeSpan startupTimeout,
+    bool optional
+) : IConfigurationSource
 {
     public IConfigurationProvider Build(IConfigurationBuilder builder) => new Provider(options, prefix, startupTimeout, optional);
 
@@ -56,7 +60,7 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
                 + string.Concat(Errors.Select(error => $" {error}"));
             if (optional)
             {
-                _client.Log.Error($"{message} The application continues without these settings.");
+                _client.Log.ReportError($"{message} The application continues without these settings.");
                 return;
             }
             Dispose(); // The configuration builder does not dispose a provider that fails to load.
@@ -84,7 +88,7 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
             }
             catch (AggregateException e)
             {
-                client.Log.Error($"A callback failed when the configuration '{prefix}' changed. {e.Message}", e);
+                client.Log.ReportError($"A callback failed when the configuration '{prefix}' changed. {e.Message}", e);
             }
         }
 
@@ -135,7 +139,7 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
             {
                 var failure = $"The configuration '{prefix}' is no longer reloaded. {e.Message}";
                 _failure = failure;
-                client.Log.Error(failure, e);
+                client.Log.ReportError(failure, e);
                 _initialLoad.TrySetResult(false);
             }
             finally

@@ -109,7 +109,7 @@ public sealed class FirecloudOptions
         {
             try
             {
-                FirecloudClient.ValidateSettings([.. options.Nodes], options.ToClientOptions().OperationTimeout);
+                FirecloudClientOptions.ValidateSettings([.. options.Nodes], options.ToClientOptions().OperationTimeout);
                 return ValidateOptionsResult.Success;
             }
             catch (ArgumentException e)

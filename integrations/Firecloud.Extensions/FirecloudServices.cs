@@ -221,7 +221,9 @@ public static class FirecloudServices
         ArgumentException.ThrowIfNullOrEmpty(key);
         builder
             .Services.AddOptions<KeyManagementOptions>()
-            .Configure<IServiceProvider>((o, s) => o.XmlRepository = new FirecloudXmlRepository(ClientRegistration.Resolve(s), key));
+            .Configure<IServiceProvider>(
+                (o, s) => o.XmlRepository = new FirecloudXmlRepository(ClientRegistration.Resolve(s), key)
+            );
         return builder;
     }
 

@@ -118,7 +118,8 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
         return value?.ToArray();
     }
 
-    private Fill? FindFill(object key) => CurrentFill.Value is { } fill && fill.Owner == this && key.Equals(fill.Key) ? fill : null;
+    private Fill? FindFill(object key) =>
+        CurrentFill.Value is { } fill && fill.Owner == this && key.Equals(fill.Key) ? fill : null;
 
     private ref int GetInvalidations(string key) =>
         ref _invalidations[(uint)key.GetHashCode(StringComparison.Ordinal) % _invalidations.Length];

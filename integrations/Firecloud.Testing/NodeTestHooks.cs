@@ -23,7 +23,14 @@ internal sealed class NodeTestHooks(InjectedFailures failures) : INodeTestHooks
         foreach (var request in batch.Requests)
         {
             if (failures.OnRequest(request) is { } status)
-                rejected.Add(new Reply { Id = request.Id, Attempt = request.Attempt, Status = status });
+                rejected.Add(
+                    new Reply
+                    {
+                        Id = request.Id,
+                        Attempt = request.Attempt,
+                        Status = status,
+                    }
+                );
             else
                 admitted.Add(request);
         }
@@ -35,7 +42,12 @@ internal sealed class NodeTestHooks(InjectedFailures failures) : INodeTestHooks
 
     private Reply HideOutcome(Reply reply) =>
         reply.Status == ReplyStatus.Done && failures.IsOutcomeHidden(reply.Id)
-            ? new Reply { Id = reply.Id, Attempt = reply.Attempt, Status = ReplyStatus.Unknown }
+            ? new Reply
+            {
+                Id = reply.Id,
+                Attempt = reply.Attempt,
+                Status = ReplyStatus.Unknown,
+            }
             : reply;
 
     // A production node measures leases on its monotonic clock and restarts them when a shard changes its owner, because the

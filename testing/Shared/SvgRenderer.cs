@@ -1,5 +1,5 @@
-// This file is compiled into both the benchmarks and the fault-injection tests. It is not part of Firecloud.TestSupport, because that
-// would make the unit tests depend on ScottPlot and its native libraries.
+// This file is compiled into both the benchmarks and the fault-injection tests. It is not part of Firecloud.TestSupport, because
+// that would make the unit tests depend on ScottPlot and its native libraries.
 using ScottPlot;
 using SkiaSharp;
 
