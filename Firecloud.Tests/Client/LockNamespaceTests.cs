@@ -62,8 +62,8 @@ public sealed class LockNamespaceTests : IAsyncLifetime
         foreach (var (command, seconds) in new[] { ("FIRECLOUD.LOCK", 100), ("FIRECLOUD.RENEW", 200) })
         {
             Assert.Matches("^\"\\w{58}\"$", await redis.ExecuteAsync(command, Name, "me", $"{seconds * 1000}"));
-            Assert.Null((await _client.TryLockAsync(Name, NoWait)).Result);
-            var entry = (await _client.GetAsync(StoreKey.ForLock(Name))).Result!;
+            Assert.Null(await _client.TryLockAsync(Name, NoWait));
+            var entry = (await _client.GetAsync(StoreKey.ForLock(Name)))!;
             Assert.Equal("me", Encoding.UTF8.GetString(entry.Value.Span));
             Assert.InRange((entry.ExpiresAt!.Value - DateTimeOffset.UtcNow).TotalSeconds, seconds - 20, seconds + 1);
         }
@@ -107,7 +107,7 @@ public sealed class LockNamespaceTests : IAsyncLifetime
             // The node has published the release when this loop ends, so any event for the lock would precede the marker.
         }
 
-        Assert.True((await _client.PutAsync("marker", "value")).IsDone);
+        await _client.PutAsync("marker", "value");
         Assert.Equal("marker", (await NextAsync(allKeys)).Key.Text);
         Assert.EndsWith(":marker\", \"set\"]", await subscriber.ReadAsync(), StringComparison.Ordinal);
 
@@ -152,9 +152,9 @@ public sealed class LockNamespaceTests : IAsyncLifetime
     {
         var name = new string('n', MaxKeyBytes);
         await using var held = await LockAsync(name);
-        Assert.True((await _client.DeleteAsync(StoreKey.ForLock(name))).IsDone);
+        Assert.True(await _client.DeleteAsync(StoreKey.ForLock(name)));
         await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(Timeout, held.Lost));
     }
 
-    private Task<FirecloudLock> LockAsync(string name) => _client.LockAsync(name, NoWait);
+    private Task<IFirecloudLock> LockAsync(string name) => _client.LockAsync(name, NoWait);
 }

@@ -103,7 +103,8 @@ public sealed class RequestReporterTests
 
     private ClientCall<OperationResult> Submit(Operation operation)
     {
-        var call = new ClientCall<OperationResult>(Make.Key, operation, 5000, result => result, new())
+        var dispatcher = new CallDispatcher(connection: null!, log: new ClientLog(null)); // The dispatcher submits nothing.
+        var call = new ClientCall<OperationResult>(Make.Key, operation, 5000, result => result, null, dispatcher)
         {
             ReceivedTimestamp = Stopwatch.GetTimestamp(),
         };

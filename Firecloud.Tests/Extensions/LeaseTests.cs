@@ -52,7 +52,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         Assert.True(firstLease.CheckLease());
         Assert.False(await secondLease.Acquire());
         // A lease and a lock with the same name exclude each other.
-        Assert.Null((await fixture.Remote.TryLockAsync("test", new LockOptions { Wait = TimeSpan.Zero })).Result);
+        Assert.Null(await fixture.Remote.TryLockAsync("test", new LockOptions { Wait = TimeSpan.Zero }));
         // A second lease instance cannot acquire the lease even with the same owner name, because it may belong to a different
         // process.
         Assert.False(await GetLease(secondHost, "a").Acquire());
@@ -92,9 +92,9 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
             await WaitUntilAsync(async () => await region.Ask<string>("entity 1", TimeSpan.FromSeconds(1)) == "entity 1");
         }
         // Akka's Cluster Singleton and Cluster Sharding must each hold a lock that has the name of their lease.
-        Assert.NotNull((await fixture.Remote.GetAsync(StoreKey.ForLock("app-singleton-akka://app/user/counter"))).Result);
+        Assert.NotNull(await fixture.Remote.GetAsync(StoreKey.ForLock("app-singleton-akka://app/user/counter")));
         var shardLocks = Enumerable.Range(0, 10).Select(shard => StoreKey.ForLock($"app-shard-entities-{shard}"));
-        Assert.Contains(await fixture.Remote.GetManyAsync([.. shardLocks]), shardLock => shardLock.Result is not null);
+        Assert.Contains(await fixture.Remote.GetManyAsync([.. shardLocks]), shardLock => shardLock is not null);
 
         AkkaConfigurationBuilder ConfigureCluster(AkkaConfigurationBuilder builder, int seedPort) =>
             ConfigureDefaults(builder)

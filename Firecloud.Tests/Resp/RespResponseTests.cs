@@ -122,7 +122,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
                 Assert.Equal(":1", await client.ExecuteAsync("FIRECLOUD.UNLOCK", "lock", holder));
             }
             if (round % 3 == 2)
-                Assert.NotNull((await admin.GetAndDeleteAsync(StoreKey.ForLock("lock"))).Result.PreviousValue);
+                Assert.NotNull((await admin.GetAndDeleteAsync(StoreKey.ForLock("lock"))).PreviousValue);
             // Crash a node to verify that fencing tokens also increase when the shard owner changes.
             if (round == 7)
                 await cluster.CrashAsync(3);
