@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
@@ -5,7 +6,8 @@ namespace Firecloud.Client;
 /// <summary>Executes independent operations on many keys, and reports their results as one success or failure.</summary>
 internal static class Batches
 {
-    private const int MaxBatchSize = 4096; // A quarter of the client's limit on in-flight requests.
+    // Each operation counts as at least 500 bytes, so a batch also stays well below the client's limit on in-flight requests.
+    private const int MaxBatchBytes = 2 << 20;
 
     public static async Task<IReadOnlyList<Entry?>> GetAsync(
         FirecloudClient client,
@@ -55,10 +57,10 @@ internal static class Batches
         );
         ObjectDisposedException.ThrowIf(!client.IsOpen, client);
         cancellationToken.ThrowIfCancellationRequested();
-        foreach (var batch in all.Chunk(MaxBatchSize))
+        foreach (var batch in Batching.Split(all, MaxBatchBytes, o => o.Key.Bytes.Length + (int)o.Operation.SizeInBytes))
         {
             results.AddRange(await client.RunAsync(batch, null, cancellationToken).ConfigureAwait(false));
-            var failed = results.FindIndex(results.Count - batch.Length, r => r.Kind != ResultKind.Done);
+            var failed = results.FindIndex(results.Count - batch.Count, r => r.Kind != ResultKind.Done);
             if (failed < 0)
                 continue;
             var cause = ResultConverter.GetException(results[failed], cancellationToken)!;

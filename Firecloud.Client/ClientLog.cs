@@ -7,7 +7,7 @@ namespace Firecloud.Client;
 /// <param name="factory">The application's logger factory, or null to write only errors, to standard error.</param>
 internal sealed partial class ClientLog(ILoggerFactory? factory)
 {
-    private readonly ILogger? _logger = factory?.CreateLogger(ClientTelemetry.Name);
+    private readonly ILogger? _logger = factory is null ? null : new GuardedLogger(factory.CreateLogger(ClientTelemetry.Name));
 
     // The last logged reachability of each member that the client has reached at least once.
     private readonly Dictionary<string, bool> _isReachable = [];
@@ -68,4 +68,33 @@ internal sealed partial class ClientLog(ILoggerFactory? factory)
 
     [LoggerMessage(5, LogLevel.Information, "The Firecloud cluster has a quorum again.")]
     private static partial void LogQuorumRestored(ILogger logger);
+
+    // The client logs from its own actor and from the coordinator of an embedded node. An exception from a logging provider
+    // would restart that actor and leave calls without a result.
+    private sealed class GuardedLogger(ILogger logger) : ILogger
+    {
+        public IDisposable? BeginScope<TState>(TState state)
+            where TState : notnull => null;
+
+        public bool IsEnabled(LogLevel logLevel) => true;
+
+        public void Log<TState>(
+            LogLevel logLevel,
+            EventId eventId,
+            TState state,
+            Exception? exception,
+            Func<TState, Exception?, string> formatter
+        )
+        {
+            try
+            {
+                if (logger.IsEnabled(logLevel))
+                    logger.Log(logLevel, eventId, state, exception, formatter);
+            }
+            catch (Exception e)
+            {
+                Console.Error.WriteLine($"Firecloud: {formatter(state, exception)} (The logger failed: {e.Message})");
+            }
+        }
+    }
 }

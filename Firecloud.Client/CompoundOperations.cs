@@ -64,9 +64,10 @@ internal static class CompoundOperations
         }
 
         FirecloudClient WithRemainingTime() =>
-            client.OperationTimeout - Stopwatch.GetElapsedTime(start) is var remaining
-            && remaining >= FirecloudClientOptions.MinTimeout
-                ? client.WithTimeout(remaining)
+            client.OperationTimeout - Stopwatch.GetElapsedTime(start) is var remaining && remaining > TimeSpan.Zero
+                ? client.WithTimeout(
+                    remaining > FirecloudClientOptions.MinTimeout ? remaining : FirecloudClientOptions.MinTimeout
+                )
                 : throw new FirecloudRefusedException(
                     RefusalReason.TimedOut,
                     $"The update timed out after {client.OperationTimeout.TotalMilliseconds:0} ms, for example because other clients kept "

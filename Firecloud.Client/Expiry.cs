@@ -48,7 +48,7 @@ public readonly record struct Expiry
     public static Expiry After(TimeSpan duration) => FromDuration(Kind.After, duration);
 
     /// <summary>
-    /// Creates a sliding expiration. The value expires when the duration has passed since the expiration was set or the value was
+    /// Creates a sliding expiration. The value expires when the duration has passed since the key was last written or was
     /// last read with <see cref="IFirecloudClient.GetAndRenewAsync"/>. Node failures can delay the expiration, but never make the
     /// value expire early.
     /// </summary>

@@ -473,7 +473,7 @@ public sealed class FirecloudClient : IFirecloudClient
     internal StoreKey CheckCall(StoreKey key)
     {
         ObjectDisposedException.ThrowIf(!IsOpen, this);
-        return key.RequireNotEmpty(nameof(key));
+        return key.Bytes is { Length: > 0 } ? key : throw new ArgumentException(key.ValidationError, nameof(key));
     }
 
     private Task<CompareAndSetResult> CompareAsync(StoreKey key, Operation operation, CancellationToken cancellationToken) =>

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 
@@ -29,7 +30,9 @@ internal static class FirecloudLocks
     )
     {
         ObjectDisposedException.ThrowIf(!client.IsOpen, client);
-        var (wait, key) = (options.Wait ?? defaultWait, LockKey.Create(name.RequireNotEmpty(nameof(name)), options));
+        if (name.Bytes is not { Length: > 0 })
+            throw new ArgumentException(LockNames.EmptyNameError, nameof(name));
+        var (wait, key) = (options.Wait ?? defaultWait, LockKey.Create(name, options));
         var (clock, lastSuccess) = (Stopwatch.StartNew(), TimeSpan.Zero);
         for (var delayMs = 10; ; delayMs = Math.Min(2 * delayMs, MaxRetryDelayMs))
         {

@@ -188,7 +188,8 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
     /// <param name="delta">The amount to add. Use a negative amount to decrement.</param>
     /// <param name="initialExpiry">
-    /// The expiration that the key gets if it is new or has no expiration. An existing expiration is never changed.
+    /// The expiration that the key gets if it is new or has no expiration. An existing expiration is kept. Like every write,
+    /// an increment restarts a sliding expiration, so use <see cref="Expiry.After"/> for a fixed window.
     /// </param>
     /// <param name="cancellationToken">A token that cancels the operation.</param>
     /// <returns>The new value.</returns>

@@ -60,11 +60,6 @@ public readonly record struct StoreKey(byte[] Bytes)
 
     /// <summary>Returns the key that stores the lock with the given name.</summary>
     internal static StoreKey ForLock(StoreKey name) => new(LockNames.ToKey(name.Bytes)) { AllowsLock = true };
-
-    internal StoreKey RequireNotEmpty(string parameterName) =>
-        Bytes is { Length: > 0 }
-            ? this
-            : throw new ArgumentException($"The {parameterName} is empty. It must have at least one byte.", parameterName);
 }
 
 /// <summary>A value, which converts implicitly from a string or from bytes. A value may be empty, but not null.</summary>
@@ -83,7 +78,12 @@ public readonly record struct StoreValue(byte[] Bytes)
     public static implicit operator StoreValue(byte[] value) => new(value ?? throw CreateNullError());
 
     /// <summary>Converts a block of memory to a value by copying the bytes.</summary>
-    public static implicit operator StoreValue(ReadOnlyMemory<byte> value) => new(value.ToArray());
+    /// <exception cref="ArgumentNullException">
+    /// The memory is <c>default</c>, which is what C# makes of the null in <c>condition ? null : memory</c>. Use
+    /// <see cref="FromReadOnlyMemory"/> to treat default memory as an empty value.
+    /// </exception>
+    public static implicit operator StoreValue(ReadOnlyMemory<byte> value) =>
+        value.Equals(default(ReadOnlyMemory<byte>)) ? throw CreateNullError() : FromReadOnlyMemory(value);
 
     /// <summary>Creates a value from the bytes that a callback writes to a buffer.</summary>
     /// <param name="write">A callback that writes the bytes of the value, for example by calling a serializer.</param>
@@ -102,8 +102,8 @@ public readonly record struct StoreValue(byte[] Bytes)
     /// <inheritdoc cref="op_Implicit(byte[])"/>
     public static StoreValue FromByteArray(byte[] value) => value;
 
-    /// <inheritdoc cref="op_Implicit(ReadOnlyMemory{byte})"/>
-    public static StoreValue FromReadOnlyMemory(ReadOnlyMemory<byte> value) => value;
+    /// <summary>Creates a value from a block of memory, which may be empty, by copying the bytes.</summary>
+    public static StoreValue FromReadOnlyMemory(ReadOnlyMemory<byte> value) => new(value.ToArray());
 
     /// <summary>Returns true if both values consist of the same bytes.</summary>
     /// <param name="other">The value to compare with.</param>
@@ -119,5 +119,8 @@ public readonly record struct StoreValue(byte[] Bytes)
     internal byte[] RequireBytes() => Bytes ?? throw CreateNullError();
 
     private static ArgumentNullException CreateNullError(string parameterName = "value") =>
-        new(parameterName, "A value must not be null. Delete the key to remove its value, or store an empty value.");
+        new(
+            parameterName,
+            "A value must not be null. Delete the key to remove its value, or pass an empty array to store an empty value."
+        );
 }

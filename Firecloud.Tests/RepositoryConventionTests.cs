@@ -64,7 +64,10 @@ public partial class RepositoryConventionTests
     ];
 
     // The files that may exceed the line limit, each with the reason for the exception.
-    private static readonly Dictionary<string, string> LongFiles = [];
+    private static readonly Dictionary<string, string> LongFiles = new()
+    {
+        ["Firecloud.Tests/Wire/GoldenMessages.cs"] = "The file is one table, which has a row for every message kind.",
+    };
 
     public static TheoryData<string, string, string> AllBans
     {

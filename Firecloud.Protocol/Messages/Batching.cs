@@ -57,7 +57,7 @@ internal static class Batching
     private static int SizeOf(Record? record) =>
         record is null ? 0 : (record.Value?.Length ?? 0) + (record.Previous?.Length ?? 0);
 
-    private static IEnumerable<IReadOnlyList<T>> Split<T>(IReadOnlyList<T> items, int maxBytes, Func<T, int> sizeOf)
+    public static IEnumerable<IReadOnlyList<T>> Split<T>(IReadOnlyList<T> items, int maxBytes, Func<T, int> sizeOf)
     {
         var (start, sum) = (0, 0);
         for (var i = 0; i < items.Count; i++)

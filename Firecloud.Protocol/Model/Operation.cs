@@ -275,7 +275,9 @@ public sealed record Operation
 
     /// <summary>Parses a 64-bit integer that consists of an optional sign and decimal digits.</summary>
     internal static bool TryReadNumber(ReadOnlySpan<byte> text, out long number) =>
-        long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out number) && text[^1] != 0; // long.TryParse accepts trailing NUL bytes.
+        // The last byte is checked separately, because long.TryParse accepts trailing NUL bytes.
+        long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out number)
+        && text[^1] != 0;
 
     private static bool ValuesEqual(byte[]? left, byte[]? right) =>
         left is null || right is null ? left is null && right is null : left.AsSpan().SequenceEqual(right);

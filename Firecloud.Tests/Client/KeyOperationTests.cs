@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.TestSupport.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -75,10 +76,43 @@ public sealed class KeyOperationTests(SingleNodeFixture fixture)
     }
 
     [Fact]
+    public async Task Update_throws_and_writes_nothing_when_a_conditional_expression_yields_null_memory()
+    {
+        await _client.PutAsync(_key, "v");
+        await Assert.ThrowsAsync<ArgumentNullException>(() =>
+            _client.UpdateAsync(_key, old => EntryChange.Set(old!.Text == "v" ? null : old.Value))
+        );
+        Assert.Equal("v", (await _client.GetAsync(_key))?.Text);
+    }
+
+    [Fact]
+    public async Task PutMany_stores_all_values_when_they_exceed_the_limit_on_bytes_in_flight()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        await using var client = await FirecloudClient.ConnectAsync(
+            $"{cluster.GetEndpoint(0)},connectTimeout=20s,operationTimeout=60s"
+        );
+        var value = new byte[1 << 20];
+        var count = (int)(FirecloudClientOptions.GatewayLimits.MaxPendingBytes / value.Length) + 2;
+        var entries = Enumerable.Range(0, count).Select(i => new KeyValuePair<StoreKey, StoreValue>($"large {i % 4}", value));
+        Assert.Equal(count, (await client.PutManyAsync(entries)).Count);
+    }
+
+    [Fact]
+    public async Task Client_connects_and_serves_when_its_logger_throws()
+    {
+        using var log = new RecordingLog { Throws = true };
+        var options = new FirecloudClientOptions { LoggerFactory = log, ConnectTimeout = TimeSpan.FromSeconds(20) };
+        await using var client = await FirecloudClient.ConnectAsync(fixture.Cluster.GetEndpoint(0), options);
+        Assert.Equal(1, await client.IncrementAsync(_key));
+        Assert.NotEmpty(log.Messages);
+    }
+
+    [Fact]
     public async Task Operations_distinguish_an_empty_value_from_an_absent_key()
     {
         Assert.False((await _client.CompareAndSetAsync(_key, "", "v")).Swapped);
-        Assert.True(await _client.TryAddAsync(_key, ReadOnlyMemory<byte>.Empty));
+        Assert.True(await _client.TryAddAsync(_key, StoreValue.FromReadOnlyMemory(ReadOnlyMemory<byte>.Empty)));
         Assert.False(await _client.TryAddAsync(_key, "v"));
         Assert.Equal("", (await _client.GetAndPutAsync(_key, "")).PreviousValue?.Text);
         Assert.True((await _client.CompareAndDeleteAsync(_key, "")).Swapped);

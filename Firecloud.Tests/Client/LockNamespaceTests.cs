@@ -124,23 +124,27 @@ public sealed class LockNamespaceTests : IAsyncLifetime
         await using var redis = await _cluster.ConnectAsync();
         await using var held = await LockAsync(Name);
         var key = Encoding.UTF8.GetString(LockNames.ToKey(Encoding.UTF8.GetBytes(Name)));
-        Assert.Equal(ReservedKeys.Error, Assert.IsType<Refused<bool>>(await _client.DeleteAsync(key)).Message);
-        Assert.IsType<Refused<Entry?>>(Assert.Single(await _client.GetManyAsync([key])));
+        Assert.Equal(ReservedKeys.Error, Assert.IsType<Refused<bool>>(await _client.DeleteAsync(key).AsResult()).Message);
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => _client.GetManyAsync([key]));
         Assert.Throws<ArgumentException>(() => _client.WatchKeyAsync(key));
         Assert.Contains(ReservedKeys.Error, await redis.ExecuteAsync("DEL", key), StringComparison.Ordinal);
         Assert.Equal("nil", await redis.ExecuteAsync("FIRECLOUD.LOCK", Name, "me", "60000"));
     }
 
     [Theory]
-    [InlineData(0, "The lock name is empty.")]
-    [InlineData(MaxKeyBytes + 1, "The lock name has 41 bytes, but the limit is 40 (firecloud.limits.key).")]
-    public async Task Lock_is_refused_when_its_name_is_empty_or_too_long(int length, string expectedError)
+    [InlineData(0, typeof(ArgumentException), "The lock name is empty.")]
+    [InlineData(
+        MaxKeyBytes + 1,
+        typeof(FirecloudRefusedException),
+        "The lock name has 41 bytes, but the limit is 40 (firecloud.limits.key)."
+    )]
+    public async Task Lock_is_refused_when_its_name_is_empty_or_too_long(int length, Type exceptionType, string expectedError)
     {
         var name = new string('n', length);
         await using var local = FirecloudClient.For(_cluster.System(0));
         foreach (var client in new[] { _client, local })
         {
-            var error = await Assert.ThrowsAsync<FirecloudException>(() => client.LockAsync(name).WaitAsync(Timeout));
+            var error = await Assert.ThrowsAsync(exceptionType, () => client.LockAsync(name).WaitAsync(Timeout));
             Assert.Contains(expectedError, error.Message, StringComparison.Ordinal);
         }
         await using var redis = await _cluster.ConnectAsync();

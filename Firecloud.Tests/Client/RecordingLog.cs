@@ -11,6 +11,9 @@ internal sealed class RecordingLog : ILoggerFactory, ILogger
 {
     public ConcurrentQueue<(LogLevel Level, string Text)> Messages { get; } = [];
 
+    /// <summary>Gets a value indicating whether the logger throws after it has recorded a message.</summary>
+    public bool Throws { get; init; }
+
     public ConcurrentBag<string> Categories { get; } = [];
 
     /// <summary>Waits until a message that has the given level and contains the given text has been logged.</summary>
@@ -36,7 +39,11 @@ internal sealed class RecordingLog : ILoggerFactory, ILogger
         TState state,
         Exception? exception,
         Func<TState, Exception?, string> formatter
-    ) => Messages.Enqueue((logLevel, formatter(state, exception)));
+    )
+    {
+        Messages.Enqueue((logLevel, formatter(state, exception)));
+        ObjectDisposedException.ThrowIf(Throws, this);
+    }
 
     public bool IsEnabled(LogLevel logLevel) => true;
 
