@@ -11,7 +11,7 @@ namespace Firecloud.Transport;
 /// <remarks>
 /// Firecloud messages never pass through a general-purpose object serializer. Actors decode frames on their own threads.
 /// </remarks>
-public sealed class FrameSerializer(ExtendedActorSystem system) : Serializer(system)
+internal sealed class FrameSerializer(ExtendedActorSystem system) : Serializer(system)
 {
     /// <summary>The serializer ID, which must be unique in the actor system. Akka reserves the IDs 0 to 40.</summary>
     public const int SerializerId = TransportConstants.FrameSerializerId;
@@ -36,7 +36,7 @@ public sealed class FrameSerializer(ExtendedActorSystem system) : Serializer(sys
 /// <remarks>
 /// An application that sends its own messages through this actor system must bind a serializer to those message types.
 /// </remarks>
-public sealed class RefusingSerializer(ExtendedActorSystem system) : Serializer(system)
+internal sealed class RefusingSerializer(ExtendedActorSystem system) : Serializer(system)
 {
     /// <summary>The serializer ID, which must be unique in the actor system. Akka reserves the IDs 0 to 40.</summary>
     public const int SerializerId = 738;

@@ -71,7 +71,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     /// <param name="system">An actor system that has remoting enabled.</param>
     /// <param name="command">The management command to send.</param>
     /// <returns>True if a transport handled the command, and false if none did or the actor system has terminated.</returns>
-    public static async Task<bool> Manage(ActorSystem system, object command)
+    internal static async Task<bool> Manage(ActorSystem system, object command)
     {
         ArgumentNullException.ThrowIfNull(system);
         try
@@ -93,7 +93,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     /// <summary>Returns a snapshot of the transport's statistics.</summary>
     /// <param name="system">An actor system that uses this transport.</param>
     /// <returns>The statistics, or null if the transport is not running.</returns>
-    public static async Task<TransportStatistics?> GetStatisticsAsync(ActorSystem system)
+    internal static async Task<TransportStatistics?> GetStatisticsAsync(ActorSystem system)
     {
         TransportStatistics? statistics = null;
         await Manage(system, new GetStatistics(snapshot => statistics = snapshot)).ConfigureAwait(false);

@@ -56,16 +56,16 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     }
 
     /// <summary>Gets the settings of the node.</summary>
-    public NodeSettings Settings => _context.Settings;
+    internal NodeSettings Settings => _context.Settings;
 
     /// <summary>Gets the current cluster configuration, which lists the members and their votes.</summary>
-    public Configuration Configuration => _context.Configuration;
+    internal Configuration Configuration => _context.Configuration;
 
-    /// <inheritdoc/>
-    public Member Address => Settings.Address;
+    /// <summary>Gets the address of the node's UDP socket.</summary>
+    internal Member Address => Settings.Address;
 
-    /// <inheritdoc/>
-    public SizeLimits Limits => Settings.Limits;
+    /// <summary>Gets the maximum sizes of keys and values.</summary>
+    internal SizeLimits Limits => Settings.Limits;
 
     /// <summary>
     /// Gets or sets a value indicating whether the node is warming up. During warm-up the node serves requests but reports that
@@ -78,7 +78,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     }
 
     /// <summary>Gets the diagnostic counters of the node.</summary>
-    public NodeCounters Counters => _context.Counters;
+    internal NodeCounters Counters => _context.Counters;
 
     /// <summary>
     /// Starts a node in an actor system that was created with the configuration from <see cref="SystemConfig"/>.
@@ -144,24 +144,24 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// Submits a request to this node's gateway without blocking. The result is delivered by completing the request object.
     /// </summary>
     /// <param name="request">The request to execute.</param>
-    public void Submit(PendingRequest request) => _coordinator.Tell(request, ActorRefs.NoSender);
+    internal void Submit(PendingRequest request) => _coordinator.Tell(request, ActorRefs.NoSender);
 
     /// <summary>Submits several requests to this node's gateway in a single actor message.</summary>
     /// <param name="requests">The requests to execute. The caller must not modify the list afterwards.</param>
-    public void Submit(IReadOnlyList<PendingRequest> requests) => _coordinator.Tell(requests, ActorRefs.NoSender);
+    internal void Submit(IReadOnlyList<PendingRequest> requests) => _coordinator.Tell(requests, ActorRefs.NoSender);
 
     /// <summary>Cancels a pending request.</summary>
     /// <param name="request">A request that was submitted to this node.</param>
-    public void Cancel(PendingRequest request) => _coordinator.Tell(new CancelRequest(request), ActorRefs.NoSender);
+    internal void Cancel(PendingRequest request) => _coordinator.Tell(new CancelRequest(request), ActorRefs.NoSender);
 
-    /// <inheritdoc/>
-    public void RaiseFloors(RecordVersion floor) => _coordinator.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
+    /// <inheritdoc cref="ILocalGateway.RaiseFloors"/>
+    internal void RaiseFloors(RecordVersion floor) => _coordinator.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
 
     /// <summary>
     /// Returns the highest version in a key's shard that this node knows to be committed (the shard's floor).
     /// </summary>
     /// <param name="key">The key that identifies the shard.</param>
-    public Task<RecordVersion> FloorAsync(Key key)
+    internal Task<RecordVersion> FloorAsync(Key key)
     {
         var query = new Coordinator.FloorQuery(key.Shard(Configuration.Shards));
         _coordinator.Tell(query, ActorRefs.NoSender);
@@ -179,7 +179,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 
     /// <summary>Returns the current status of this node.</summary>
     /// <param name="timeout">The maximum time to wait for the status.</param>
-    public Task<NodeStatus> StatusAsync(TimeSpan timeout) => _supervisor.Ask<NodeStatus>(new StatusRequest(), timeout);
+    internal Task<NodeStatus> StatusAsync(TimeSpan timeout) => _supervisor.Ask<NodeStatus>(new StatusRequest(), timeout);
 
     /// <summary>
     /// Forces a stalled recovery to continue although too few members with intact data are reachable to form a quorum. Data that
@@ -223,6 +223,20 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         if (stored is var (record, identity) && ValidateMembership(settings, record, identity) is { } error)
             throw new StoreRefusedException(error);
     }
+
+    Member ILocalGateway.Address => Address;
+
+    Configuration ILocalGateway.Configuration => Configuration;
+
+    SizeLimits ILocalGateway.Limits => Limits;
+
+    void ILocalGateway.Submit(PendingRequest request) => Submit(request);
+
+    void ILocalGateway.Submit(IReadOnlyList<PendingRequest> requests) => Submit(requests);
+
+    void ILocalGateway.Cancel(PendingRequest request) => Cancel(request);
+
+    void ILocalGateway.RaiseFloors(RecordVersion floor) => RaiseFloors(floor);
 
     private static InvalidOperationException CreateStartFailure(Exception? cause) =>
         new(

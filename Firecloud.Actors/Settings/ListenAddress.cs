@@ -9,7 +9,7 @@ namespace Firecloud.Actors.Settings;
 /// Represents the TCP address on which a server listens. The format is <c>host:port</c>, or <c>*:port</c> for all local
 /// IPv4 addresses. An IPv6 host is enclosed in brackets, and <c>[::]:port</c> selects all local addresses of both families.
 /// </summary>
-public sealed class ListenAddress
+internal sealed class ListenAddress
 {
     private readonly string _key;
     private readonly string _host;

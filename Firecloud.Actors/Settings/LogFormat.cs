@@ -1,7 +1,7 @@
 namespace Firecloud.Actors.Settings;
 
 /// <summary>Specifies the format of a node's log output.</summary>
-public enum LogFormat
+internal enum LogFormat
 {
     /// <summary>Uses the systemd journal format if systemd started the node, and plain text otherwise.</summary>
     Auto,

@@ -12,7 +12,7 @@ using Firecloud.Transport.Settings;
 namespace Firecloud.Actors.Settings;
 
 /// <summary>Contains the settings of a node, which are read and validated once at startup.</summary>
-public sealed class NodeSettings
+internal sealed class NodeSettings
 {
     private NodeSettings(ConfigReader reader, bool hasSecret)
     {

@@ -5,7 +5,7 @@ using System.Text;
 namespace Firecloud.Actors.Settings;
 
 /// <summary>Represents a salted password hash that is computed with PBKDF2 and HMAC-SHA-256 (RFC 8018).</summary>
-public sealed class PasswordHash
+internal sealed class PasswordHash
 {
     private const string Scheme = "pbkdf2-sha256";
     private const int Iterations = 600_000;

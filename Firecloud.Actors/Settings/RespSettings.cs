@@ -3,7 +3,7 @@ using Akka.Configuration;
 namespace Firecloud.Actors.Settings;
 
 /// <summary>Specifies which events are written to the audit log.</summary>
-public enum AuditKind
+internal enum AuditKind
 {
     /// <summary>No events are logged.</summary>
     Off,
@@ -23,7 +23,7 @@ public enum AuditKind
 /// True if the user may run admin commands, such as disconnecting other clients or deleting all keys.
 /// </param>
 /// <param name="Prefixes">The key prefixes that the user may access. An empty list allows all keys.</param>
-public sealed record RespUserSettings(
+internal sealed record RespUserSettings(
     string Name,
     PasswordHash Password,
     bool CanWrite,
@@ -32,7 +32,7 @@ public sealed record RespUserSettings(
 );
 
 /// <summary>Contains the settings of a node's Redis protocol (RESP) listener, from the <c>firecloud.resp</c> section.</summary>
-public sealed class RespSettings
+internal sealed class RespSettings
 {
     private const int MiB = 1 << 20;
 

@@ -5,7 +5,7 @@ using Firecloud.Storage;
 namespace Firecloud.Actors.Settings;
 
 /// <summary>Contains the storage settings of a node, from the <c>firecloud.storage</c> section.</summary>
-public sealed class StorageSettings
+internal sealed class StorageSettings
 {
     private const long MiB = 1 << 20;
     private const long TiB = 1L << 40;

@@ -6,7 +6,7 @@ namespace Firecloud.Actors.Shared;
 /// Contains the diagnostic counters of a node since it started. Each counter has a single writer, so readers may see slightly
 /// outdated values.
 /// </summary>
-public sealed class NodeCounters
+internal sealed class NodeCounters
 {
     private long _badFrames;
 

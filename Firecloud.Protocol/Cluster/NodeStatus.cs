@@ -23,7 +23,7 @@ namespace Firecloud.Protocol.Cluster;
 /// <param name="Link">
 /// The transport counters for the member. Null for the reporting node itself and before the first session.
 /// </param>
-public sealed record MemberStatus(
+internal sealed record MemberStatus(
     int Node,
     string Address,
     int Votes,
@@ -44,7 +44,7 @@ public sealed record MemberStatus(
 /// <param name="FramesRetransmitted">The number of frames retransmitted.</param>
 /// <param name="BytesIn">The total size of the received session datagrams, in bytes.</param>
 /// <param name="BytesOut">The total size of the sent session datagrams, in bytes.</param>
-public sealed record LinkStatus(
+internal sealed record LinkStatus(
     long RoundTripMicros,
     long DatagramsOut,
     long DatagramsLost,
@@ -59,7 +59,7 @@ public sealed record LinkStatus(
 /// <param name="HeldBytes">
 /// The number of bytes that the node buffers for this client. They count towards the <c>client-buffers</c> limit.
 /// </param>
-public sealed record ClientStatus(string Name, string Address, long HeldBytes);
+internal sealed record ClientStatus(string Name, string Address, long HeldBytes);
 
 /// <summary>The status of a node's record store.</summary>
 /// <param name="Kind">The storage kind, either "disk" or "memory".</param>
@@ -69,7 +69,7 @@ public sealed record ClientStatus(string Name, string Address, long HeldBytes);
 /// <param name="MovedAsideDirectories">
 /// The directories of corrupt stores that were moved aside. An operator can delete them when they are no longer needed.
 /// </param>
-public sealed record StoreStatus(
+internal sealed record StoreStatus(
     string Kind,
     string? DataDirectory,
     long FreeBytes,
@@ -101,10 +101,10 @@ public sealed record StoreStatus(
 /// <param name="P99Micros">
 /// The 99th percentile latency over at most the last ten seconds, in microseconds, or null if there were no requests.
 /// </param>
-public sealed record OperationStatus(string Kind, long Done, long Refused, long Unknown, long? P50Micros, long? P99Micros);
+internal sealed record OperationStatus(string Kind, long Done, long Refused, long Unknown, long? P50Micros, long? P99Micros);
 
 /// <summary>The status of a node, as printed by <c>firecloud status --json</c>.</summary>
-public sealed record NodeStatus
+internal sealed record NodeStatus
 {
     /// <summary>Gets the node's member index.</summary>
     public required int Node { get; init; }

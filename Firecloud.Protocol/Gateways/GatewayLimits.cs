@@ -13,7 +13,7 @@ namespace Firecloud.Protocol.Gateways;
 /// How long requests wait for a lost quorum to return before they are refused, in milliseconds. The period starts when the quorum
 /// was last reachable or when a request last completed, whichever is later.
 /// </param>
-public sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int BackoffMs, int QuorumGraceMs)
+internal sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int BackoffMs, int QuorumGraceMs)
 {
     /// <summary>
     /// Gets the maximum number of unacknowledged batches per coordinator. Further requests are queued and later sent as one

@@ -14,7 +14,7 @@ namespace Firecloud.Protocol.Gateways;
 /// The request timeout, in milliseconds. A request that times out is refused, or has an unknown outcome if it may have been
 /// applied.
 /// </param>
-public abstract class PendingRequest(Key key, Operation operation, int timeoutMs)
+internal abstract class PendingRequest(Key key, Operation operation, int timeoutMs)
 {
     // The next two fields are large structs that few requests use, so they are boxed to keep each request small.
     private readonly StrongBox<(RequestId, RecordVersion)>? _retryOf;

@@ -20,7 +20,7 @@ namespace Firecloud.Protocol.Model;
 /// </remarks>
 // Automatic layout avoids padding, which matters because each record contains several ballots.
 [StructLayout(LayoutKind.Auto)]
-public readonly record struct Ballot(uint Epoch, ulong Round, int Node, ulong Boot) : IComparable<Ballot>
+internal readonly record struct Ballot(uint Epoch, ulong Round, int Node, ulong Boot) : IComparable<Ballot>
 {
     /// <summary>
     /// The maximum round number of a ballot. At one million ownership changes per second, reaching it takes 146,000 years.

@@ -5,7 +5,7 @@ namespace Firecloud.Protocol.Model;
 /// The host name or IP address, which must be spelled identically on every node. An IPv6 address is enclosed in brackets.
 /// </param>
 /// <param name="Port">The UDP port, from 1 to 65535.</param>
-public sealed record Member(string Host, int Port)
+internal sealed record Member(string Host, int Port)
 {
     /// <summary>The placeholder for a vacant member slot.</summary>
     internal static readonly Member Vacant = new("", 0);
@@ -37,7 +37,7 @@ public sealed record Member(string Host, int Port)
 /// An immutable cluster configuration, which consists of the members, their votes, the shard count and the epoch.
 /// </summary>
 /// <remarks>See "Voting" and "Reconfiguration" in docs/internals/protocol.md.</remarks>
-public sealed class Configuration
+internal sealed class Configuration
 {
     /// <summary>The epoch of a cluster's first configuration.</summary>
     public const uint FirstEpoch = 1;

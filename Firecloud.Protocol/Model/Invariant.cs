@@ -7,7 +7,7 @@ namespace Firecloud.Protocol.Model;
 /// The exception that is thrown when an internal invariant is violated. It always indicates a bug in Firecloud, never invalid
 /// input, and it stops the node.
 /// </summary>
-public sealed class InvariantViolationException : Exception
+internal sealed class InvariantViolationException : Exception
 {
     /// <summary>Initializes a new instance with the default message.</summary>
     public InvariantViolationException() { }

@@ -7,7 +7,7 @@ namespace Firecloud.Protocol.Model;
 /// A key of the store, which consists of one or more arbitrary bytes. The key wraps its array without copying, so the array must
 /// not be modified afterwards.
 /// </summary>
-public readonly struct Key : IEquatable<Key>
+internal readonly struct Key : IEquatable<Key>
 {
     private readonly byte[]? _bytes;
     private readonly ulong _hash;

@@ -10,7 +10,7 @@ namespace Firecloud.Protocol.Model;
 /// the -1 that stands for "no member", is never in a set, and adding or removing such an index has no effect.
 /// </remarks>
 [CollectionBuilder(typeof(MemberSet), nameof(Of))]
-public readonly struct MemberSet : IReadOnlyCollection<int>, IEquatable<MemberSet>
+internal readonly struct MemberSet : IReadOnlyCollection<int>, IEquatable<MemberSet>
 {
     private const int Capacity = 32;
 

@@ -4,7 +4,7 @@ using System.Text;
 namespace Firecloud.Protocol.Model;
 
 /// <summary>Specifies the kind of an operation. Values may only be appended, because they are part of the wire format.</summary>
-public enum OperationKind : byte
+internal enum OperationKind : byte
 {
     /// <summary>Returns the value of the key.</summary>
     Get = 1,
@@ -32,7 +32,7 @@ public enum OperationKind : byte
 /// An immutable description of one operation on one key. The operation is sent to the owner of the key's shard, which executes
 /// it.
 /// </summary>
-public sealed record Operation
+internal sealed record Operation
 {
     /// <summary>Gets the kind of the operation.</summary>
     public required OperationKind Kind { get; init; }
@@ -290,7 +290,7 @@ public sealed record Operation
 /// <param name="KeepsPrevious">
 /// True if the result includes the previous value. The record must then retain that value, so that a retry can return it.
 /// </param>
-public readonly record struct Decision(
+internal readonly record struct Decision(
     bool Writes,
     byte[]? Value,
     long ExpiresAt,

@@ -1,7 +1,7 @@
 namespace Firecloud.Protocol.Model;
 
 /// <summary>Specifies whether an operation was executed, was refused or has an unknown outcome.</summary>
-public enum ResultKind : byte
+internal enum ResultKind : byte
 {
     /// <summary>The operation was executed, and its result is available.</summary>
     Done = 1,
@@ -14,7 +14,7 @@ public enum ResultKind : byte
 }
 
 /// <summary>Specifies why a request was refused.</summary>
-public enum RefusalCode : byte
+internal enum RefusalCode : byte
 {
     /// <summary>The request was not refused.</summary>
     None = 0,
@@ -43,7 +43,7 @@ public enum RefusalCode : byte
 
 /// <summary>The result that a gateway returns for a request.</summary>
 /// <param name="Kind">Whether the operation was executed, was refused or has an unknown outcome.</param>
-public readonly record struct OperationResult(ResultKind Kind)
+internal readonly record struct OperationResult(ResultKind Kind)
 {
     /// <summary>Gets the outcome of the operation. Set only if the kind is <see cref="ResultKind.Done"/>.</summary>
     public Outcome Outcome { get; init; }

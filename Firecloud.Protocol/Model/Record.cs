@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Model;
 /// address.
 /// </param>
 /// <param name="Number">The gateway's sequence number for the request, or the ID that a UDP (kv739) client chose.</param>
-public readonly record struct RequestId(ulong Client, ulong Number)
+internal readonly record struct RequestId(ulong Client, ulong Number)
 {
     /// <inheritdoc/>
     public override int GetHashCode() => KeyedHash.Compute(Client, Number);
@@ -18,7 +18,7 @@ public readonly record struct RequestId(ulong Client, ulong Number)
 }
 
 /// <summary>Specifies the outcome of an executed operation.</summary>
-public enum Outcome : byte
+internal enum Outcome : byte
 {
     /// <summary>The operation was applied.</summary>
     Applied = 1,
@@ -43,13 +43,13 @@ public enum Outcome : byte
 /// <param name="Number">
 /// The numeric result, such as the sum of an increment or the value's length after an update, or 0 if there is none.
 /// </param>
-public readonly record struct DedupEntry(RequestId Id, RecordVersion Version, Outcome Outcome, long Number);
+internal readonly record struct DedupEntry(RequestId Id, RecordVersion Version, Outcome Outcome, long Number);
 
 /// <summary>
 /// The immutable stored state of a key, including its version, value, expiration and deduplication list. <see cref="None"/>
 /// represents a key without a record.
 /// </summary>
-public sealed class Record
+internal sealed class Record
 {
     /// <summary>The maximum number of entries in a record's deduplication list.</summary>
     public const int MaxRecentRequests = 4;

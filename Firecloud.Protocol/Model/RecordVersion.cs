@@ -14,7 +14,7 @@ namespace Firecloud.Protocol.Model;
 /// The versions of a key only increase, even if the key is deleted and created again. See "Replica state" in
 /// docs/internals/protocol.md.
 /// </remarks>
-public readonly record struct RecordVersion(Ballot Ballot, ulong Sequence) : IComparable<RecordVersion>
+internal readonly record struct RecordVersion(Ballot Ballot, ulong Sequence) : IComparable<RecordVersion>
 {
     /// <summary>Gets the empty version, which represents a key that has no record.</summary>
     public static RecordVersion None => default;

@@ -3,7 +3,7 @@ namespace Firecloud.Protocol.Model;
 /// <summary>The maximum sizes of the keys and values that clients may send.</summary>
 /// <param name="MaxKeyBytes">The maximum key length, in bytes.</param>
 /// <param name="MaxValueBytes">The maximum value length, in bytes.</param>
-public sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
+internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
 {
     /// <summary>Checks that a key is neither empty nor reserved, and that the key and the value are within the limits.</summary>
     /// <param name="key">The key of the request.</param>

@@ -10,7 +10,7 @@ namespace Firecloud.Protocol.Model;
 /// Specifies the condition under which an update is applied. Values may only be appended, because they are part of the wire
 /// format.
 /// </summary>
-public enum UpdateCondition : byte
+internal enum UpdateCondition : byte
 {
     /// <summary>The update is unconditional.</summary>
     None = 1,
@@ -47,7 +47,7 @@ public enum UpdateCondition : byte
 /// Specifies how an update changes a key's value. Add new members only at the end, because the numbers are part of the wire
 /// format.
 /// </summary>
-public enum UpdateChange : byte
+internal enum UpdateChange : byte
 {
     /// <summary>Leaves the value unchanged. The update is not applied if the key has no value.</summary>
     Keep = 1,
@@ -108,7 +108,7 @@ public enum UpdateChange : byte
 /// <summary>
 /// Specifies how an update changes the expiration. Values may only be appended, because they are part of the wire format.
 /// </summary>
-public enum ExpiryRule : byte
+internal enum ExpiryRule : byte
 {
     /// <summary>Keeps the current expiration.</summary>
     Keep = 1,
@@ -131,7 +131,7 @@ public enum ExpiryRule : byte
 /// infinite expiration time.
 /// </summary>
 [Flags]
-public enum ExpiryConditions : byte
+internal enum ExpiryConditions : byte
 {
     /// <summary>No condition applies to the expiration.</summary>
     None = 0,
@@ -152,7 +152,7 @@ public enum ExpiryConditions : byte
 /// <summary>
 /// An immutable description of a read-modify-write. The operands are stored in the enclosing <see cref="Operation"/>.
 /// </summary>
-public sealed record Update
+internal sealed record Update
 {
     /// <summary>The length of a value's digest, in bytes.</summary>
     internal const int DigestBytes = 8;

@@ -5,7 +5,7 @@ namespace Firecloud.Protocol.Model;
 /// Any two quorums have a member in common. See Gifford, "Weighted Voting for Replicated Data" (1979), and "Voting" in
 /// docs/internals/protocol.md.
 /// </remarks>
-public sealed class Votes
+internal sealed class Votes
 {
     /// <summary>The maximum number of members in a replica group. Fixed-size arrays use this length.</summary>
     public const int MaxMembers = 8;

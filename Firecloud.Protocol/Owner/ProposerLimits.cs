@@ -20,7 +20,7 @@ namespace Firecloud.Protocol.Owner;
 /// <param name="TombstonePurgeDelayMs">
 /// The delay between the last member accepting a tombstone and the purge of that tombstone, in milliseconds.
 /// </param>
-public sealed record ProposerLimits(
+internal sealed record ProposerLimits(
     int MaxInFlightCalls,
     int MaxCachedKeys,
     int MaxRetransmitBacklog,

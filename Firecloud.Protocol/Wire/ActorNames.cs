@@ -1,7 +1,7 @@
 namespace Firecloud.Protocol.Wire;
 
 /// <summary>The names of a node's actors under <c>/user</c>, which are used to address messages.</summary>
-public static class ActorNames
+internal static class ActorNames
 {
     /// <summary>The name of the node's root actor, which is the parent of the other actors.</summary>
     public const string Node = "firecloud";

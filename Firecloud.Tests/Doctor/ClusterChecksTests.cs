@@ -28,8 +28,8 @@ public sealed class ClusterChecksTests
         MaxValueBytes = 1024,
     };
 
-    public static TheoryData<string, NodeStatus?> Problems { get; } =
-        new()
+    public static IEnumerable<object?[]> Problems { get; } =
+        new TheoryData<string, NodeStatus?>
         {
             { "The node does not respond to this command", null },
             { "The node belongs to a different cluster (cluster ID c2", Healthy with { Cluster = "c2" } },
@@ -96,7 +96,7 @@ public sealed class ClusterChecksTests
 
     [Theory]
     [MemberData(nameof(Problems))]
-    public void ClusterChecks_reports_each_problem_with_a_remedy(string expected, NodeStatus? status)
+    internal void ClusterChecks_reports_each_problem_with_a_remedy(string expected, NodeStatus? status)
     {
         var finding = Assert.Single(
             ClusterChecks.FindProblems([

@@ -168,7 +168,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// Polls a node's status until it satisfies a condition. Use this method for state that has no event, such as counters and
     /// routes.
     /// </summary>
-    protected async Task<NodeStatus> AwaitStatusAsync(int node, Func<NodeStatus, bool> condition)
+    private protected async Task<NodeStatus> AwaitStatusAsync(int node, Func<NodeStatus, bool> condition)
     {
         NodeStatus status = null!;
         await EventuallyAsync(async () =>
@@ -181,7 +181,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     }
 
     /// <summary>Waits until the status of every live node has satisfied a condition.</summary>
-    protected async Task AwaitAllStatusesAsync(Func<NodeStatus, bool> condition)
+    private protected async Task AwaitAllStatusesAsync(Func<NodeStatus, bool> condition)
     {
         foreach (var node in LiveNodes)
             await AwaitStatusAsync(node, condition);
@@ -196,7 +196,12 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// <summary>
     /// Sends one request from a node's probe to the node and returns the result, whether or not the request succeeded.
     /// </summary>
-    protected async Task<OperationResult> SendAsync(int node, string key, Operation operation, int timeoutMs = RequestTimeoutMs)
+    private protected async Task<OperationResult> SendAsync(
+        int node,
+        string key,
+        Operation operation,
+        int timeoutMs = RequestTimeoutMs
+    )
     {
         var probe = Probe(node);
         NodeActor(node, "coordinator").Tell(new ProbeRequest(probe, new Key(key), operation, timeoutMs), probe);
@@ -204,7 +209,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     }
 
     /// <summary>Sends a request and asserts that it succeeds.</summary>
-    protected Task<OperationResult> ExpectDoneAsync(int node, string key, Operation operation) =>
+    private protected Task<OperationResult> ExpectDoneAsync(int node, string key, Operation operation) =>
         ExpectDoneAsync(() => SendAsync(node, key, operation));
 
     /// <summary>Writes a value and asserts that the write succeeds.</summary>
@@ -252,7 +257,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     }
 
     /// <summary>Runs one operation on each of the keys key-0, key-1 and so on, and asserts that all succeed.</summary>
-    protected async Task<OperationResult[]> RunOnKeysAsync(int count, int[] nodes, Func<int, Operation> operation)
+    private protected async Task<OperationResult[]> RunOnKeysAsync(int count, int[] nodes, Func<int, Operation> operation)
     {
         var results = new OperationResult[count];
         await Parallel.ForAsync(0, count, new ParallelOptions { MaxDegreeOfParallelism = 256 }, async (i, _) =>
@@ -277,10 +282,11 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     protected FirecloudClient LocalClient(int node) => FirecloudClient.For(Cluster.System(node), ClientOptions);
 
     /// <summary>Creates a put operation with a UTF-8 value.</summary>
-    protected static Operation Put(string value) => Operation.Put(Encoding.UTF8.GetBytes(value));
+    private protected static Operation Put(string value) => Operation.Put(Encoding.UTF8.GetBytes(value));
 
     /// <summary>Returns the value of a result as text, or null if there is no value.</summary>
-    protected static string? TextOf(OperationResult result) => result.Value is { } value ? Encoding.UTF8.GetString(value) : null;
+    private protected static string? TextOf(OperationResult result) =>
+        result.Value is { } value ? Encoding.UTF8.GetString(value) : null;
 
     /// <summary>Selects a node's top-level actor, or one of its children.</summary>
     protected ActorSelection NodeActor(int node, string child = "") =>

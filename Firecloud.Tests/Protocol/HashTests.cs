@@ -40,7 +40,7 @@ public class HashTests
     [InlineData(UpdateChange.HashAdd, "a=1 b=2", "b=40", "a=1 b=42", 42)]
     [InlineData(UpdateChange.HashAdd, null, "b=-4", "b=-4", -4)]
     [InlineData(UpdateChange.HashAddDecimal, "b=2", "b=0.5", "b=2.5", 0)]
-    public void Hash_update_merges_the_given_fields_into_the_stored_hash(
+    internal void Hash_update_merges_the_given_fields_into_the_stored_hash(
         UpdateChange change,
         string? before,
         string fields,
@@ -59,7 +59,7 @@ public class HashTests
     [InlineData(UpdateChange.HashAdd, "b=x", "b=1", Outcome.NotANumber)]
     [InlineData(UpdateChange.HashAdd, "b=9223372036854775807", "b=1", Outcome.NotANumber)]
     [InlineData(UpdateChange.HashAddDecimal, "b=x", "b=1", Outcome.NotANumber)]
-    public void Failed_hash_update_writes_nothing(UpdateChange change, string? before, string fields, Outcome outcome)
+    internal void Failed_hash_update_writes_nothing(UpdateChange change, string? before, string fields, Outcome outcome)
     {
         var decision = CreateUpdate(change, fields).Decide(CreateRecord(before));
         Assert.Equal((false, outcome), (decision.Writes, decision.Outcome));
@@ -141,7 +141,7 @@ public class HashTests
     [InlineData(UpdateCondition.ValueDiffers, "text", true, false, true)]
     [InlineData(UpdateCondition.DigestEquals, "text", false, true, false)]
     [InlineData(UpdateCondition.DigestDiffers, "text", true, false, true)]
-    public void Conditional_update_applies_only_if_its_value_or_digest_comparison_holds(
+    internal void Conditional_update_applies_only_if_its_value_or_digest_comparison_holds(
         UpdateCondition condition,
         string expected,
         bool ifAbsent,

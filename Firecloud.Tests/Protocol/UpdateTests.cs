@@ -18,7 +18,7 @@ public class UpdateTests
     [InlineData(UpdateCondition.Present, false, true)]
     [InlineData(UpdateCondition.ValueEquals, false, true)]
     [InlineData(UpdateCondition.VersionEquals, false, true)]
-    public void Update_writes_only_if_its_condition_holds(UpdateCondition condition, bool ifAbsent, bool ifPresent)
+    internal void Update_writes_only_if_its_condition_holds(UpdateCondition condition, bool ifAbsent, bool ifPresent)
     {
         var operation = Set("b", new Update { If = condition, Change = UpdateChange.Set }) with
         {
@@ -109,7 +109,7 @@ public class UpdateTests
     [InlineData(ExpiryRule.None, 70, 0)]
     [InlineData(ExpiryRule.At, 0, 99)]
     [InlineData(ExpiryRule.At, 70, 99)]
-    public void Update_changes_the_expiration_according_to_its_ExpiryRule(ExpiryRule rule, long before, long after)
+    internal void Update_changes_the_expiration_according_to_its_ExpiryRule(ExpiryRule rule, long before, long after)
     {
         foreach (var change in new[] { UpdateChange.Keep, UpdateChange.Set, UpdateChange.Append, UpdateChange.SetRange })
         {
@@ -132,7 +132,7 @@ public class UpdateTests
     [InlineData(ExpiryConditions.Later, false, true, false, false)]
     [InlineData(ExpiryConditions.Earlier, true, false, false, true)]
     [InlineData(ExpiryConditions.Set | ExpiryConditions.Earlier, false, false, false, true)]
-    public void Update_evaluates_expiration_conditions_against_the_current_expiration(
+    internal void Update_evaluates_expiration_conditions_against_the_current_expiration(
         ExpiryConditions conditions,
         bool never,
         bool before,

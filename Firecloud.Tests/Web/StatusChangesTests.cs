@@ -21,8 +21,8 @@ public sealed class StatusChangesTests
         UptimeMs = 100,
     };
 
-    public static TheoryData<string, NodeStatus?> Changes { get; } =
-        new()
+    public static IEnumerable<object?[]> Changes { get; } =
+        new TheoryData<string, NodeStatus?>
         {
             { "The node stopped responding.!", null },
             { "", Healthy with { UptimeMs = 200 } },
@@ -57,7 +57,7 @@ public sealed class StatusChangesTests
 
     [Theory]
     [MemberData(nameof(Changes))]
-    public void StatusChanges_describes_each_change_from_a_healthy_status(string expected, NodeStatus? after) =>
+    internal void StatusChanges_describes_each_change_from_a_healthy_status(string expected, NodeStatus? after) =>
         Assert.Equal(expected, DescribeChanges(Healthy, after));
 
     [Fact]

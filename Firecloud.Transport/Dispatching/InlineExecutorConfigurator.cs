@@ -8,7 +8,7 @@ namespace Firecloud.Transport.Dispatching;
 /// inline work, the actor runs on the thread pool.
 /// </summary>
 /// <remarks>Akka instantiates this type by the name configured in akka.conf.</remarks>
-public sealed class InlineExecutorConfigurator(Config config, IDispatcherPrerequisites prerequisites)
+internal sealed class InlineExecutorConfigurator(Config config, IDispatcherPrerequisites prerequisites)
     : ExecutorServiceConfigurator(config, prerequisites)
 {
     /// <inheritdoc/>

@@ -9,7 +9,7 @@ namespace Firecloud.Transport.Logs;
 /// prevents the actor system from terminating.
 /// </remarks>
 /// <param name="writer">The writer that receives the log lines.</param>
-public class AkkaLog(LogWriter writer) : MinimalLogger
+internal class AkkaLog(LogWriter writer) : MinimalLogger
 {
     private readonly LogDeduplicator _deduplicator = new();
 
@@ -54,4 +54,4 @@ public class AkkaLog(LogWriter writer) : MinimalLogger
 }
 
 /// <summary>Writes Akka's log to standard error, because the standard output of a client belongs to the application.</summary>
-public sealed class AkkaErrorLog() : AkkaLog(LogWriter.Errors);
+internal sealed class AkkaErrorLog() : AkkaLog(LogWriter.Errors);

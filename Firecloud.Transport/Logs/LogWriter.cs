@@ -10,7 +10,7 @@ namespace Firecloud.Transport.Logs;
 
 /// <summary>Writes log lines to a stream on a dedicated thread, so that callers never block or fail.</summary>
 /// <param name="open">The function that opens the stream when the first line is written.</param>
-public sealed class LogWriter(Func<Stream> open)
+internal sealed class LogWriter(Func<Stream> open)
 {
     /// <summary>The maximum number of buffered characters. Further lines are dropped.</summary>
     public const int MaxBufferedChars = 1 << 19;

@@ -9,7 +9,7 @@ namespace Firecloud.Transport.Management;
 /// Published on the event stream when a session with a peer is established or the peer becomes reachable again.
 /// </summary>
 /// <param name="Peer">The Akka address of the peer, for example akka.udp://system@host:port.</param>
-public sealed record PeerReachable(Address Peer);
+internal sealed record PeerReachable(Address Peer);
 
 /// <summary>
 /// Published on the event stream when a peer does not respond within the unreachable-after timeout, or when the session with the
@@ -17,7 +17,7 @@ public sealed record PeerReachable(Address Peer);
 /// </summary>
 /// <param name="Peer">The Akka address of the peer.</param>
 /// <param name="SilentFor">The time since the last completed round trip.</param>
-public sealed record PeerUnreachable(Address Peer, TimeSpan SilentFor);
+internal sealed record PeerUnreachable(Address Peer, TimeSpan SilentFor);
 
 /// <summary>
 /// Published on the event stream when a peer is suspected of having failed, and when it responds again. A peer is suspected if it
@@ -25,7 +25,7 @@ public sealed record PeerUnreachable(Address Peer, TimeSpan SilentFor);
 /// </summary>
 /// <param name="Peer">The Akka address of the peer.</param>
 /// <param name="Suspected">True if the peer is now suspected, and false if the suspicion has ended.</param>
-public sealed record PeerSuspected(Address Peer, bool Suspected);
+internal sealed record PeerSuspected(Address Peer, bool Suspected);
 
 /// <summary>Published on the event stream when the route to a member changes.</summary>
 /// <param name="From">The host:port name of this node.</param>

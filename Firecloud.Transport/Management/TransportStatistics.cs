@@ -6,7 +6,7 @@ namespace Firecloud.Transport.Management;
 /// <summary>A snapshot of the statistics of the whole transport.</summary>
 /// <param name="LocalAddress">The address on which the transport listens.</param>
 /// <param name="Peers">The statistics of each peer.</param>
-public sealed record TransportStatistics(Address LocalAddress, IReadOnlyList<PeerStatistics> Peers)
+internal sealed record TransportStatistics(Address LocalAddress, IReadOnlyList<PeerStatistics> Peers)
 {
     /// <summary>Gets the total number of datagrams received.</summary>
     public long DatagramsIn { get; init; }
@@ -124,7 +124,7 @@ public sealed record TransportStatistics(Address LocalAddress, IReadOnlyList<Pee
 /// <summary>A snapshot of the statistics of one peer, accumulated over all its sessions.</summary>
 /// <param name="Peer">The Akka address that the peer advertised, or null before the first handshake.</param>
 /// <param name="EndPoint">The IP address and port of the peer.</param>
-public sealed record PeerStatistics(Address? Peer, string EndPoint)
+internal sealed record PeerStatistics(Address? Peer, string EndPoint)
 {
     /// <summary>Gets whether a session with the peer exists.</summary>
     public bool Connected { get; init; }

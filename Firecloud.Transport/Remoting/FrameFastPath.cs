@@ -20,7 +20,7 @@ namespace Firecloud.Transport.Remoting;
 /// <summary>
 /// Sends frames between actors without passing through the mailboxes of Akka.Remote. This class is thread-safe.
 /// </summary>
-public sealed class FrameFastPath
+internal sealed class FrameFastPath
 {
     /// <summary>The ID of the inline dispatcher, which runs an actor on the thread that received its message.</summary>
     public const string InlineDispatcherId = "akka.actor.firecloud-inline-dispatcher";

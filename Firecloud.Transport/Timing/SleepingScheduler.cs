@@ -14,7 +14,7 @@ namespace Firecloud.Transport.Timing;
 /// </summary>
 /// <param name="config">The configuration of the actor system, which this scheduler does not use.</param>
 /// <param name="log">The log that receives exceptions thrown by jobs.</param>
-public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
+internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
     : SchedulerBase(config, log),
         IDateTimeOffsetNowTimeProvider,
         IDisposable
