@@ -6,8 +6,9 @@ namespace Firecloud.Client;
 /// <summary>Executes independent operations on many keys, and reports their results as one success or failure.</summary>
 internal static class Batches
 {
-    // Each operation counts as at least 500 bytes, so a batch also stays well below the client's limit on in-flight requests.
-    private const int MaxBatchBytes = 2 << 20;
+    // These limits keep a batch well below the client's limits on the requests and bytes in flight.
+    private const int MaxBatchSize = 4096;
+    private const int MaxBatchBytes = 4 << 20;
 
     public static async Task<IReadOnlyList<Entry?>> GetAsync(
         FirecloudClient client,
@@ -57,7 +58,11 @@ internal static class Batches
         );
         ObjectDisposedException.ThrowIf(!client.IsOpen, client);
         cancellationToken.ThrowIfCancellationRequested();
-        foreach (var batch in Batching.Split(all, MaxBatchBytes, o => o.Key.Bytes.Length + (int)o.Operation.SizeInBytes))
+        var batches = all.Chunk(MaxBatchSize)
+            .SelectMany(chunk =>
+                Batching.Split(chunk, MaxBatchBytes, o => o.Key.Bytes.Length + (o.Operation.Value?.Length ?? 0))
+            );
+        foreach (var batch in batches)
         {
             results.AddRange(await client.RunAsync(batch, null, cancellationToken).ConfigureAwait(false));
             var failed = results.FindIndex(results.Count - batch.Count, r => r.Kind != ResultKind.Done);

@@ -36,8 +36,8 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
     public async Task<OperationResult[]> RunBatchAsync(
         IReadOnlyList<(StoreKey Key, Operation Operation)> operations,
         TimeSpan timeout,
-        CancellationToken cancellationToken,
-        bool isInternal
+        bool isInternal,
+        CancellationToken cancellationToken
     )
     {
         var calls = operations.Select(o => RegisterCall(o.Key, o.Operation, r => r, timeout, null)).ToArray();

@@ -457,7 +457,7 @@ public sealed class FirecloudClient : IFirecloudClient
         TimeSpan? timeout,
         CancellationToken cancellationToken,
         bool isInternal = false
-    ) => _calls.RunBatchAsync(operations, GetTimeout(timeout), cancellationToken, isInternal);
+    ) => _calls.RunBatchAsync(operations, GetTimeout(timeout), isInternal, cancellationToken);
 
     private TimeSpan GetTimeout(TimeSpan? timeout) =>
         timeout is { } value ? FirecloudClientOptions.ValidateTimeout(value, nameof(timeout)) : OperationTimeout;

@@ -3,7 +3,6 @@ using System.CommandLine.Parsing;
 using Firecloud.Client;
 using Firecloud.Host.Jobs;
 using Firecloud.Host.Shared;
-using Firecloud.Protocol.Model;
 using Firecloud.Transport.Common;
 
 namespace Firecloud.Host.Commands;

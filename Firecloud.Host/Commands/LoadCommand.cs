@@ -3,7 +3,6 @@ using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Client;
 using Firecloud.Host.Shared;
-using Firecloud.Protocol.Model;
 using HdrHistogram;
 
 namespace Firecloud.Host.Commands;

@@ -6,7 +6,6 @@ using System.Text.Json.Nodes;
 using System.Text.Unicode;
 using Firecloud.Client;
 using Firecloud.Host.Shared;
-using Firecloud.Protocol.Model;
 using Firecloud.Transport.Logs;
 
 namespace Firecloud.Host.Commands;

@@ -1,5 +1,4 @@
 using System.CommandLine;
-using Firecloud.Client;
 using Firecloud.Host.Shared;
 
 namespace Firecloud.Host.Commands;

@@ -3,7 +3,6 @@ using Firecloud.Client;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Wire;
 using Firecloud.Tests.Protocol;
 using Firecloud.Tests.Wire;
 using Firecloud.TestSupport.Data;

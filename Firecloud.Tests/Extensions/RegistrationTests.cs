@@ -8,7 +8,6 @@ using Firecloud.Hosting;
 using Firecloud.Tests.Client;
 using Firecloud.TestSupport.Clusters;
 using Medallion.Threading;
-using Microsoft.AspNetCore.DataProtection;
 using Microsoft.AspNetCore.DataProtection.KeyManagement;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Configuration;
