@@ -80,20 +80,98 @@ public sealed class HybridCacheTests(ClientFixture fixture) : IClassFixture<Clie
         Assert.Equal("new", await _second.GetAsync("never"));
     }
 
-    [Fact]
-    public async Task Factory_in_flight_does_not_store_its_value_after_the_absent_entry_was_removed()
+    [Theory]
+    [InlineData(HybridCacheEntryFlags.None)]
+    [InlineData(HybridCacheEntryFlags.DisableDistributedCacheRead)]
+    public async Task Factory_in_flight_does_not_store_its_value_after_the_absent_entry_was_removed(HybridCacheEntryFlags flags)
     {
-        var hold = new Hold();
-        var read = _second.Cache.GetOrCreateAsync("k", async _ => await hold.PassAsync(Task.FromResult("old")));
-        await hold.Reached.Task.WaitAsync(Timeout);
-        await _first.Cache.RemoveAsync("k");
-        await _second.DeliverAsync("k");
-        hold.Released.SetResult();
-        Assert.Equal("old", await read);
+        // The notification arrives only after the write, so the removal marker alone must reject the write.
+        await _second.RunFactoryAsync(() => _first.Cache.RemoveAsync("k").AsTask(), flags);
         Assert.False((await await _second.ConditionalWrite.Task.WaitAsync(Timeout)).Swapped);
+        await _second.DeliverAsync("k");
         Assert.Equal("new", await _first.GetAsync("new"));
         Assert.True((await await _first.ConditionalWrite.Task.WaitAsync(Timeout)).Swapped);
         Assert.Equal("new", await _second.GetAsync("never"));
+    }
+
+    [Theory]
+    [InlineData("tag", true)]
+    [InlineData("tag", false)]
+    [InlineData("*", true)]
+    [InlineData("*", false)]
+    public async Task Factory_in_flight_does_not_store_its_value_after_its_tag_was_removed(string tag, bool isLocal)
+    {
+        await _second.RunFactoryAsync(async () =>
+        {
+            await (isLocal ? _second : _first).Cache.RemoveByTagAsync(tag);
+            if (!isLocal)
+                await _second.DeliverAsync(TagKey + tag);
+        });
+        await AssertNothingStoredAsync();
+    }
+
+    [Theory]
+    [InlineData(HybridCacheEntryFlags.DisableDistributedCacheRead)]
+    [InlineData(HybridCacheEntryFlags.DisableDistributedCache)]
+    public async Task Factory_in_flight_respects_a_removal_when_distributed_reads_are_disabled(HybridCacheEntryFlags flags)
+    {
+        await _second.RunFactoryAsync(() => _second.Cache.RemoveAsync("k").AsTask(), flags);
+        await AssertNothingStoredAsync();
+    }
+
+    [Fact]
+    public async Task Factory_replaces_an_existing_entry_when_distributed_reads_are_disabled()
+    {
+        await _first.Cache.SetAsync("k", "older");
+        await _second.RunFactoryAsync(() => Task.CompletedTask, HybridCacheEntryFlags.DisableDistributedCacheRead);
+        Assert.True((await await _second.ConditionalWrite.Task.WaitAsync(Timeout)).Swapped);
+    }
+
+    [Fact]
+    public async Task Factory_in_flight_does_not_store_its_value_after_a_newer_value_has_expired()
+    {
+        await _second.RunFactoryAsync(async () =>
+        {
+            await _first.Cache.SetAsync("k", "newer", new() { Expiration = TimeSpan.FromMilliseconds(50) });
+            await _second.DeliverAsync("k");
+            using var timeout = new CancellationTokenSource(Timeout);
+            while (await fixture.Remote.GetAsync(_prefix + "k") is not null)
+                await Task.Delay(5, timeout.Token);
+        });
+        await AssertNothingStoredAsync();
+    }
+
+    [Fact]
+    public async Task Factory_in_flight_does_not_store_its_value_after_the_local_state_was_discarded()
+    {
+        await _second.RunFactoryAsync(() => _second.DeliverAsync(new WatchEvent(WatchEventKind.CaughtUp, default, null)));
+        await AssertNothingStoredAsync();
+    }
+
+    [Fact]
+    public async Task Factory_in_flight_stores_its_value_after_an_unrelated_tag_was_removed()
+    {
+        // A hash collision can suppress the write, so a second attempt uses another tag.
+        foreach (var tag in new[] { "other", "another" })
+        {
+            await _second.RunFactoryAsync(() => _second.Cache.RemoveByTagAsync(tag).AsTask());
+            if (await _second.GetAsync("never", flags: HybridCacheEntryFlags.DisableUnderlyingData) == "old")
+                break;
+        }
+        Assert.True((await await _second.ConditionalWrite.Task.WaitAsync(Timeout)).Swapped);
+    }
+
+    [Fact]
+    public async Task HybridCache_discards_its_local_state_after_every_10000_tag_notifications()
+    {
+        for (var round = 0; round < 2; round++)
+        {
+            await _second.Cache.SetAsync("local", "kept", new() { Flags = HybridCacheEntryFlags.DisableDistributedCache });
+            await Task.WhenAll(Enumerable.Range(1, 9_999).Select(i => _second.DeliverAsync(TagKey + i)));
+            Assert.Equal("kept", await _second.GetAsync("never", "local"));
+            await _second.DeliverAsync(TagKey + "last");
+            Assert.Null(await _second.GetAsync("never", "local", HybridCacheEntryFlags.DisableUnderlyingData));
+        }
     }
 
     [Theory]
@@ -137,6 +215,12 @@ public sealed class HybridCacheTests(ClientFixture fixture) : IClassFixture<Clie
             while (await instance.GetAsync(computed) != expected)
                 await Task.Delay(5, timeout.Token);
         }
+    }
+
+    private async Task AssertNothingStoredAsync()
+    {
+        Assert.False(_second.ConditionalWrite.Task.IsCompleted);
+        Assert.Equal("new", await _second.GetAsync("new"));
     }
 
     private async Task ShareOldValueAsync(Instance instance)
@@ -190,8 +274,39 @@ public sealed class HybridCacheTests(ClientFixture fixture) : IClassFixture<Clie
 
         public IMemoryCache Memory => _services.GetRequiredService<IMemoryCache>();
 
-        public Task<string> GetAsync(string computed, string key = "k", CancellationToken token = default) =>
-            Cache.GetOrCreateAsync(key, _ => ValueTask.FromResult(computed), null, key == "k" ? ["tag"] : null, token).AsTask();
+        public async Task<string> GetAsync(
+            string computed,
+            string key = "k",
+            HybridCacheEntryFlags? flags = null,
+            CancellationToken token = default
+        )
+        {
+            var options = new HybridCacheEntryOptions { Flags = flags };
+            string[]? tags = key == "k" ? ["tag"] : null;
+            return await Cache.GetOrCreateAsync(key, _ => ValueTask.FromResult(computed), options, tags, token);
+        }
+
+        /// <summary>Performs an action while a factory that returns "old" for the key "k" is in flight.</summary>
+        public async Task RunFactoryAsync(Func<Task> action, HybridCacheEntryFlags? flags = null)
+        {
+            var started = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            var result = new TaskCompletionSource<string>();
+            var read = Cache.GetOrCreateAsync(
+                "k",
+                _ =>
+                {
+                    started.SetResult();
+                    return new ValueTask<string>(result.Task);
+                },
+                new() { Flags = flags },
+                ["tag"]
+            );
+            await started.Task.WaitAsync(Timeout);
+            await action();
+            // Without a synchronization context, the continuations run inline, so any write has started when SetResult returns.
+            await Task.Run(() => result.SetResult("old"));
+            Assert.Equal("old", await read);
+        }
 
         public Hold HoldRead(string key) => (_heldRead = (_prefix + key, new Hold())).Item2;
 

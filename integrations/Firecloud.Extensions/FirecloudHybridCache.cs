@@ -11,6 +11,9 @@ namespace Firecloud.Extensions;
 /// </summary>
 internal sealed class FirecloudHybridCache : HybridCache
 {
+    // The standard implementation never forgets a removed tag, so it is replaced after this number of tag notifications.
+    private const int MaxTagNotifications = 10_000;
+
     // The standard implementation is an internal class, so it can be created only through its service descriptor.
     private static readonly ServiceDescriptor Standard = new DescriptorList()
         .AddHybridCache()
@@ -18,11 +21,13 @@ internal sealed class FirecloudHybridCache : HybridCache
 
     private readonly IServiceProvider _services;
     private readonly FirecloudCache _distributed;
+    private readonly HybridCacheEntryFlags _defaultFlags;
     private volatile Generation _current;
 
     public FirecloudHybridCache(IServiceProvider services, FirecloudCache distributed)
     {
         (_services, _distributed) = (services, distributed);
+        _defaultFlags = services.GetRequiredService<IOptions<HybridCacheOptions>>().Value.DefaultEntryOptions?.Flags ?? default;
         _current = new Generation(services, distributed);
     }
 
@@ -33,7 +38,25 @@ internal sealed class FirecloudHybridCache : HybridCache
         HybridCacheEntryOptions? options = null,
         IEnumerable<string>? tags = null,
         CancellationToken cancellationToken = default
-    ) => _current.Cache.GetOrCreateAsync(key, state, factory, options, tags, cancellationToken);
+    )
+    {
+        var current = _current;
+        // A conditional write needs the version of the key, even if HybridCache does not read the value.
+        var disabled = (options?.Flags ?? _defaultFlags) & HybridCacheEntryFlags.DisableDistributedCache;
+        var readVersion = disabled == HybridCacheEntryFlags.DisableDistributedCacheRead;
+        return current.Cache.GetOrCreateAsync(
+            key,
+            (current.Storage, key, tags, readVersion, state, factory),
+            static (call, token) =>
+            {
+                var versionRead = call.Storage.BeginFactory(call.key, call.tags, call.readVersion, token);
+                return CallFactoryAsync(versionRead, call.state, call.factory, token);
+            },
+            options,
+            tags,
+            cancellationToken
+        );
+    }
 
     public override async ValueTask SetAsync<T>(
         string key,
@@ -53,7 +76,7 @@ internal sealed class FirecloudHybridCache : HybridCache
         _current.Cache.RemoveAsync(key, cancellationToken);
 
     public override ValueTask RemoveByTagAsync(string tag, CancellationToken cancellationToken = default) =>
-        _current.Cache.RemoveByTagAsync(tag, cancellationToken);
+        _current.RemoveByTagAsync(tag, cancellationToken);
 
     /// <summary>Invalidates the local copies that a change of a key in the distributed cache affects.</summary>
     public void Invalidate(string key)
@@ -61,7 +84,10 @@ internal sealed class FirecloudHybridCache : HybridCache
         if (key.StartsWith(HybridCacheStorage.TagKeyPrefix, StringComparison.Ordinal))
         {
             var tag = key[HybridCacheStorage.TagKeyPrefix.Length..];
-            _ = _current.Cache.RemoveByTagAsync(tag, HybridCacheStorage.LocalOnly).AsTask(); // This completes synchronously.
+            var current = _current;
+            _ = current.RemoveByTagAsync(tag, HybridCacheStorage.LocalOnly).AsTask(); // This completes synchronously.
+            if (++current.TagNotifications >= MaxTagNotifications)
+                Reset();
         }
         else
         {
@@ -73,7 +99,19 @@ internal sealed class FirecloudHybridCache : HybridCache
     /// Discards all local state. This requires a new instance of the standard implementation, because an instance reads the
     /// removal time of each tag only once.
     /// </summary>
-    public void Reset() => _current = new Generation(_services, _distributed);
+    public void Reset() => Interlocked.Exchange(ref _current, new Generation(_services, _distributed)).Storage.Retire();
+
+    private static async ValueTask<T> CallFactoryAsync<TState, T>(
+        Task versionRead,
+        TState state,
+        Func<TState, CancellationToken, ValueTask<T>> factory,
+        CancellationToken token
+    )
+    {
+        // A failure of the cache must not fail the caller.
+        await versionRead.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return await factory(state, token).ConfigureAwait(false);
+    }
 
     // Replaces ServiceCollection, whose name is ambiguous because of an old transitive version of its former assembly.
     private sealed class DescriptorList : List<ServiceDescriptor>, IServiceCollection;
@@ -96,6 +134,15 @@ internal sealed class FirecloudHybridCache : HybridCache
         public HybridCacheStorage Storage { get; }
 
         public HybridCache Cache { get; }
+
+        public int TagNotifications { get; set; }
+
+        public ValueTask RemoveByTagAsync(string tag, CancellationToken token)
+        {
+            // The storage comes first. Otherwise a factory that ends between the two steps would store its result as valid.
+            Storage.Invalidate(HybridCacheStorage.TagKeyPrefix + tag);
+            return Cache.RemoveByTagAsync(tag, token);
+        }
 
         public object? GetService(Type serviceType) =>
             serviceType == typeof(IMemoryCache) || serviceType == typeof(IDistributedCache) ? Storage

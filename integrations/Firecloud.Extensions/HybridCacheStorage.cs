@@ -1,9 +1,9 @@
 // The in-memory cache and the distributed cache of one HybridCache instance.
 //
 // After a local miss, HybridCache performs a "fill": it reads the distributed cache, calls the factory if necessary, and writes
-// the value to both caches. An invalidation during a fill makes that value stale, so both writes are conditional. The local write
-// requires that the key was not invalidated since the read began. The distributed write requires that the key still has the
-// version that was read. All steps of a fill run in one asynchronous flow, so an AsyncLocal connects the read with the writes.
+// the value to both caches. An invalidation during a fill makes that value stale, so both writes require that neither the key nor
+// one of its tags was invalidated since the fill began. A notification can be late, so the distributed write also requires that
+// the key still has the version that was read. All steps of a fill run in one asynchronous flow, so an AsyncLocal connects them.
 using System.Buffers;
 using Firecloud.Client;
 using Microsoft.Extensions.Caching.Distributed;
@@ -28,8 +28,11 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
     private readonly MemoryCache _memory = new(memoryOptions);
     private readonly Lock _lock = new();
 
-    // The number of invalidations per hash bucket of keys. A collision only prevents one fill from storing its local copy.
-    private readonly int[] _invalidations = new int[4096];
+    // The sequence number of the last invalidation per hash bucket of keys, including the keys of tags. A collision only prevents
+    // a fill from storing its value.
+    private readonly long[] _lastInvalidations = new long[16384];
+    private long _sequence;
+    private volatile bool _isRetired;
 
     // Completes when HybridCache has received the removal time of the wildcard tag, which it requests in its constructor. Until
     // then, HybridCache would treat removed entries as valid, so the other reads wait for this task.
@@ -40,14 +43,30 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
     /// </summary>
     public static CancellationToken LocalOnly => LocalOnlySource.Token;
 
-    /// <summary>Evicts the local copy of a key, and prevents the fills in flight from storing one.</summary>
+    /// <summary>Evicts the local copy of a key, and prevents the fills in flight for that key or tag from writing.</summary>
     public void Invalidate(string key)
     {
         lock (_lock)
         {
-            GetInvalidations(key)++;
+            GetLastInvalidation(key) = Interlocked.Increment(ref _sequence);
             _memory.Remove(key);
         }
+    }
+
+    /// <summary>Prevents all fills from writing, because this instance will receive no further invalidations.</summary>
+    public void Retire() => _isRetired = true;
+
+    /// <summary>
+    /// Prepares the fill of the calling flow for the call of its factory, and begins a fill if HybridCache has skipped the read.
+    /// This method must not be async, because the caller would then not see the new value of the AsyncLocal.
+    /// </summary>
+    /// <returns>The read of the version if <paramref name="readVersion"/> is set, and otherwise a completed task.</returns>
+    public Task BeginFactory(string key, IEnumerable<string>? tags, bool readVersion, CancellationToken token)
+    {
+        // A fill that already has its tags belongs to an enclosing factory.
+        var fill = FindFill(key) is { TagKeys: null } current ? current : BeginFill(key);
+        fill.TagKeys = [WildcardTagKey, .. (tags ?? []).Select(tag => TagKeyPrefix + tag)];
+        return readVersion ? ReadAsync(fill, token) : Task.CompletedTask;
     }
 
     /// <summary>Makes the writes of the calling flow unconditional, even if the caller is the factory of a fill.</summary>
@@ -69,7 +88,7 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
     // This method must not be async, because the caller would then not see the new value of the AsyncLocal.
     public Task<byte[]?> GetAsync(string key, CancellationToken token = default)
     {
-        var read = ReadAsync(CurrentFill.Value = new Fill(this, key, Volatile.Read(ref GetInvalidations(key))), token);
+        var read = ReadAsync(BeginFill(key), token);
         if (key != WildcardTagKey)
             return read;
         // This source runs HybridCache's continuation synchronously, so the continuation ends before the delivery does.
@@ -80,9 +99,10 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
 
     public async Task SetAsync(string key, byte[] value, DistributedCacheEntryOptions options, CancellationToken token = default)
     {
-        if (token == LocalOnly)
+        var fill = FindFill(key);
+        if (token == LocalOnly || (fill is not null && IsStale(fill)))
             return;
-        var write = distributed.WriteAsync(key, new ReadOnlySequence<byte>(value), options, FindFill(key)?.Version, token);
+        var write = distributed.WriteAsync(key, new ReadOnlySequence<byte>(value), options, fill?.Version, token);
         if (!await write.ConfigureAwait(false))
             Invalidate(key);
     }
@@ -118,27 +138,42 @@ internal sealed class HybridCacheStorage(FirecloudCache distributed, IOptions<Me
         return value?.ToArray();
     }
 
-    private Fill? FindFill(object key) =>
-        CurrentFill.Value is { } fill && fill.Owner == this && key.Equals(fill.Key) ? fill : null;
+    private Fill BeginFill(string key) => CurrentFill.Value = new Fill(this, key, Volatile.Read(ref _sequence));
 
-    private ref int GetInvalidations(string key) =>
-        ref _invalidations[(uint)key.GetHashCode(StringComparison.Ordinal) % _invalidations.Length];
+    private Fill? FindFill(object key) =>
+        CurrentFill.Value is { } fill && fill.Owner == this && Equals(key, fill.Key) ? fill : null;
+
+    private ref long GetLastInvalidation(string key) =>
+        ref _lastInvalidations[(uint)key.GetHashCode(StringComparison.Ordinal) % _lastInvalidations.Length];
+
+    private bool IsStale(Fill fill)
+    {
+        return _isRetired || WasInvalidated(fill.Key) || (fill.TagKeys ?? []).Any(WasInvalidated);
+
+        bool WasInvalidated(string key) => Volatile.Read(ref GetLastInvalidation(key)) > fill.StartSequence;
+    }
 
     private void Commit(Fill fill, ICacheEntry entry)
     {
         lock (_lock)
         {
             // MemoryCache does not store an expired entry, but runs its eviction callbacks, which release HybridCache's buffers.
-            if (GetInvalidations(fill.Key) != fill.Invalidations)
+            if (IsStale(fill))
                 entry.AbsoluteExpiration = DateTimeOffset.UnixEpoch;
             entry.Dispose();
         }
     }
 
-    private sealed record Fill(HybridCacheStorage Owner, string Key, int Invalidations)
+    private sealed record Fill(HybridCacheStorage Owner, string Key, long StartSequence)
     {
         /// <summary>Gets or sets the version that was read. After a failed read, the fill can only create a new key.</summary>
         public EntryVersion Version { get; set; } = EntryVersion.None;
+
+        /// <summary>
+        /// Gets or sets the keys of the entry's tags, which are null until the factory is called. HybridCache itself checks the
+        /// tags of a value that it has read, but treats the result of a factory as newer than every tag removal that it knows.
+        /// </summary>
+        public string[]? TagKeys { get; set; }
     }
 
     // Disposing an ICacheEntry adds it to the cache. This wrapper intercepts that step.
