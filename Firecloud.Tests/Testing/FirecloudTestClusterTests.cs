@@ -6,7 +6,7 @@ namespace Firecloud.Tests.Testing;
 
 public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : IClassFixture<TestClusterFixture>, IAsyncLifetime
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan Day = TimeSpan.FromDays(1);
 
     private readonly FirecloudTestCluster _cluster = fixture.Cluster;
@@ -90,14 +90,14 @@ public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : ICla
         for (var day = 0; day < 2; day++)
         {
             _cluster.Clock.Advance(Day);
-            Assert.True(await ticks.WaitAsync(Patience));
+            Assert.True(await ticks.WaitAsync(WaitTimeout));
         }
         periodic.Dispose();
         Assert.False(periodic.Change(Day, Day));
         Assert.False(later.IsCompleted);
         _cluster.Clock.Advance(Day);
-        await later.WaitAsync(Patience);
-        await Task.Delay(TimeSpan.FromMilliseconds(1), _cluster.Clock).WaitAsync(Patience);
+        await later.WaitAsync(WaitTimeout);
+        await Task.Delay(TimeSpan.FromMilliseconds(1), _cluster.Clock).WaitAsync(WaitTimeout);
         Assert.Equal(0, ticks.CurrentCount);
     }
 
@@ -171,5 +171,5 @@ public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : ICla
         Assert.Equal(RefusalReason.NoQuorum, (await Assert.ThrowsAsync<FirecloudRefusedException>(() => operation)).Reason);
 
     private static Task<TaskCanceledException> UntilCancelledAsync(CancellationToken token) =>
-        Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(Patience, token));
+        Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(WaitTimeout, token));
 }

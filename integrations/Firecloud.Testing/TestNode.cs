@@ -7,7 +7,7 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Testing;
 
-/// <summary>One member of a test cluster, which can be stopped and started again. This class is not thread-safe.</summary>
+/// <summary>One member of a test cluster, which can be stopped and restarted. This class is not thread-safe.</summary>
 /// <param name="index">The position of this node in <paramref name="members"/>.</param>
 /// <param name="members">The addresses of all members, as host:port.</param>
 /// <param name="clock">The clock that measures expirations.</param>
