@@ -47,6 +47,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private ReachabilityView _reachability = new(0, -1, UnresponsiveAfterMs);
     private readonly WarmingUpMembers _warmingUpMembers = new();
     private MemberSet _voting; // The members whose last heartbeat response reported that they can vote.
+    private MemberSet _usable; // The members that may receive other messages than heartbeats. See SeedNodes.
 
     // The members that have recently become available. The gateway prefers other members while these warm up.
     private MemberSet _warmingUp;
@@ -66,14 +67,16 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     )
     {
         (_systemName, _limits, _connected, _publish, _log) = (systemName, limits, connected, publish, log);
-        (_seeds, _reporter) = (new SeedNodes(Context.System, seeds), new RequestReporter(Send));
+        (_seeds, _reporter) = (new SeedNodes(Context.System, seeds, log), new RequestReporter(Send));
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
 
     private long NowMs => _time.MonotonicMs();
 
-    private MemberSet ServingMembers => _reachability.Reachable & _voting;
+    private MemberSet ReachableMembers => _reachability.Reachable & _usable;
+
+    private MemberSet ServingMembers => ReachableMembers & _voting;
 
     protected override void PreStart()
     {
@@ -112,6 +115,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 break;
             case SeedDiscovered discovered:
                 _seeds.OnDiscovered(discovered);
+                if (_gateway is not null)
+                    UpdateRouting();
                 if (discovered.Node is { } node && (_gateway is null || IsMember(node, _configuration!.Votes.AllMembers)))
                     SendHeartbeat(ResolveMember(node));
                 break;
@@ -216,6 +221,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         {
             if (_seeds.Verify(Sender.Path.Address, Codec.PeekClusterId(frame.Bytes.Span)))
                 OnConfiguration(reply);
+            else if (_gateway is not null)
+                UpdateRouting();
         }
         else if (message is ReplyBatch batch && IsFrom(batch.From))
         {
@@ -329,9 +336,12 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             return;
         _reachability.SetLinkState(member, reachable);
         if (reachable)
+        {
             SendHeartbeat(member);
-        else
-            UpdateRouting();
+            return;
+        }
+        _seeds.OnUnreachable(address);
+        UpdateRouting();
     }
 
     private void OnSuspicion(PeerSuspected peer)
@@ -346,12 +356,10 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     // member, which forwards the request or returns the reason for refusing it.
     private void UpdateRouting()
     {
+        _usable = Enumerable.Range(0, _nodes.Length).Where(MayUse).Aggregate(MemberSet.Empty, (set, m) => set.With(m));
         _warmingUp = GetWarmingUpMembers();
-        _gateway!.SetReachable(
-            ServingMembers.IsEmpty ? _reachability.Reachable : ServingMembers,
-            _reachability.Suspected | _warmingUp
-        );
-        var (members, reachable) = (_configuration!.Members, _reachability.Reachable);
+        var (members, reachable) = (_configuration!.Members, ReachableMembers);
+        _gateway!.SetReachable(ServingMembers.IsEmpty ? reachable : ServingMembers, _reachability.Suspected | _warmingUp);
         _log.OnReachability(members, reachable);
         var contacts = MembersByHealth().Where(MayUse).DefaultIfEmpty(MembersByHealth().First(m => !_nodes[m].IsNobody()));
         var unreachable = reachable.IsEmpty ? [] : members.Where((_, m) => !reachable.Contains(m));
@@ -359,6 +367,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             Membership.From(contacts.Select(m => members[m]), _sizeLimits) with
             {
                 Unreachable = Membership.From(unreachable).Nodes,
+                Unverified = Membership.From(members.Where((_, m) => !_usable.Contains(m))).Nodes,
             }
         );
     }
@@ -390,7 +399,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _lastHeartbeatMs = now;
         var isDue = _gateway is not null && ++_heartbeatRounds % RoundsPerRefresh == 0;
         if (isDue || ServingMembers.IsEmpty)
-            _seeds.Discover(node => IsMember(node, _reachability.Reachable), Self);
+            _seeds.Discover(node => IsMember(node, ReachableMembers), Self);
         if (_gateway is null)
             return;
         SendReports();
@@ -450,9 +459,11 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             SendReports();
     }
 
-    private void SendReports() => _reporter.Flush(_reachability.Reachable - _reachability.Suspected);
+    private void SendReports() => _reporter.Flush(ReachableMembers - _reachability.Suspected);
 
-    private void Send(int member, object message) => new OutgoingFrame(_codec.EncodeToSpan(message)).SendTo(_nodes[member], Self);
+    // The cluster ID makes a node of another cluster drop the frame, if that node has just taken over the member's address.
+    private void Send(int member, object message) =>
+        new OutgoingFrame(_codec.EncodeToSpan(message, _seeds.ClusterId)).SendTo(_nodes[member], Self);
 
     private void ScheduleHedgeCheck()
     {

@@ -62,6 +62,8 @@ internal sealed class RemoteConnection : IClusterConnection
 
     public Task<ActorSystem> SystemTask { get; }
 
+    public IReadOnlyList<Member> Seeds => _nodes;
+
     public void Submit(PendingRequest request) => _actor.Tell(request, ActorRefs.NoSender);
 
     public void Submit(IReadOnlyList<PendingRequest> requests) => _actor.Tell(requests, ActorRefs.NoSender);

@@ -39,6 +39,8 @@ internal sealed class DeferredConnection : IClusterConnection
 
     public Task<ActorSystem> SystemTask { get; }
 
+    public IReadOnlyList<Member> Seeds => _nodes;
+
     public Membership Membership => _connection?.Membership ?? Membership.From(_nodes);
 
     public void Submit(PendingRequest request)
@@ -135,7 +137,12 @@ internal sealed class DeferredConnection : IClusterConnection
             {
                 var local = await ClientSystem.FindLocalAddressAsync(_nodes[attempt % _nodes.Count]).ConfigureAwait(false);
                 var log = _options.LoggerFactory is { } factory ? new ClientLog(factory) : null;
-                var connection = new RemoteConnection(ClientSystem.Create(local, _config, log), _nodes, _options);
+                _lastError = null;
+                var selector = new AddressFamilySelector(_nodes, address => ClientSystem.Create(address, _config, log));
+                var selection = selector.SelectAsync(local, _closing.Token);
+                while (await Task.WhenAny(selection, Task.Delay(RetryDelay)).ConfigureAwait(false) != selection)
+                    RefuseTimedOut();
+                var connection = new RemoteConnection(await selection.ConfigureAwait(false), _nodes, _options);
                 DrainQueue(connection);
                 _connectionSource.SetResult(connection);
                 return;
@@ -183,7 +190,11 @@ internal sealed class DeferredConnection : IClusterConnection
         lock (_gate)
         {
             foreach (var (request, _) in _waiting.Where(w => w.DeadlineMs <= now))
-                request.Complete(OperationResult.Refused(RefusalCode.TimedOut, $"{_lastError!.Message} Nothing was written."));
+            {
+                var timeout = TimeSpan.FromMilliseconds(request.TimeoutMs);
+                var error = _lastError ?? RemoteConnection.CreateConnectTimeoutError(_nodes, timeout);
+                request.Complete(OperationResult.Refused(RefusalCode.TimedOut, $"{error.Message} Nothing was written."));
+            }
             _waiting.RemoveAll(w => w.DeadlineMs <= now);
         }
     }

@@ -15,6 +15,9 @@ internal interface IClusterConnection : IAsyncDisposable
     /// </summary>
     Task<ActorSystem> SystemTask { get; }
 
+    /// <summary>Gets the node addresses that the application specified.</summary>
+    IReadOnlyList<Member> Seeds => [];
+
     void Submit(PendingRequest request);
 
     /// <summary>Submits several requests in one message. The caller must not modify the list afterwards.</summary>

@@ -16,8 +16,15 @@ internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limit
     /// </summary>
     public IReadOnlyList<string> Unreachable { get; init; } = [];
 
+    /// <summary>
+    /// Gets the addresses of the members that have failed or not yet passed the cluster check of <see cref="SeedNodes"/>. No
+    /// request may be sent to these addresses.
+    /// </summary>
+    public IReadOnlyList<string> Unverified { get; init; } = [];
+
     /// <summary>Returns true if an address is a member's own address, as opposed to an alias or an unknown address.</summary>
-    public bool IsMember(string node) => Limits is not null && (Nodes.Contains(node) || Unreachable.Contains(node));
+    public bool IsMember(string node) =>
+        Limits is not null && (Nodes.Contains(node) || Unverified.Contains(node));
 
     /// <summary>Creates a snapshot from member slots, skipping the vacant slots.</summary>
     public static Membership From(IEnumerable<Member> members, SizeLimits? limits = null) =>

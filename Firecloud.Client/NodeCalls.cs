@@ -3,6 +3,7 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Client;
@@ -22,6 +23,9 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     /// contains the seed addresses.
     /// </summary>
     public IReadOnlyList<string> Contacts => connection.Membership.Nodes;
+
+    /// <summary>Gets the client's current view of the members.</summary>
+    public Membership Membership => connection.Membership;
 
     /// <summary>
     /// Gets or sets the address (host:port) of the node that <see cref="NodeFailover"/> tries first, so that all watches of the
@@ -126,17 +130,17 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         CancellationToken cancellationToken = default
     )
     {
-        var address = await ResolveAsync(node, timeout, cancellationToken).ConfigureAwait(false);
+        var (address, membership) = await ResolveAsync(node, message, timeout, cancellationToken).ConfigureAwait(false);
         try
         {
             var system = (ExtendedActorSystem)await connection.SystemTask.ConfigureAwait(false);
-            var (membership, request) = (connection.Membership, AnyClusterCodec.Encode(message));
-            if (message is not (StatusRequest or ScanRequest) || !membership.Unreachable.Contains(address))
+            var request = AnyClusterCodec.Encode(message);
+            if (!ShouldForward(message, address, membership))
                 return await AskAsync(address, actor, request).ConfigureAwait(false);
             var forward = AnyClusterCodec.Encode(new ForwardRequest(address, request));
             var response = AskAsync(membership.Nodes[0], ActorNames.Clients, forward);
             // Also try the member itself, because the client may not have connected to it yet. Both requests are read-only.
-            if (membership.Nodes.Contains(address))
+            if (!membership.Unverified.Contains(address))
                 response = FirstAsync(response, AskAsync(address, actor, request));
             return await response.ConfigureAwait(false);
 
@@ -158,27 +162,54 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
 
     /// <summary>Returns a node's own address (host:port), given an address that may be an alias or a forwarded port.</summary>
     /// <exception cref="FirecloudException">The node did not respond in time.</exception>
-    public async Task<string> ResolveAsync(string node, TimeSpan timeout, CancellationToken cancellationToken)
+    public async Task<string> ResolveAsync(string node, TimeSpan timeout, CancellationToken cancellationToken) =>
+        (await ResolveAsync(node, new StatusRequest(), timeout, cancellationToken).ConfigureAwait(false)).Address;
+
+    // Finds a node's own address, and waits until the message can be delivered without sending it to an unverified address.
+    private async Task<(string Address, Membership Membership)> ResolveAsync(
+        string node,
+        object message,
+        TimeSpan timeout,
+        CancellationToken cancellationToken
+    )
     {
-        var address = ClientSystem.ParseAddresses([node])[0];
+        var (address, reason) = (ClientSystem.ParseAddresses([node])[0], "");
         using var deadline = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         deadline.CancelAfter(timeout);
         try
         {
             var system = await connection.SystemTask.WaitAsync(deadline.Token).ConfigureAwait(false);
-            while (!connection.Membership.IsMember(address.ToString()))
+            var peers = PeerDirectory.For(system);
+            for (; ; await Task.Delay(DiscoveryRetryDelay, deadline.Token).ConfigureAwait(false))
             {
-                if (await SeedNodes.DiscoverAsync(system, address).WaitAsync(deadline.Token).ConfigureAwait(false) is { } found)
-                    return found.ToString();
-                await Task.Delay(DiscoveryRetryDelay, deadline.Token).ConfigureAwait(false);
+                var name = address.ToString();
+                if (!connection.Membership.IsMember(name))
+                {
+                    // Behind forwarded ports, any address other than a seed may belong to a member that is not yet known.
+                    if (peers.HasForwardedPeers && !connection.Seeds.Any(address.HasSameAddress))
+                        continue;
+                    var found = await SeedNodes.DiscoverAsync(system, address).WaitAsync(deadline.Token).ConfigureAwait(false);
+                    if (found is null)
+                        continue;
+                    name = found.ToString();
+                }
+                var membership = connection.Membership;
+                // Until the client has chosen its cluster, a forwarded seed is only asked for its status.
+                if (peers.HasForwardedPeers && membership.Limits is null && message is not StatusRequest)
+                    continue;
+                if (!membership.Unverified.Contains(name) || ShouldForward(message, name, membership))
+                    return (name, membership);
+                reason = " The request was not sent, because no node of the client's cluster has responded at that address.";
             }
-            return address.ToString();
         }
         catch (OperationCanceledException e) when (deadline.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
         {
-            throw new FirecloudRefusedException(DescribeTimeout(node, timeout), e);
+            throw new FirecloudRefusedException(DescribeTimeout(node, timeout) + reason, e);
         }
     }
+
+    private static bool ShouldForward(object message, string node, Membership membership) =>
+        message is StatusRequest or ScanRequest && membership.Unreachable.Contains(node);
 
     private static Task<Frame> FirstAsync(params Task<Frame>[] responses)
     {

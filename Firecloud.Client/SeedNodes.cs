@@ -1,9 +1,9 @@
 // A seed address may be an alias or a forwarded port, so the transport first discovers the node's own address. The client names
 // every node by that address, and the transport sends the datagrams to the seed address.
 //
-// Behind forwarded ports, the other members' addresses belong to another network. In the client's network, such an address may
-// be unreachable or may even lead to a node of another cluster. The client then uses a member only after the member has reported
-// the same cluster ID as a seed.
+// A client belongs to the cluster whose ID a seed reports first, and never uses a node that reports another ID. Behind forwarded
+// ports, a member's address may be unreachable in the client's network, or may lead to a node of another cluster. The client then
+// uses a member only after the member has reported the client's cluster ID in the current session.
 using Akka.Actor;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
@@ -22,13 +22,17 @@ internal sealed record SeedDiscovered(int Seed, Member? Node);
 /// </summary>
 /// <param name="system">The actor system of the client.</param>
 /// <param name="seeds">The addresses that the application specified.</param>
-internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds)
+/// <param name="log">The log that receives the refused nodes.</param>
+internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds, ClientLog log)
 {
     private readonly PeerDirectory _peers = PeerDirectory.For(system);
     private readonly Member?[] _nodes = new Member?[seeds.Count];
     private readonly bool[] _isDiscovering = new bool[seeds.Count];
     private readonly HashSet<(string? Host, int? Port)> _verified = [];
-    private ulong _clusterId;
+    private readonly HashSet<(string? Host, int? Port)> _refused = [];
+
+    /// <summary>Gets the ID of the client's cluster, or 0 until a seed has reported one.</summary>
+    public ulong ClusterId { get; private set; }
 
     /// <summary>Starts a discovery for each seed whose node is unknown or unreachable.</summary>
     /// <param name="isReachable">A function that returns true if a node currently responds to the client.</param>
@@ -55,7 +59,7 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds)
     public void OnDiscovered(SeedDiscovered result)
     {
         _isDiscovering[result.Seed] = false;
-        _nodes[result.Seed] = result.Node ?? _nodes[result.Seed];
+        _nodes[result.Seed] = result.Node;
     }
 
     /// <summary>Returns true if a node has responded at one of the seed addresses.</summary>
@@ -64,17 +68,34 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds)
     /// <summary>Records the cluster ID that a node reported, and returns true if the client may use the node.</summary>
     public bool Verify(Address node, ulong clusterId)
     {
-        if (Contains(node) && clusterId != 0)
-            _clusterId = clusterId;
-        if (clusterId != 0 && clusterId == _clusterId)
-            _verified.Add((node.Host, node.Port));
-        else
-            _verified.Remove((node.Host, node.Port));
+        var key = (node.Host, node.Port);
+        if (ClusterId == 0 && Contains(node))
+            ClusterId = clusterId;
+        _verified.Remove(key);
+        if (ClusterId == 0 || clusterId == 0)
+            _refused.Remove(key);
+        else if (clusterId == ClusterId)
+        {
+            _refused.Remove(key);
+            _verified.Add(key);
+        }
+        else if (_refused.Add(key))
+        {
+            log.ReportError(
+                $"The node {node.Host}:{node.Port} belongs to cluster {clusterId:x} and is not used, because this client uses "
+                    + $"cluster {ClusterId:x}. Check the node addresses. If the cluster was recreated, create a new client."
+            );
+        }
         return MayUse(node);
     }
 
+    /// <summary>Requires a new verification of a node, because another process may respond at its address next.</summary>
+    public void OnUnreachable(Address node) => _verified.Remove((node.Host, node.Port));
+
     /// <summary>Returns false if a member's address may lead to a node of another cluster.</summary>
-    public bool MayUse(Address node) => !_peers.HasForwardedPeers || Contains(node) || _verified.Contains((node.Host, node.Port));
+    public bool MayUse(Address node) =>
+        !_refused.Contains((node.Host, node.Port))
+        && (!_peers.HasForwardedPeers || _verified.Contains((node.Host, node.Port)) || (ClusterId == 0 && Contains(node)));
 
     /// <summary>Returns the seed addresses as a comma-separated list.</summary>
     public override string ToString() => string.Join(", ", seeds);

@@ -201,7 +201,15 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
                 remoteAddress,
                 $"the limit of {_settings.MaxPeers} peers is reached. Increase the max-peers setting"
             );
-        return await link.Associate(remoteAddress, MonotonicClock.NowUs).ConfigureAwait(false);
+        try
+        {
+            return await link.Associate(remoteAddress, MonotonicClock.NowUs).ConfigureAwait(false);
+        }
+        catch (InvalidAssociationException)
+        {
+            node.Discovery.OnAssociationFailed($"{host}:{remoteAddress.Port}", remote);
+            throw;
+        }
     }
 
     /// <inheritdoc/>

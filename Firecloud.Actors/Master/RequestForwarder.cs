@@ -15,44 +15,66 @@ namespace Firecloud.Actors.Master;
 /// <param name="system">The node's actor system.</param>
 internal sealed class RequestForwarder(ExtendedActorSystem system)
 {
-    private const int MaxPendingPerActor = 64;
+    private const int MaxPendingScans = 64; // For each member, so that a member that is down does not displace the others.
+    private const int MaxWaitersPerClient = 64; // For each status request, so that one client does not displace the others.
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
 
-    // The limit applies to each target, so that requests for a member that is down do not displace the others.
-    private readonly List<(ActorPath Target, Task Response)> _pending = [];
+    private readonly List<(ActorPath Member, Task Response)> _scans = [];
+
+    // The latest status request to each member. All requesters share it until it completes.
+    private readonly Dictionary<ActorPath, (Task<byte[]?> Response, Dictionary<Address, int> Waiters)> _statuses = [];
 
     /// <summary>Forwards a request, and sends the member's response to the requester unchanged.</summary>
     public void Forward(NodeContext node, ForwardRequest request, IActorRef requester)
     {
-        var actor = Codec.PeekKind(request.Request) switch
+        var client = requester.Path.Address;
+        var isAllowed = Codec.PeekKind(request.Request) switch
         {
-            MessageKind.StatusRequest => ActorNames.Clients,
-            MessageKind.ScanRequest when UdpTransport.FindPeer(system, requester.Path.Address) is { Client: null } =>
-                ActorNames.Scans,
-            _ => null,
+            MessageKind.StatusRequest => true,
+            MessageKind.ScanRequest => UdpTransport.FindPeer(system, client) is { Client: null },
+            _ => false,
         };
-        if (actor is null || request.Request.Length > node.Settings.FrameSize)
+        if (!isAllowed || !node.TryDecode(new Frame(request.Request), out var message))
         {
             node.Counters.CountBadFrame();
             return;
         }
-        var target = node
-            .Others.Select(peer => peer.Coordinator.Path.Parent / actor)
+        var member = node
+            .Others.Select(peer => peer.Coordinator.Path.Parent)
             .FirstOrDefault(path => $"{path.Address.Host}:{path.Address.Port}" == request.Member);
-        _pending.RemoveAll(pending => pending.Response.IsCompleted);
-        if (target is not null && _pending.Count(pending => pending.Target.Equals(target)) < MaxPendingPerActor)
-            _pending.Add((target, ForwardAsync(system.Provider.ResolveActorRef(target), new Frame(request.Request), requester)));
+        if (member is null)
+            return;
+        // The request is encoded again, so that no bytes of the client's choice are sent to the member.
+        var frame = node.EncodeWithoutClusterId(message);
+        if (message is ScanRequest)
+        {
+            _scans.RemoveAll(scan => scan.Response.IsCompleted);
+            if (_scans.Count(scan => scan.Member.Equals(member)) < MaxPendingScans)
+                _scans.Add((member, ReplyAsync(AskAsync(member / ActorNames.Scans, frame), requester)));
+            return;
+        }
+        if (!_statuses.TryGetValue(member, out var status) || status.Response.IsCompleted)
+            _statuses[member] = status = (AskAsync(member / ActorNames.Clients, frame), []);
+        if ((status.Waiters[client] = status.Waiters.GetValueOrDefault(client) + 1) <= MaxWaitersPerClient)
+            _ = ReplyAsync(status.Response, requester);
     }
 
-    private static async Task ForwardAsync(IActorRef target, Frame request, IActorRef requester)
+    private static async Task ReplyAsync(Task<byte[]?> response, IActorRef requester)
+    {
+        if (await response.ConfigureAwait(false) is { } bytes)
+            requester.Tell(new Frame(bytes), ActorRefs.NoSender);
+    }
+
+    private async Task<byte[]?> AskAsync(ActorPath target, Frame request)
     {
         try
         {
-            requester.Tell(await target.Ask<Frame>(request, Timeout).ConfigureAwait(false), ActorRefs.NoSender);
+            var response = await system.Provider.ResolveActorRef(target).Ask<Frame>(request, Timeout).ConfigureAwait(false);
+            return response.Bytes.ToArray();
         }
         catch (AskTimeoutException)
         {
-            // The requester has its own timeout.
+            return null; // The requester has its own timeout.
         }
     }
 }

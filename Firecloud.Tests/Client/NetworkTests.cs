@@ -18,6 +18,7 @@ using Firecloud.TestSupport.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Common;
 using Firecloud.Transport.Management;
+using Microsoft.Extensions.Logging.Abstractions;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -88,15 +89,23 @@ public sealed class NetworkTests
                 Secret = TestSecrets.Old,
             }
         );
+        var statusRequest = new Codec(2, 1).Encode(new StatusRequest());
         byte[][] requests =
         [
-            [Codec.Format, (byte)MessageKind.ScanRequest],
-            [Codec.Format, (byte)MessageKind.AdminRequest],
+            [Codec.Format, (byte)MessageKind.ScanRequest, .. new byte[8]],
+            [Codec.Format, (byte)MessageKind.AdminRequest, .. new byte[8]],
+            new Codec(2, 1).Encode(new StatusRequest(), clusterId: 1),
+            .. Enumerable.Repeat<byte[]>([.. statusRequest, .. new byte[100]], 64),
         ];
         using var stop = new CancellationTokenSource();
-        var rejected = requests.Select(header => ForwardAsync([.. header, .. new byte[8]])).ToArray();
+        var rejected = requests.Select(ForwardAsync).ToArray();
         await cluster.UntilAsync(0, status => status.Counters["badFrames"] == requests.Length);
-        Assert.IsType<StatusReply>(await ForwardAsync(new Codec(2, 1).Encode(new StatusRequest())));
+        Assert.IsType<StatusReply>(await ForwardAsync(statusRequest));
+
+        // While the member's response is delayed, further status requests share it.
+        await cluster.SetLinkFaultAsync(1, 0, new LinkFault { Delay = TimeSpan.FromMilliseconds(200) });
+        var replies = await Task.WhenAll(Enumerable.Range(0, 16).Select(_ => ForwardAsync(statusRequest)));
+        Assert.InRange(replies.Cast<StatusReply>().DistinctBy(reply => Encoding.UTF8.GetString(reply.Json)).Count(), 1, 2);
         await stop.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => Task.WhenAll(rejected));
 
@@ -168,7 +177,7 @@ public sealed class NetworkTests
         await using var application = new ApplicationSystem(Options);
         Address seed = new("akka.udp", "firecloud", "a", 1),
             other = new("akka.udp", "firecloud", "b", 1);
-        var seeds = new SeedNodes(application.System, [new Member("localhost", 2)]);
+        var seeds = new SeedNodes(application.System, [new Member("localhost", 2)], new ClientLog(NullLoggerFactory.Instance));
         seeds.OnDiscovered(new SeedDiscovered(0, new Member("a", 1)));
         Assert.True(seeds.MayUse(other));
         PeerDirectory.For(application.System).HasForwardedPeers = true;
@@ -176,6 +185,98 @@ public sealed class NetworkTests
         Assert.True(seeds.Verify(seed, clusterId: 7));
         Assert.True(seeds.Verify(other, clusterId: 7));
         Assert.False(seeds.Verify(other, clusterId: 8));
+        seeds.OnUnreachable(seed);
+        Assert.False(seeds.MayUse(seed));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task SeedNodes_keeps_the_first_cluster_when_another_seed_reports_a_different_one(bool isForwarded)
+    {
+        await using var application = new ApplicationSystem(Options);
+        PeerDirectory.For(application.System).HasForwardedPeers = isForwarded;
+        Member[] nodes = [new("a", 1), new("b", 1)];
+        Address a = new("akka.udp", "firecloud", "a", 1),
+            b = new("akka.udp", "firecloud", "b", 1);
+        var seeds = new SeedNodes(application.System, nodes, new ClientLog(NullLoggerFactory.Instance));
+        seeds.OnDiscovered(new SeedDiscovered(0, nodes[0]));
+        seeds.OnDiscovered(new SeedDiscovered(1, nodes[1]));
+        Assert.True(seeds.Verify(b, clusterId: 0));
+        Assert.True(seeds.Verify(a, clusterId: 7));
+        Assert.False(seeds.Verify(b, clusterId: 8));
+        Assert.True(seeds.MayUse(a));
+        Assert.True(seeds.Verify(b, clusterId: 7));
+    }
+
+    [Fact]
+    public async Task Client_sends_no_request_to_a_member_address_when_it_leads_to_another_cluster()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([2, 1], "firecloud.cluster = off");
+        var (member, shortTimeout) = (cluster.GetEndpoint(1), TimeSpan.FromMilliseconds(300));
+        await cluster.CrashAsync(1);
+        cluster.StartNode(1, $"firecloud {{ node = 0, members = [\"{member}\"], votes = [1] }}");
+        await cluster.UntilAsync(1, status => status.Cluster is not null);
+        using var forwarder = Forward(cluster, 0);
+        await using var client = await FirecloudClient.ConnectAsync([forwarder.Endpoint], Options);
+        await AssertNotSentAsync(() => client.Nodes.ExecuteCommandAsync(member, AdminCommand.Bootstrap, shortTimeout));
+
+        await cluster.CrashAsync(0);
+        await UdpSystem.Until(() => client.Nodes.Membership.Unreachable.Count == 0, "no member is reachable");
+        await AssertNotSentAsync(() => client.StatusAsync(member, shortTimeout));
+
+        static async Task AssertNotSentAsync(Func<Task> call)
+        {
+            var error = await Assert.ThrowsAsync<FirecloudRefusedException>(call);
+            Assert.Contains("The request was not sent", error.Message, StringComparison.Ordinal);
+        }
+    }
+
+    [Fact]
+    public async Task Client_uses_the_other_address_family_when_the_first_one_is_silent()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.cluster = off", host: Ipv6);
+        using var silent = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
+        await using var client = FirecloudClient.Create([$"{silent.Client.LocalEndPoint}", cluster.GetEndpoint(0)], Options);
+        Assert.Equal(1, await client.IncrementAsync("k"));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Discovery_falls_back_to_the_own_address_of_a_peer_when_its_endpoint_is_stale(bool isRediscovered)
+    {
+        await using UdpSystem client = UdpSystem.Start(),
+            first = UdpSystem.Start(),
+            second = UdpSystem.Start();
+        using var service = new UdpForwarder(GetName(first));
+        await UdpSystem.Until(() => Discover(client, service) == GetName(first), "the first peer is discovered");
+        service.Redirect(GetName(second));
+        if (isRediscovered)
+        {
+            await UdpSystem.Until(() => Discover(client, service) == GetName(second), "the second peer is discovered");
+            // This command addresses the endpoint that the transport currently uses for the peer.
+            await client.SetFault(first, LinkFault.Partition);
+            await UdpSystem.Until(() => Discover(client, service) is not null, "the service address still responds");
+            await client.SetFault(first, null);
+        }
+        await client.AskUntilResponse(first);
+    }
+
+    [Fact]
+    public async Task Discovery_replaces_a_probed_session_when_a_seed_has_the_same_name()
+    {
+        var port = FreePorts.Udp(1)[0];
+        await using var client = UdpSystem.Start();
+        await using var probed = UdpSystem.Start(port);
+        await client.AskUntilResponse(probed);
+        // The fault hides the crash from the client, whose session therefore still counts as reachable.
+        await client.SetFault(probed, LinkFault.Partition);
+        await probed.Crash();
+        await using var seed = UdpSystem.Start(port);
+        using var forwarder = new UdpForwarder(GetName(seed));
+        await UdpSystem.Until(() => Discover(client, forwarder) == GetName(seed), "the seed is discovered", timeoutSeconds: 30);
+        await client.AskUntilResponse(seed);
     }
 
     [Fact]
@@ -186,14 +287,11 @@ public sealed class NetworkTests
         var name = $"127.0.0.1:{first.Address.Port}";
         using UdpForwarder a = new(name),
             b = new(name);
-        await UdpSystem.Until(() => Discover(a) == name, "the first process is discovered");
+        await UdpSystem.Until(() => Discover(client, a) == name, "the first process is discovered");
         await first.Crash();
         await using var second = UdpSystem.Start(first.Address.Port!.Value);
-        await UdpSystem.Until(() => Discover(b) is null && client.Statistics().Result.MessagesRefused > 0, "a rejection");
-        await UdpSystem.Until(() => Discover(a) == name, "the restarted process is accepted at the original endpoint");
-
-        string? Discover(UdpForwarder forwarder) =>
-            UdpTransport.DiscoverAsync(client.System, "127.0.0.1", IPEndPoint.Parse(forwarder.Endpoint).Port).Result;
+        await UdpSystem.Until(() => Discover(client, b) is null && client.Statistics().Result.MessagesRefused > 0, "a rejection");
+        await UdpSystem.Until(() => Discover(client, a) == name, "the restarted process is accepted at the original endpoint");
     }
 
     [Theory]
@@ -208,6 +306,11 @@ public sealed class NetworkTests
         Assert.Equal(expected, HostPort.ParseOrGetError(text, out var host, out _) is null ? host : null);
 
     private static UdpForwarder Forward(InProcessCluster cluster, int node) => new(cluster.GetEndpoint(node));
+
+    private static string GetName(UdpSystem system) => $"{system.Address.Host}:{system.Address.Port}";
+
+    private static string? Discover(UdpSystem client, UdpForwarder forwarder) =>
+        UdpTransport.DiscoverAsync(client.System, "127.0.0.1", IPEndPoint.Parse(forwarder.Endpoint).Port).Result;
 
     // Uses enough keys to involve shards of every member.
     private static async Task AssertFeaturesWorkAsync(FirecloudClient client, string prefix)

@@ -51,6 +51,18 @@ internal sealed class PeerDiscovery(UdpNode node)
         return peer is not null && TryAdd(peer) ? peer.Name : null;
     }
 
+    /// <summary>Forgets the endpoint at which a peer was discovered, so that the peer's own address is used again.</summary>
+    /// <param name="name">The peer's own host:port name.</param>
+    /// <param name="endpoint">The endpoint through which an association has failed.</param>
+    public void OnAssociationFailed(string name, IPEndPoint endpoint)
+    {
+        lock (_gate)
+        {
+            if (_peers.TryGetValue(name, out var peer) && peer.Key == PeerKey.From(endpoint))
+                Forget(peer);
+        }
+    }
+
     /// <summary>Processes an authenticated Retry.</summary>
     /// <returns>True if the Retry is the response to a discovery.</returns>
     public bool OnRetry(in Hello retry, SecretKey? secret, PeerKey from)
@@ -85,26 +97,42 @@ internal sealed class PeerDiscovery(UdpNode node)
         return response.IsCompleted ? await response.ConfigureAwait(false) : null;
     }
 
-    // Records the endpoint of a peer, unless another process already has the peer's name. Two clusters in separate container
-    // networks can use the same names, and Akka would then send the requests for one cluster to the other.
+    // Records the endpoint of a peer, unless another process was discovered under the peer's name. Two clusters in separate
+    // container networks can use the same names, and Akka would then send the requests for one cluster to the other. A session
+    // that was opened without a discovery is replaced, because the application did not specify its address.
     private bool TryAdd(Discovered peer)
     {
         lock (_gate)
         {
-            var elsewhere = node.Links.All.FirstOrDefault(link => link.Key != peer.Key && link.SessionPeer?.Name == peer.Name);
-            if (elsewhere?.SessionPeer is { IsReachable: true } connected)
-                return connected.BootId == peer.BootId || Reject(peer, elsewhere.Key);
-            if (_peers.TryGetValue(peer.Name, out var known) && !known.MayBeSameNode(peer))
-                return Reject(peer, known.Key);
-            // Close the sessions that no longer apply, because Akka would keep using their associations.
-            elsewhere?.Evict(MonotonicClock.NowUs);
-            if (node.Links.FindByKey(peer.Key) is { SessionPeer.Name: { } previous } link && previous != peer.Name)
-                link.Evict(MonotonicClock.NowUs);
+            var sameAddress = _peers.Values.Where(other => other.Requested == peer.Requested || other.Key == peer.Key);
+            foreach (var old in sameAddress.Where(other => other.Name != peer.Name))
+                Forget(old);
+            var elsewhere = node.Links.All.Where(link => link.Key != peer.Key && link.SessionPeer?.Name == peer.Name).ToList();
+            if (elsewhere.Exists(link => link.SessionPeer is { IsReachable: true } session && session.BootId == peer.BootId))
+                return true;
+            if (_peers.TryGetValue(peer.Name, out var known))
+            {
+                var isInUse = elsewhere.Exists(link => link.Key == known.Key && link.SessionPeer is { IsReachable: true });
+                if (isInUse || !known.MayBeSameNode(peer))
+                    return Reject(peer, known.Key);
+            }
             if (peer.Name != peer.Requested && peer.Name != peer.Key.ToString())
                 node.Peers.HasForwardedPeers = true;
             _peers[peer.Name] = peer;
+            // Close the sessions that no longer apply, because Akka would keep using their associations.
+            elsewhere.ForEach(link => link.Evict(MonotonicClock.NowUs));
+            if (node.Links.FindByKey(peer.Key) is { SessionPeer.Name: { } previous } replaced && previous != peer.Name)
+                replaced.Evict(MonotonicClock.NowUs);
             return true;
         }
+    }
+
+    // Also closes a dead session at the endpoint, because Akka would keep its association instead of resolving the name again.
+    private void Forget(Discovered peer)
+    {
+        _peers.TryRemove(peer.Name, out _);
+        if (node.Links.FindByKey(peer.Key) is { SessionPeer.IsReachable: false } link)
+            link.Evict(MonotonicClock.NowUs);
     }
 
     private bool Reject(Discovered peer, PeerKey other)

@@ -12,7 +12,7 @@ internal sealed class UdpForwarder : IDisposable
 {
     private readonly UdpClient _listener = new(new IPEndPoint(IPAddress.Loopback, 0));
     private readonly ConcurrentDictionary<IPEndPoint, UdpClient> _upstreams = new();
-    private readonly IPEndPoint _target;
+    private volatile IPEndPoint _target;
 
     /// <param name="target">The IP address and port to forward to.</param>
     public UdpForwarder(string target)
@@ -24,6 +24,13 @@ internal sealed class UdpForwarder : IDisposable
 
     /// <summary>Gets the address that clients connect to, as host:port.</summary>
     public string Endpoint { get; }
+
+    /// <summary>Forwards to another IP address and port from now on.</summary>
+    public void Redirect(string target)
+    {
+        _target = IPEndPoint.Parse(target);
+        DropMappings();
+    }
 
     /// <summary>Discards all mappings, as a restarted NAT does. The target then sees new source addresses.</summary>
     public void DropMappings()
