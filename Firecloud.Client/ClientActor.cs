@@ -219,7 +219,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         }
         if (message is ConfigurationReply reply && IsFrom(reply))
         {
-            if (_seeds.Verify(Sender.Path.Address, Codec.PeekClusterId(frame.Bytes.Span)))
+            if (_seeds.Verify(Sender.Path.Address, Codec.PeekClusterId(frame.Bytes.Span), ReachableMembers.All(IsFrom)))
                 OnConfiguration(reply);
             else if (_gateway is not null)
                 UpdateRouting();

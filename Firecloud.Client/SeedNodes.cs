@@ -1,9 +1,10 @@
 // A seed address may be an alias or a forwarded port, so the transport first discovers the node's own address. The client names
 // every node by that address, and the transport sends the datagrams to the seed address.
 //
-// A client belongs to the cluster whose ID a seed reports first, and never uses a node that reports another ID. Behind forwarded
-// ports, a member's address may be unreachable in the client's network, or may lead to a node of another cluster. The client then
-// uses a member only after the member has reported the client's cluster ID in the current session.
+// A client belongs to the cluster whose ID a seed reports first, and refuses nodes that report another ID. The only exception is
+// a cluster that was recreated at the same addresses. Behind forwarded ports, a member's address may be unreachable in the
+// client's network, or may lead to a node of another cluster. The client then uses a member only after the member has reported
+// the client's cluster ID in the current session.
 using Akka.Actor;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
@@ -30,6 +31,7 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
     private readonly bool[] _isDiscovering = new bool[seeds.Count];
     private readonly HashSet<(string? Host, int? Port)> _verified = [];
     private readonly HashSet<(string? Host, int? Port)> _refused = [];
+    private readonly HashSet<(string? Host, int? Port)> _everVerified = [];
 
     /// <summary>Gets the ID of the client's cluster, or 0 until a seed has reported one.</summary>
     public ulong ClusterId { get; private set; }
@@ -66,11 +68,20 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
     public bool Contains(Address node) => _nodes.OfType<Member>().Any(seed => seed.Host == node.Host && seed.Port == node.Port);
 
     /// <summary>Records the cluster ID that a node reported, and returns true if the client may use the node.</summary>
-    public bool Verify(Address node, ulong clusterId)
+    /// <param name="node">The node that responded.</param>
+    /// <param name="clusterId">The node's cluster ID, or 0 if it has not joined a cluster.</param>
+    /// <param name="isOnlyNode">True if no other node of the client's cluster is reachable.</param>
+    public bool Verify(Address node, ulong clusterId, bool isOnlyNode = false)
     {
         var key = (node.Host, node.Port);
-        if (ClusterId == 0 && Contains(node))
+        // A seed that has always belonged to another cluster must not take over the client during an outage.
+        var mayChooseCluster = Contains(node) && (ClusterId == 0 || (isOnlyNode && _everVerified.Contains(key)));
+        if (mayChooseCluster && clusterId != 0 && clusterId != ClusterId)
+        {
             ClusterId = clusterId;
+            _verified.Clear();
+            _everVerified.Clear();
+        }
         _verified.Remove(key);
         if (ClusterId == 0 || clusterId == 0)
             _refused.Remove(key);
@@ -78,12 +89,13 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
         {
             _refused.Remove(key);
             _verified.Add(key);
+            _everVerified.Add(key);
         }
         else if (_refused.Add(key))
         {
             log.ReportError(
                 $"The node {node.Host}:{node.Port} belongs to cluster {clusterId:x} and is not used, because this client uses "
-                    + $"cluster {ClusterId:x}. Check the node addresses. If the cluster was recreated, create a new client."
+                    + $"cluster {ClusterId:x}. Check the node addresses."
             );
         }
         return MayUse(node);

@@ -206,7 +206,13 @@ public sealed class NetworkTests
         Assert.True(seeds.Verify(a, clusterId: 7));
         Assert.False(seeds.Verify(b, clusterId: 8));
         Assert.True(seeds.MayUse(a));
+        Assert.False(seeds.Verify(b, clusterId: 8, isOnlyNode: true));
         Assert.True(seeds.Verify(b, clusterId: 7));
+
+        // The cluster is recreated at the same addresses.
+        Assert.False(seeds.Verify(a, clusterId: 9));
+        Assert.True(seeds.Verify(a, clusterId: 9, isOnlyNode: true));
+        Assert.False(seeds.Verify(b, clusterId: 7));
     }
 
     [Fact]
