@@ -128,7 +128,7 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         _closed ? ClientClosedResult
         : cancellationToken.IsCancellationRequested
             ? OperationResult.Refused(RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.")
-        : null;
+        : connection.OutageRefusal;
 
     private static OperationResult ClientClosedResult { get; } =
         OperationResult.Refused(RefusalCode.NotReady, "The client or its ActorSystem was closed. Nothing was written.");

@@ -76,7 +76,8 @@ internal static class ClientSystem
     {
         protected override void OnReceive(object message)
         {
-            if (message is Error error)
+            // Akka.Remote reports every lost association as an error, but the client already logs unreachable nodes.
+            if (message is Error error && !$"{error.Message}".Contains("Disassociated", StringComparison.Ordinal))
                 log.ReportError($"{error.Message}", error.Cause);
         }
     }

@@ -3,6 +3,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
@@ -10,6 +11,8 @@ namespace Firecloud.Client;
 internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : IClusterConnection
 {
     public Task<ActorSystem> SystemTask { get; } = Task.FromResult(system);
+
+    public OperationResult? OutageRefusal => null;
 
     public void Submit(PendingRequest request)
     {
@@ -44,14 +47,19 @@ internal sealed class RemoteConnection : IClusterConnection
     private readonly IActorRef _actor;
     private readonly TaskCompletionSource _connected = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly IReadOnlyList<Member> _nodes;
+    private readonly OutageTimer _outage;
     private volatile Membership _membership;
 
     public RemoteConnection(ActorSystem system, IReadOnlyList<Member> nodes, FirecloudClientOptions options)
     {
         (_nodes, SystemTask) = (nodes, Task.FromResult(system));
         var limits = FirecloudClientOptions.GatewayLimits with { QuorumGraceMs = (int)options.QuorumGrace.TotalMilliseconds };
-        _membership = Membership.From(nodes);
-        Action<Membership> publish = membership => _membership = membership;
+        (_membership, _outage) = (Membership.From(nodes), new OutageTimer(nodes, options, system.Time()));
+        Action<Membership> publish = membership =>
+        {
+            _membership = membership;
+            _outage.Update(membership.IsAnyNodeReachable);
+        };
         var log = new ClientLog(options.LoggerFactory);
         _actor = system.ActorOf(
             Props
@@ -61,6 +69,8 @@ internal sealed class RemoteConnection : IClusterConnection
     }
 
     public Task<ActorSystem> SystemTask { get; }
+
+    public OperationResult? OutageRefusal => _outage.Refusal;
 
     public IReadOnlyList<Member> Seeds => _nodes;
 

@@ -29,7 +29,7 @@ internal static class ConnectionString
                 _ => throw new ArgumentException(
                     $"Item {i + 1} of the connection string is not a valid setting. List the node addresses first, followed by "
                         + "any of secret=TEXT, allowInsecure=true, operationTimeout=500ms, connectTimeout=5s, quorumGrace=1s and "
-                        + "nodeSystemName=NAME, all separated by commas.",
+                        + "nodeSystemName=NAME, all separated by commas. A duration needs the unit ms or s.",
                     nameof(connectionString)
                 ),
             };

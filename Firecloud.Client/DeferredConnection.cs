@@ -18,6 +18,7 @@ internal sealed class DeferredConnection : IClusterConnection
     private readonly FirecloudClientOptions _options;
     private readonly TimeProvider _time;
     private readonly Config _config;
+    private readonly OutageTimer _startupOutage;
     private readonly Lock _gate = new();
     private readonly List<(PendingRequest Request, long DeadlineMs)> _waiting = [];
     private readonly CancellationTokenSource _closing = new();
@@ -33,6 +34,7 @@ internal sealed class DeferredConnection : IClusterConnection
     public DeferredConnection(IReadOnlyList<Member> nodes, FirecloudClientOptions options, TimeProvider time)
     {
         (_nodes, _options, _time, _config) = (nodes, options, time, ClientSystem.BuildConfig(options));
+        _startupOutage = new OutageTimer(nodes, options, time);
         SystemTask = GetSystemAsync();
         _starting = Task.Run(StartAsync);
     }
@@ -40,6 +42,12 @@ internal sealed class DeferredConnection : IClusterConnection
     public Task<ActorSystem> SystemTask { get; }
 
     public IReadOnlyList<Member> Seeds => _nodes;
+
+    // A connection that has failed permanently refuses operations itself, with the cause of the failure.
+    public OperationResult? OutageRefusal =>
+        _connection is { } connection ? connection.OutageRefusal
+        : _connectionSource.Task.IsFaulted ? null
+        : _startupOutage.Refusal;
 
     public Membership Membership => _connection?.Membership ?? Membership.From(_nodes);
 

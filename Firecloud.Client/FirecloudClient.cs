@@ -72,8 +72,8 @@ public sealed class FirecloudClient : IFirecloudClient
     internal TimeSpan OperationTimeout { get; }
 
     /// <summary>
-    /// Creates a client that connects in the background. The nodes do not need to be running yet, because each operation waits
-    /// for the connection until its timeout expires.
+    /// Creates a client that connects in the background. The nodes do not need to be running yet, because operations that
+    /// start within <see cref="FirecloudClientOptions.ConnectTimeout"/> wait for the connection.
     /// </summary>
     /// <param name="connectionString">
     /// A comma-separated list of one or more node addresses (host:port), followed by optional settings, for example
@@ -91,8 +91,8 @@ public sealed class FirecloudClient : IFirecloudClient
     }
 
     /// <summary>
-    /// Creates a client that connects in the background. The nodes do not need to be running yet, because each operation waits
-    /// for the connection until its timeout expires.
+    /// Creates a client that connects in the background. The nodes do not need to be running yet, because operations that
+    /// start within <see cref="FirecloudClientOptions.ConnectTimeout"/> wait for the connection.
     /// </summary>
     /// <param name="nodes">
     /// The addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically.

@@ -26,7 +26,10 @@ public sealed record FirecloudClientOptions
         init => field = ValidateTimeout(value, nameof(OperationTimeout));
     } = TimeSpan.FromSeconds(5);
 
-    /// <summary>Gets the maximum time to wait for the first node to respond when connecting. The default is 5 seconds.</summary>
+    /// <summary>
+    /// Gets the maximum time to wait for the first node to respond when connecting. If no node has responded by then, new
+    /// operations are refused immediately until one does. The default is 5 seconds.
+    /// </summary>
     /// <exception cref="ArgumentOutOfRangeException">The value is less than 10 ms or greater than 10 minutes.</exception>
     public TimeSpan ConnectTimeout
     {
@@ -37,7 +40,7 @@ public sealed record FirecloudClientOptions
     /// <summary>
     /// Gets how long operations wait for a quorum when none is available. The period starts at the last successful operation.
     /// When it ends, operations are refused immediately until a quorum is available again. The default is 1 second, and zero
-    /// disables waiting.
+    /// disables waiting. The same period applies when the client has lost its connections to all nodes.
     /// </summary>
     /// <exception cref="ArgumentOutOfRangeException">The value is neither zero nor between 10 ms and 10 minutes.</exception>
     public TimeSpan QuorumGrace

@@ -18,6 +18,9 @@ internal interface IClusterConnection : IAsyncDisposable
     /// <summary>Gets the node addresses that the application specified.</summary>
     IReadOnlyList<Member> Seeds => [];
 
+    /// <inheritdoc cref="OutageTimer.Refusal"/>
+    OperationResult? OutageRefusal { get; }
+
     void Submit(PendingRequest request);
 
     /// <summary>Submits several requests in one message. The caller must not modify the list afterwards.</summary>

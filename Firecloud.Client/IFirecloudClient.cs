@@ -363,7 +363,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <param name="name">The name of the lock. Locks have their own namespace, so a key may have the same name.</param>
     /// <param name="options">The lease duration and the maximum wait time, or null to use the defaults.</param>
     /// <param name="cancellationToken">A token that cancels waiting for the lock.</param>
-    /// <returns>The acquired lock. Dispose it to release it.</returns>
+    /// <returns>The acquired lock. Dispose it before the client, or the lock stays held until its lease ends.</returns>
     /// <exception cref="ArgumentException">The name is null or empty.</exception>
     /// <exception cref="FirecloudRefusedException">The cluster was unavailable, or the wait time expired.</exception>
     /// <exception cref="FirecloudOutcomeUnknownException">

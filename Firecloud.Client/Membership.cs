@@ -23,8 +23,10 @@ internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limit
     public IReadOnlyList<string> Unverified { get; init; } = [];
 
     /// <summary>Returns true if an address is a member's own address, as opposed to an alias or an unknown address.</summary>
-    public bool IsMember(string node) =>
-        Limits is not null && (Nodes.Contains(node) || Unverified.Contains(node));
+    public bool IsMember(string node) => Limits is not null && (Nodes.Contains(node) || Unverified.Contains(node));
+
+    /// <summary>Gets a value indicating whether a remote client can reach at least one member.</summary>
+    public bool IsAnyNodeReachable { get; init; }
 
     /// <summary>Creates a snapshot from member slots, skipping the vacant slots.</summary>
     public static Membership From(IEnumerable<Member> members, SizeLimits? limits = null) =>

@@ -95,6 +95,45 @@ public sealed class ClientLifecycleTests
     }
 
     [Fact]
+    public async Task Client_refuses_operations_without_waiting_while_no_node_is_reachable_and_then_recovers()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(votes: [1]);
+        using var log = new RecordingLog();
+        var options = new FirecloudClientOptions { QuorumGrace = TimeSpan.Zero, LoggerFactory = log };
+        await using var client = await FirecloudClient.ConnectAsync($"{cluster.GetEndpoint(0)},connectTimeout=20s", options);
+        await using var unanswered = FirecloudClient.Create("127.0.0.1:1,connectTimeout=10ms");
+        await using var unresolvable = FirecloudClient.Create("no-such-host.invalid:1,connectTimeout=10ms");
+        await cluster.CrashAsync(0);
+        foreach (var disconnected in new[] { client, unanswered, unresolvable })
+        {
+            // An operation that waits ends with the reason TimedOut instead.
+            await GetUntilAsync(disconnected, result => result is Refused<Entry?> { Reason: RefusalReason.Unavailable });
+            var put = disconnected.WithTimeout(TimeSpan.FromMinutes(1)).PutAsync("k", "v");
+            Assert.Contains(
+                "No node is reachable",
+                (await Assert.ThrowsAsync<FirecloudRefusedException>(() => put)).Message,
+                StringComparison.Ordinal
+            );
+        }
+        cluster.StartNode(0);
+        await GetUntilAsync(client, result => result is Done<Entry?>(null));
+        Assert.DoesNotContain(log.Messages, m => m.Text.Contains("Disassociated", StringComparison.Ordinal));
+
+        static async Task GetUntilAsync(FirecloudClient client, Func<FirecloudResult<Entry?>, bool> condition)
+        {
+            var clock = Stopwatch.StartNew();
+            while (
+                await client.WithTimeout(TimeSpan.FromMilliseconds(200)).GetAsync("k").AsResult() is var result
+                && !condition(result)
+            )
+            {
+                Assert.True(clock.Elapsed < TimeSpan.FromSeconds(30), $"{result}");
+                await Polling.DelayAsync(clock.Elapsed);
+            }
+        }
+    }
+
+    [Fact]
     public async Task Client_reports_unsent_writes_as_refused_when_they_time_out_or_are_aborted()
     {
         using var unresponsiveSocket = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));

@@ -18,6 +18,8 @@ internal static class HostPort
     {
         var colon = text.LastIndexOf(':');
         (host, port) = (colon > 0 ? text[..colon].ToLowerInvariant() : "", 0);
+        if (text.Contains("://", StringComparison.Ordinal))
+            return $"'{text}' is not a valid address. Use the form host:port, without a scheme.";
         if (colon <= 0)
             return $"'{text}' is not a valid address. Use the form host:port.";
         if (host.AsSpan().ContainsAny(":[]"))

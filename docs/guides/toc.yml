@@ -1,5 +1,7 @@
 - name: Using the .NET client
   href: client.md
+- name: Setting up ASP.NET Core
+  href: aspnet-core.md
 - name: Distributed caching
   href: cache.md
 - name: Counters
