@@ -18,6 +18,14 @@ namespace Firecloud.Tests.Docs;
 
 internal static class HowTo
 {
+    public static void AddClient(IServiceCollection services)
+    {
+        // Start of the code sample in aspnet-core.md.
+        services.AddFirecloud();
+        services.AddHealthChecks().AddFirecloud();
+        // End of the code sample in aspnet-core.md.
+    }
+
     public static async Task<string> CacheAsync(IServiceCollection services, Func<int, Task<string>> load)
     {
         // Start of the code sample in cache.md.

@@ -10,6 +10,7 @@ using Firecloud.TestSupport.Processes;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Microsoft.Extensions.Hosting;
 using Xunit;
 
@@ -29,6 +30,17 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
             Assert.True(blocks.Count > 0, $"No source file in Firecloud.Tests/Docs has a code sample for {path}.");
             Assert.Equal(blocks, CodeSamples.ReadMarkdown(path));
         }
+    }
+
+    [Fact]
+    public async Task Setup_sample_registers_a_health_check_that_reports_a_healthy_cluster()
+    {
+        var services = UseTestCluster(new ServiceCollection().AddLogging());
+        HowTo.AddClient(services);
+        await using var provider = services.BuildServiceProvider();
+        await provider.GetRequiredService<IFirecloudClient>().GetAsync("connect");
+        var report = await provider.GetRequiredService<HealthCheckService>().CheckHealthAsync();
+        Assert.Equal(HealthStatus.Healthy, report.Entries["firecloud"].Status);
     }
 
     [Fact]
