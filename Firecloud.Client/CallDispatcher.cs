@@ -78,6 +78,8 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
     public void OnCompleted(ClientCall call, in OperationResult result)
     {
         _inFlightCalls.TryRemove(call, out _);
+        if (result.Kind != ResultKind.Done)
+            connection.Outage?.OnResult(result);
         log.OnResult(result);
     }
 
@@ -128,7 +130,7 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         _closed ? ClientClosedResult
         : cancellationToken.IsCancellationRequested
             ? OperationResult.Refused(RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.")
-        : connection.OutageRefusal;
+        : connection.Outage?.Refusal;
 
     private static OperationResult ClientClosedResult { get; } =
         OperationResult.Refused(RefusalCode.NotReady, "The client or its ActorSystem was closed. Nothing was written.");

@@ -12,7 +12,7 @@ internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : 
 {
     public Task<ActorSystem> SystemTask { get; } = Task.FromResult(system);
 
-    public OperationResult? OutageRefusal => null;
+    public OutageTimer? Outage => null;
 
     public void Submit(PendingRequest request)
     {
@@ -47,18 +47,17 @@ internal sealed class RemoteConnection : IClusterConnection
     private readonly IActorRef _actor;
     private readonly TaskCompletionSource _connected = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly IReadOnlyList<Member> _nodes;
-    private readonly OutageTimer _outage;
     private volatile Membership _membership;
 
     public RemoteConnection(ActorSystem system, IReadOnlyList<Member> nodes, FirecloudClientOptions options)
     {
         (_nodes, SystemTask) = (nodes, Task.FromResult(system));
         var limits = FirecloudClientOptions.GatewayLimits with { QuorumGraceMs = (int)options.QuorumGrace.TotalMilliseconds };
-        (_membership, _outage) = (Membership.From(nodes), new OutageTimer(nodes, options, system.Time()));
+        (_membership, Outage) = (Membership.From(nodes), new OutageTimer(nodes, options, system.Time()));
         Action<Membership> publish = membership =>
         {
             _membership = membership;
-            _outage.Update(membership.IsAnyNodeReachable);
+            Outage.Update(membership.IsAnyNodeReachable);
         };
         var log = new ClientLog(options.LoggerFactory);
         _actor = system.ActorOf(
@@ -70,7 +69,7 @@ internal sealed class RemoteConnection : IClusterConnection
 
     public Task<ActorSystem> SystemTask { get; }
 
-    public OperationResult? OutageRefusal => _outage.Refusal;
+    public OutageTimer Outage { get; }
 
     public IReadOnlyList<Member> Seeds => _nodes;
 

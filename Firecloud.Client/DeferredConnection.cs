@@ -44,10 +44,7 @@ internal sealed class DeferredConnection : IClusterConnection
     public IReadOnlyList<Member> Seeds => _nodes;
 
     // A connection that has failed permanently refuses operations itself, with the cause of the failure.
-    public OperationResult? OutageRefusal =>
-        _connection is { } connection ? connection.OutageRefusal
-        : _connectionSource.Task.IsFaulted ? null
-        : _startupOutage.Refusal;
+    public OutageTimer? Outage => _connection?.Outage ?? (_connectionSource.Task.IsFaulted ? null : _startupOutage);
 
     public Membership Membership => _connection?.Membership ?? Membership.From(_nodes);
 

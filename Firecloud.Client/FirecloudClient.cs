@@ -72,8 +72,8 @@ public sealed class FirecloudClient : IFirecloudClient
     internal TimeSpan OperationTimeout { get; }
 
     /// <summary>
-    /// Creates a client that connects in the background. The nodes do not need to be running yet, because operations that
-    /// start within <see cref="FirecloudClientOptions.ConnectTimeout"/> wait for the connection.
+    /// Creates a client that connects in the background. The nodes do not need to be running yet, because operations wait
+    /// for the connection. See <see cref="FirecloudClientOptions.ConnectTimeout"/> for the limit.
     /// </summary>
     /// <param name="connectionString">
     /// A comma-separated list of one or more node addresses (host:port), followed by optional settings, for example
@@ -91,8 +91,8 @@ public sealed class FirecloudClient : IFirecloudClient
     }
 
     /// <summary>
-    /// Creates a client that connects in the background. The nodes do not need to be running yet, because operations that
-    /// start within <see cref="FirecloudClientOptions.ConnectTimeout"/> wait for the connection.
+    /// Creates a client that connects in the background. The nodes do not need to be running yet, because operations wait
+    /// for the connection. See <see cref="FirecloudClientOptions.ConnectTimeout"/> for the limit.
     /// </summary>
     /// <param name="nodes">
     /// The addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically.

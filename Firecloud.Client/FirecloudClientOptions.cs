@@ -27,8 +27,8 @@ public sealed record FirecloudClientOptions
     } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// Gets the maximum time to wait for the first node to respond when connecting. If no node has responded by then, new
-    /// operations are refused immediately until one does. The default is 5 seconds.
+    /// Gets the maximum time to wait for the first node to respond when connecting. The default is 5 seconds. If this time has
+    /// passed and an operation has timed out, further operations are refused immediately until a node responds.
     /// </summary>
     /// <exception cref="ArgumentOutOfRangeException">The value is less than 10 ms or greater than 10 minutes.</exception>
     public TimeSpan ConnectTimeout
@@ -40,7 +40,8 @@ public sealed record FirecloudClientOptions
     /// <summary>
     /// Gets how long operations wait for a quorum when none is available. The period starts at the last successful operation.
     /// When it ends, operations are refused immediately until a quorum is available again. The default is 1 second, and zero
-    /// disables waiting. The same period applies when the client has lost its connections to all nodes.
+    /// disables waiting. A client that has lost all its connections also refuses operations after this period, once an operation
+    /// has timed out.
     /// </summary>
     /// <exception cref="ArgumentOutOfRangeException">The value is neither zero nor between 10 ms and 10 minutes.</exception>
     public TimeSpan QuorumGrace

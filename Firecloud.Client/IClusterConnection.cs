@@ -18,8 +18,8 @@ internal interface IClusterConnection : IAsyncDisposable
     /// <summary>Gets the node addresses that the application specified.</summary>
     IReadOnlyList<Member> Seeds => [];
 
-    /// <inheritdoc cref="OutageTimer.Refusal"/>
-    OperationResult? OutageRefusal { get; }
+    /// <summary>Gets the state of the current outage, or null if the connection never waits for a node.</summary>
+    OutageTimer? Outage { get; }
 
     void Submit(PendingRequest request);
 

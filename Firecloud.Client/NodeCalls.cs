@@ -33,6 +33,9 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     /// </summary>
     public string? PreferredNode { get; set; }
 
+    /// <summary>Gets a value indicating whether the client refuses operations because no node is reachable.</summary>
+    public bool IsOutage => connection.Outage?.Refusal is not null;
+
     /// <summary>Waits until the client has learned the members, and returns them.</summary>
     /// <exception cref="FirecloudException">No seed responded in time.</exception>
     public async Task<Membership> GetMembershipAsync(TimeSpan timeout, CancellationToken cancellationToken)

@@ -5,7 +5,7 @@ namespace Firecloud.Client;
 
 /// <summary>
 /// Decides when a client that can reach no node stops waiting for one. Without this limit, every operation during an outage would
-/// block for its full timeout. One thread may report changes while other threads read <see cref="Refusal"/>.
+/// block for its full timeout. Only one thread may call <see cref="Update"/>, and the other members are thread-safe.
 /// </summary>
 /// <param name="seeds">The configured nodes, which the error message lists.</param>
 /// <param name="options">The options that specify how long to wait before and after the first connection.</param>
@@ -15,10 +15,11 @@ internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOp
     private const long NoOutage = long.MaxValue;
 
     private long _refuseFromMs = time.MonotonicMs() + (long)options.ConnectTimeout.TotalMilliseconds;
+    private volatile bool _hasOperationFailed;
 
     /// <summary>Gets the result with which new operations are refused, or null if they may be submitted.</summary>
     public OperationResult? Refusal =>
-        Volatile.Read(ref _refuseFromMs) is not NoOutage and var fromMs && time.MonotonicMs() >= fromMs
+        _hasOperationFailed && time.MonotonicMs() >= Volatile.Read(ref _refuseFromMs)
             ? OperationResult.Refused(
                 RefusalCode.NotReady,
                 $"No node is reachable. Nothing was written. The client keeps trying to connect to {string.Join(", ", seeds)}. "
@@ -26,12 +27,28 @@ internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOp
             )
             : null;
 
+    /// <summary>
+    /// Records a completed operation. Refusals start only after an operation has waited without success, so that an outage during
+    /// which the client was idle, such as a restart of the cluster, causes no failure while the client reconnects.
+    /// </summary>
+    public void OnResult(in OperationResult result)
+    {
+        if (
+            result is { Kind: ResultKind.Unknown } or { Reason: RefusalCode.TimedOut }
+            && Volatile.Read(ref _refuseFromMs) != NoOutage
+        )
+            _hasOperationFailed = true;
+    }
+
     /// <summary>Starts or ends an outage.</summary>
     public void Update(bool isAnyNodeReachable)
     {
-        if (isAnyNodeReachable)
-            Volatile.Write(ref _refuseFromMs, NoOutage);
-        else if (_refuseFromMs == NoOutage)
-            Volatile.Write(ref _refuseFromMs, time.MonotonicMs() + (long)options.QuorumGrace.TotalMilliseconds);
+        if (isAnyNodeReachable == (_refuseFromMs == NoOutage))
+            return;
+        _hasOperationFailed = false;
+        Volatile.Write(
+            ref _refuseFromMs,
+            isAnyNodeReachable ? NoOutage : time.MonotonicMs() + (long)options.QuorumGrace.TotalMilliseconds
+        );
     }
 }

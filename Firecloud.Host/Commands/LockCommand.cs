@@ -3,7 +3,6 @@ using System.ComponentModel;
 using Firecloud.Client;
 using Firecloud.Host.Jobs;
 using Firecloud.Host.Shared;
-using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Commands;
 
@@ -64,8 +63,6 @@ internal static class LockCommand
                         "The lock command requires Linux. Use the client library instead.",
                         ExitCodes.BadInput
                     );
-                if (parseResult.GetValue(name) is "")
-                    return Fail("refused", LockNames.EmptyNameError, ExitCodes.Refused);
                 if (Launcher.Find(commandLine[0]) is not { } path)
                 {
                     var message =

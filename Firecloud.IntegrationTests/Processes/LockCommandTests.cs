@@ -17,9 +17,6 @@ public sealed class LockCommandTests
         Assert.True(completed.ExitCode == 7, $"{completed}");
         Assert.Matches("^\\w{58}\\s+$", completed.Output);
 
-        var unnamed = await RunAsync(cluster, "lock", "", "--", "true");
-        Assert.Equal((3, $"refused: {LockNames.EmptyNameError}\n"), (unnamed.ExitCode, unnamed.Errors));
-
         var holder = RunAsync(cluster, "lock", "job", "--lease", "3", "--", "sh", "-c", "echo begun > /dev/stderr; sleep 60");
         while (
             !holder.IsCompleted && (await cluster.GetAsync(0, Encoding.UTF8.GetString(LockNames.ToKey("job"u8)))).Value is null

@@ -76,12 +76,11 @@ public sealed class KeyOperationTests(SingleNodeFixture fixture)
     }
 
     [Fact]
-    public async Task Update_throws_and_writes_nothing_when_a_conditional_expression_yields_null_memory()
+    public async Task Update_throws_and_writes_nothing_when_the_new_value_is_default_memory()
     {
         await _client.PutAsync(_key, "v");
-        await Assert.ThrowsAsync<ArgumentNullException>(() =>
-            _client.UpdateAsync(_key, old => EntryChange.Set(old!.Text == "v" ? null : old.Value))
-        );
+        ReadOnlyMemory<byte> missing = default; // C# compiles the null in "condition ? null : memory" to this value.
+        await Assert.ThrowsAsync<ArgumentNullException>(() => _client.UpdateAsync(_key, _ => EntryChange.Set(missing)));
         Assert.Equal("v", (await _client.GetAsync(_key))?.Text);
     }
 

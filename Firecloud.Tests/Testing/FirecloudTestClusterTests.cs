@@ -141,6 +141,19 @@ public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : ICla
     }
 
     [Fact]
+    public async Task Heal_reconnects_the_client_when_an_operation_has_timed_out_during_the_outage()
+    {
+        await using var cluster = await FirecloudTestCluster.StartAsync();
+        await cluster.StopNodeAsync(0);
+        var client = cluster.Client.WithTimeout(TimeSpan.FromMilliseconds(100));
+        using var timeout = new CancellationTokenSource(WaitTimeout);
+        while (await client.GetAsync("k", timeout.Token).AsResult() is not Refused<Entry?> { Reason: RefusalReason.Unavailable })
+            timeout.Token.ThrowIfCancellationRequested();
+        await cluster.HealAsync();
+        Assert.Equal(1, await cluster.Client.IncrementAsync("k"));
+    }
+
+    [Fact]
     public async Task Three_nodes_keep_their_data_and_follow_the_clock_when_nodes_stop_and_failures_are_injected()
     {
         await using var cluster = await FirecloudTestCluster.StartAsync(nodeCount: 3);

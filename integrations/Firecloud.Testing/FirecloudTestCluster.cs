@@ -166,6 +166,12 @@ public sealed class FirecloudTestCluster : IAsyncDisposable
     {
         await Task.Run(() => nodes.ToList().ForEach(node => node.Start()), cancellationToken).ConfigureAwait(false);
         await WaitUntilSettledAsync(cancellationToken).ConfigureAwait(false);
+        for (
+            var waited = Stopwatch.StartNew();
+            Client is { IsOpen: true, Nodes.IsOutage: true } && waited.Elapsed < SettleTimeout;
+
+        )
+            await Task.Delay(5, cancellationToken).ConfigureAwait(false);
     }
 
     // Waits until every running node reports exactly the running nodes as reachable and voting.
