@@ -102,7 +102,7 @@ public sealed class RequestReporterTests
 
     private ClientCall<OperationResult> Submit(Operation operation)
     {
-        var dispatcher = new CallDispatcher(new LocalConnection(null!, null!), new ClientLog(null)); // The dispatcher submits nothing.
+        var dispatcher = new CallDispatcher(new LocalConnection(null!, null!), new ClientLog(null));
         var call = new ClientCall<OperationResult>(Make.Key, operation, 5000, result => result, null, dispatcher)
         {
             ReceivedTimestamp = Stopwatch.GetTimestamp(),
