@@ -101,6 +101,10 @@ internal static class ClientSystem
         return members;
     }
 
+    /// <summary>Validates node addresses for assemblies that cannot access the protocol's types.</summary>
+    /// <inheritdoc cref="ParseAddresses" path="/exception"/>
+    public static void ValidateAddresses(IReadOnlyList<string> nodes) => _ = ParseAddresses(nodes);
+
     /// <summary>Escapes and quotes a string for use in HOCON.</summary>
     public static string Quote(string text) =>
         $"\"{text.Replace("\\", "\\\\", StringComparison.Ordinal).Replace("\"", "\\\"", StringComparison.Ordinal)}\"";

@@ -97,16 +97,6 @@ public sealed record FirecloudClientOptions
     /// <summary>Gets the minimum allowed timeout.</summary>
     internal static TimeSpan MinTimeout { get; } = TimeSpan.FromMilliseconds(10);
 
-    /// <summary>Validates the node addresses and the operation timeout without creating a client.</summary>
-    /// <exception cref="ArgumentException">
-    /// The list of nodes is empty, an address is not of the form host:port, or the timeout is out of range.
-    /// </exception>
-    internal static void ValidateSettings(IReadOnlyList<string> nodes, TimeSpan operationTimeout)
-    {
-        _ = ClientSystem.ParseAddresses(nodes);
-        _ = ValidateTimeout(operationTimeout, nameof(OperationTimeout));
-    }
-
     internal static TimeSpan ValidateTimeout(TimeSpan value, string name) =>
         value >= MinTimeout && value <= TimeSpan.FromMinutes(10)
             ? value

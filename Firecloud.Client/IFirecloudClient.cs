@@ -30,7 +30,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <param name="cancellationToken">A token that cancels the operation.</param>
     /// <returns>The value with its version and expiration time, or null if the key does not exist.</returns>
     /// <exception cref="ArgumentException">The key is null or empty.</exception>
-    /// <exception cref="FirecloudRefusedException">The key could not be read, for example because there is no quorum.</exception>
+    /// <exception cref="FirecloudRefusedException">The key could not be read, for example because the quorum is lost.</exception>
     /// <exception cref="OperationCanceledException">The operation was cancelled.</exception>
     /// <example><code>string? greeting = (await store.GetAsync("greeting"))?.Text;</code></example>
     Task<Entry?> GetAsync(StoreKey key, CancellationToken cancellationToken = default);

@@ -14,7 +14,7 @@ namespace Firecloud.Client;
 
 /// <summary>The result of a discovery, which <see cref="SeedNodes"/> sends to the client's actor.</summary>
 /// <param name="Seed">The index of the seed.</param>
-/// <param name="Node">The own address of the node that responded, or null if no node responded.</param>
+/// <param name="Node">The configured address of the node that responded, or null if no node responded.</param>
 internal sealed record SeedDiscovered(int Seed, Member? Node);
 
 /// <summary>
@@ -52,7 +52,7 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
         }
     }
 
-    /// <summary>Returns the own address of the node that responds at an address, or null if no node responds.</summary>
+    /// <summary>Returns the configured address of the node that responds at an address, or null if none responds.</summary>
     public static async Task<Member?> DiscoverAsync(ActorSystem system, Member address) =>
         await UdpTransport.DiscoverAsync(system, address.Host, address.Port).ConfigureAwait(false) is { } name
             ? ClientSystem.ParseAddresses([name])[0]

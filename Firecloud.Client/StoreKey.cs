@@ -22,7 +22,7 @@ public readonly record struct StoreKey(byte[] Bytes)
 
     /// <summary>Gets the reason why the client refuses this key without contacting a node, or null.</summary>
     internal string? ValidationError =>
-        Bytes is not { Length: > 0 } ? "The key is empty. A key must have at least one byte."
+        Bytes is not { Length: > 0 } ? SizeLimits.EmptyKeyError
         : !LockNames.IsLockKey(Bytes) ? null
         : !AllowsLock ? ReservedKeys.Error
         : LockNames.TrimPrefix(Bytes).IsEmpty ? LockNames.EmptyNameError

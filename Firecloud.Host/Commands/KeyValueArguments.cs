@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Firecloud.Client;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Commands;
 
@@ -70,10 +71,7 @@ internal static class KeyValueArguments
         StoreKey parsed = parseResult.GetValue(KeyBase64Option) ? TryDecodeBase64(text)! : text;
         return parsed.Bytes.Length > 0
             ? parsed
-            : throw new FirecloudRefusedException(
-                RefusalReason.InvalidRequest,
-                "The key is empty. A key must have at least one byte."
-            );
+            : throw new FirecloudRefusedException(RefusalReason.InvalidRequest, SizeLimits.EmptyKeyError);
     }
 
     /// <summary>

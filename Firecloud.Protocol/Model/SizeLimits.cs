@@ -5,6 +5,9 @@ namespace Firecloud.Protocol.Model;
 /// <param name="MaxValueBytes">The maximum value length, in bytes.</param>
 internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
 {
+    /// <summary>The error message for a key that has no bytes.</summary>
+    public const string EmptyKeyError = "The key is empty. A key must have at least one byte.";
+
     /// <summary>Checks that a key is neither empty nor reserved, and that the key and the value are within the limits.</summary>
     /// <param name="key">The key of the request.</param>
     /// <param name="valueLength">The length of the value in bytes, or 0 if the request has no value.</param>
@@ -13,7 +16,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     public string? Validate(ReadOnlySpan<byte> key, int valueLength, bool allowReservedKeys = false)
     {
         if (key.IsEmpty)
-            return "The key is empty. A key must have at least one byte.";
+            return EmptyKeyError;
         if (!allowReservedKeys && ReservedKeys.Contains(key))
             return ReservedKeys.Error;
         if (key.Length > MaxKeyBytes)

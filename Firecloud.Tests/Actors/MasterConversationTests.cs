@@ -128,7 +128,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     }
 
     [Fact]
-    public void Master_resends_an_unanswered_scan_request_after_the_vote_weights_change()
+    public void Master_resends_a_pending_scan_request_after_the_vote_weights_change()
     {
         StartMasterActor(Master);
 

@@ -61,7 +61,7 @@ public sealed class HedgedGetsTests
     private ClientCall<OperationResult> SubmitGet()
     {
         // The call is submitted directly to the gateway, so its dispatcher needs no connection.
-        var dispatcher = new CallDispatcher(null!, new ClientLog(null));
+        var dispatcher = new CallDispatcher(new LocalConnection(null!, null!), new ClientLog(null));
         var get = new ClientCall<OperationResult>(Make.Key, Operation.Get, 5000, result => result, null, dispatcher);
         _bench.Gateway.Submit(get);
         _hedges.Add(get, _bench.NowMs);

@@ -250,7 +250,7 @@ public sealed class NetworkTests
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Discovery_falls_back_to_the_own_address_of_a_peer_when_its_endpoint_is_stale(bool isRediscovered)
+    public async Task Discovery_falls_back_to_the_configured_address_of_a_peer_when_its_endpoint_is_stale(bool isRediscovered)
     {
         await using UdpSystem client = UdpSystem.Start(),
             first = UdpSystem.Start(),

@@ -88,7 +88,7 @@ public class MemoryBoundsTests
     }
 
     [Fact]
-    public void Deleted_values_retained_to_answer_retries_use_at_most_an_eighth_of_the_memory_limit()
+    public void Deleted_values_retained_for_retries_use_at_most_an_eighth_of_the_memory_limit()
     {
         var owner = new OwnerHarness(
             limits: OwnerHarness.Limits with

@@ -109,7 +109,8 @@ public sealed class FirecloudOptions
         {
             try
             {
-                FirecloudClientOptions.ValidateSettings([.. options.Nodes], options.ToClientOptions().OperationTimeout);
+                _ = options.ToClientOptions(); // The properties of the client options validate their values.
+                ClientSystem.ValidateAddresses([.. options.Nodes]);
                 return ValidateOptionsResult.Success;
             }
             catch (ArgumentException e)
