@@ -27,6 +27,9 @@ internal readonly record struct ScannedKey(Key Key, RecordVersion Version, long 
 {
     /// <summary>The duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
     public long LeaseMs { get; init; }
+
+    /// <summary>Gets the data type of the value, which is known even if the value was not requested.</summary>
+    public ValueKind ValueKind { get; init; }
 }
 
 /// <summary>Merges the pages that the members return for one scan.</summary>

@@ -108,6 +108,9 @@ internal readonly record struct ScanEntry(
 {
     /// <summary>Gets the duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
     public long LeaseMs { get; init; }
+
+    /// <summary>Gets the data type of the value, which is known even if the value was not requested.</summary>
+    public ValueKind ValueKind { get; init; }
 }
 
 /// <summary>A client's request for the next page of keys. The node collects the keys from the members.</summary>

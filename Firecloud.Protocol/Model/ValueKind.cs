@@ -1,0 +1,14 @@
+namespace Firecloud.Protocol.Model;
+
+/// <summary>
+/// Specifies the data type of a value. The type is stored next to the value, so that a string may contain any bytes. Members may
+/// only be appended, because the numbers are part of the wire, storage and backup formats.
+/// </summary>
+internal enum ValueKind : byte
+{
+    /// <summary>The value is a sequence of arbitrary bytes.</summary>
+    String = 0,
+
+    /// <summary>The value is a map from field names to values, as encoded by <see cref="HashValue"/>.</summary>
+    Hash = 1,
+}
