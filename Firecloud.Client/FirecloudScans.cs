@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 
@@ -16,15 +17,15 @@ internal static class FirecloudScans
         [EnumeratorCancellation] CancellationToken cancellationToken
     )
     {
-        var (cursor, nodes) = (0L, new NodeFailover(client, AttemptTimeout));
+        var (remaining, nodes) = ((KeyInterval?)KeyInterval.ForPrefix(prefix), new NodeFailover(client, AttemptTimeout));
         do
         {
-            var request = new KeysRequest(cursor, PageSize, prefix);
-            var page = await nodes.RequestAsync<KeysResponse>(request, RetryTimeout, cancellationToken).ConfigureAwait(false);
-            foreach (var key in page.Keys)
-                yield return key.Bytes;
-            cursor = page.Cursor;
-        } while (cursor != 0);
+            var request = new RangeRequest(remaining!, PageSize, 2000);
+            var page = await nodes.RequestAsync<RangeResponse>(request, RetryTimeout, cancellationToken).ConfigureAwait(false);
+            foreach (var entry in page.Entries)
+                yield return entry.Key.Bytes;
+            remaining = page.Remaining;
+        } while (remaining is not null);
     }
 
     public static async IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> EntriesAsync(

@@ -199,15 +199,13 @@ internal static class FirecloudWatches
         [EnumeratorCancellation] CancellationToken stop
     )
     {
-        for (var cursor = 0L; ; )
+        for (var remaining = KeyInterval.ForPrefix(reader.NextRequest.Prefix); remaining is not null; )
         {
-            var request = new KeysRequest(cursor, ReadBatchSize, reader.NextRequest.Prefix);
-            var page = await RequestAsync<KeysResponse>(nodes, monitor, request, stop).ConfigureAwait(false);
-            await foreach (var read in ReadAsync(client, monitor, page.Keys, stop).ConfigureAwait(false))
-                yield return read;
-            cursor = page.Cursor;
-            if (cursor == 0)
-                yield break;
+            var request = new RangeRequest(remaining, int.MaxValue, 2000) { WithValues = true };
+            var page = await RequestAsync<RangeResponse>(nodes, monitor, request, stop).ConfigureAwait(false);
+            foreach (var entry in page.Entries)
+                yield return (entry.Key, entry.ToResult());
+            remaining = page.Remaining;
         }
     }
 

@@ -38,7 +38,7 @@ internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeo
                     ? client.Watches.RequestAsync(_node, watch, attemptTimeout, stop)
                     : client.Nodes.RequestAsync(_node, ActorNames.Clients, request, attemptTimeout, stop);
                 var response = await responseTask.ConfigureAwait(false);
-                if (response is T expected)
+                if (response is T expected and not RangeResponse { Refusal: not null })
                 {
                     (LastError, client.Nodes.PreferredNode) = ("", _node);
                     _failedNodes.Clear();

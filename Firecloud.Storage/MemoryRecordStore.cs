@@ -13,6 +13,7 @@ internal sealed class MemoryRecordStore : IOpenStore
 
     // Records are indexed by shard and Merkle tree leaf, because anti-entropy requests the keys of one leaf at a time.
     private readonly LeafIndex?[] _records;
+    private readonly SortedKeySet _index = new();
     private readonly MerkleTree[] _trees;
     private readonly Ballot[] _promised;
     private readonly RecordVersion[] _purgeWatermarks;
@@ -129,6 +130,10 @@ internal sealed class MemoryRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
+    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount) =>
+        _index.Enumerate(interval, isReverse).Take(maxCount).Select(key => (key, Get(key.Shard(_promised.Length), key)));
+
+    /// <inheritdoc/>
     public ulong GetLeafHash(int shard, int leaf) => _trees[shard][leaf];
 
     /// <inheritdoc/>
@@ -168,11 +173,11 @@ internal sealed class MemoryRecordStore : IOpenStore
         var metadata = RecordMetadata.From(key, after);
         Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);
         if (after.Record.Exists && slot < 0)
-            leaf.Add(key, _heap.Put(key, after, 0));
+            Add(leaf, key, after);
         else if (after.Record.Exists)
             leaf[slot] = _heap.Put(key, after, leaf[slot]);
         else if (slot >= 0)
-            Remove(leaf, slot);
+            Remove(leaf, slot, key);
         _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);
         if (metadata.IsTombstone)
             _tombstones[key] = shard;
@@ -185,8 +190,15 @@ internal sealed class MemoryRecordStore : IOpenStore
         CompactOneSegment();
     }
 
-    private void Remove(LeafIndex leaf, int slot)
+    private void Add(LeafIndex leaf, Key key, in StoredRecord stored)
     {
+        leaf.Add(key, _heap.Put(key, stored, 0));
+        _index.Add(key.Span);
+    }
+
+    private void Remove(LeafIndex leaf, int slot, Key key)
+    {
+        _index.Remove(key.Span);
         _heap.Remove(leaf[slot]);
         leaf.RemoveAt(slot);
     }

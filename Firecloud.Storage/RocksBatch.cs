@@ -42,13 +42,17 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
     /// </summary>
     public ByteWriter BeginEntry(RocksTable table, int shard, int leaf, ReadOnlySpan<byte> key)
     {
-        _keyLength = RocksLayout.PrefixLength + key.Length;
-        if (_key.Length < _keyLength)
-            _key = new byte[2 * _keyLength];
-        RocksLayout.WriteKey(_key, table, shard, leaf, key);
-        _value.Reset();
-        _value.WriteFixed64(0); // Reserve space for the checksum.
+        RocksLayout.WriteKey(BeginEntry(RocksLayout.PrefixLength + key.Length), table, shard, leaf, key);
         return _value;
+    }
+
+    /// <summary>Adds the row of a key to the Index table.</summary>
+    public void PutIndexRow(Key key)
+    {
+        var rowKey = BeginEntry(1 + key.Length);
+        rowKey[0] = (byte)RocksTable.Index;
+        key.Span.CopyTo(rowKey[1..]);
+        EndEntry();
     }
 
     /// <summary>Computes the checksum of the current entry and adds the entry to the batch.</summary>
@@ -67,4 +71,15 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
     public void Delete(byte[] key) => Batch.Delete(key);
 
     public void Dispose() => Batch.Dispose();
+
+    // Resets the value and returns the buffer for the key.
+    private Span<byte> BeginEntry(int keyLength)
+    {
+        _keyLength = keyLength;
+        if (_key.Length < keyLength)
+            _key = new byte[2 * keyLength];
+        _value.Reset();
+        _value.WriteFixed64(0); // Reserve space for the checksum.
+        return _key;
+    }
 }

@@ -23,7 +23,12 @@ internal sealed class RocksChanges
     /// The expiration time of the value before these changes, or 0 if that value had no expiration. The time identifies the row
     /// to delete from the Expiry table.
     /// </param>
-    public readonly record struct Entry(int Shard, StoredRecord Stored, bool WasTombstone, long PreviousExpiry);
+    /// <param name="HadRecord">True if the key had a record before these changes.</param>
+    public readonly record struct Entry(int Shard, StoredRecord Stored, bool WasTombstone, long PreviousExpiry, bool HadRecord)
+    {
+        /// <summary>Gets a value indicating whether the key's row in the Index table must be added or deleted.</summary>
+        public bool ChangesIndex => HadRecord != Stored.Record.Exists;
+    }
 
     public Dictionary<Key, Entry> Records { get; private init; } = [];
 
@@ -108,6 +113,10 @@ internal sealed class RocksChanges
         {
             batch.Delete(RocksLayout.KeyOf(RocksTable.Record, entry.Shard, key.Leaf, key.Span));
         }
+        if (entry.ChangesIndex && record.Exists)
+            batch.PutIndexRow(key);
+        else if (entry.ChangesIndex)
+            batch.Delete(RocksLayout.IndexKey(key.Span));
         if (entry.PreviousExpiry != record.EffectiveExpiresAt)
             WriteExpiry(batch, key, entry);
         if (!record.IsTombstone && !entry.WasTombstone)

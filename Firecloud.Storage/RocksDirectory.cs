@@ -43,6 +43,7 @@ internal sealed class RocksDirectory : IDisposable
         {
             var tuning = RocksTuning.CreateOptions(options, createIfMissing: !isReadOnly && syncMarker is { Number: 0 });
             _db = isReadOnly ? RocksDb.OpenReadOnly(tuning, _directory, false) : RocksDb.Open(tuning, _directory);
+            Index = new RocksKeyIndex(_db, options.Shards, _directory);
             _syncMarker = RequireSyncMarker(syncMarker);
             Header = CheckHeader(options);
             ThrowIfTruncated();
@@ -107,6 +108,8 @@ internal sealed class RocksDirectory : IDisposable
     public DiskSpace Space { get; } = null!;
 
     public LeafJournal Leaves { get; }
+
+    public RocksKeyIndex Index { get; }
 
     /// <summary>Gets a value indicating whether any write buffer is waiting to be flushed.</summary>
     public bool IsFlushPending => GetProperty("rocksdb.num-immutable-mem-table") is not (null or "0");
@@ -272,26 +275,15 @@ internal sealed class RocksDirectory : IDisposable
         }
     }
 
-    // A RocksDB iterator that reaches a corrupt block stops as if there were no more keys, so its status must be checked
-    // explicitly.
-    private void ThrowIfTruncated(Iterator iterator, byte[] prefix)
-    {
-        try
-        {
-            Native.Instance.rocksdb_iter_get_error(iterator.Handle);
-        }
-        catch (RocksDbException e)
-        {
-            throw RocksErrors.FromReadError($"{DescribeRow(prefix)} or a later row", e);
-        }
-    }
+    private void ThrowIfTruncated(Iterator iterator, byte[] prefix) =>
+        RocksErrors.ThrowIfTruncated(iterator, () => $"{DescribeRow(prefix)} or a later row");
 
     private string DescribeRow(byte[] key)
     {
         if (key.Length == 0)
             return $"The first row in {_directory}";
         var table = (RocksTable)key[0];
-        if (table == RocksTable.Expiry)
+        if (table is RocksTable.Expiry or RocksTable.Index)
             return $"{table} {Convert.ToHexString(key)} in {_directory}";
         var shard = key.Length >= 5 ? $" of shard {RocksLayout.ShardOf(key)}" : "";
         var name = key.AsSpan(Math.Min(key.Length, RocksLayout.PrefixLength));
@@ -326,8 +318,8 @@ internal sealed class RocksDirectory : IDisposable
             return;
         throw new StoreRefusedException(
             $"The data directory {_directory} has storage format {header.Format}, but this program supports only format "
-                + $"{RocksLayout.Format}. Run the version of Firecloud that wrote the directory. Alternatively, move the "
-                + "directory aside so that the node recovers from the other members, or restore a backup into a new cluster."
+                + $"{RocksLayout.Format}. Nothing was changed. To keep the data, start the version of Firecloud that wrote the "
+                + "directory, run 'firecloud backup', and run 'firecloud restore' against a new cluster with empty data directories."
         );
     }
 

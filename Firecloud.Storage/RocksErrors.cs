@@ -1,3 +1,5 @@
+using RocksDbSharp;
+
 namespace Firecloud.Storage;
 
 /// <summary>
@@ -56,4 +58,19 @@ internal static class RocksErrors
         IsNewerFormat(e.Message) ? UnknownFormat(location, e.Message)
         : IsCorruption(e.Message) ? new StoreCorruptedException($"{location} cannot be read: {e.Message}", e)
         : new StoreFailedException($"{location} cannot be read: {e.Message}", e);
+
+    /// <summary>
+    /// Checks the status of an iterator, because an iterator that reaches a corrupt block stops as if there were no more keys.
+    /// </summary>
+    public static void ThrowIfTruncated(Iterator iterator, Func<string> describeRow)
+    {
+        try
+        {
+            Native.Instance.rocksdb_iter_get_error(iterator.Handle);
+        }
+        catch (RocksDbException e)
+        {
+            throw FromReadError(describeRow(), e);
+        }
+    }
 }

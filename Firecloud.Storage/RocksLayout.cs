@@ -2,7 +2,7 @@
 //
 // A key starts with the table (1 byte). Rows that belong to a shard continue with the shard (4 bytes, big-endian), the leaf (1
 // byte) and the user key. In the Expiry table, the shard is preceded by the time (8 bytes, big-endian, with the sign bit
-// inverted).
+// inverted). In the Index table, the user key directly follows the table.
 //
 // A value is a 64-bit XXH3 checksum (8 bytes, little-endian) followed by the payload, which uses the primitives in
 // docs/internals/wire-format.md. The checksum is seeded with the hash of the key, so that a value found under the wrong key fails
@@ -30,6 +30,7 @@ internal enum RocksTable : byte
     Record = (byte)'R', // Maps a shard, leaf and key to the stored record, as encoded by RecordCodec.
     Tombstone = (byte)'T', // Maps the shard, leaf and key of each tombstone to its version.
     Expiry = (byte)'E', // Indexes expiring records by time, shard, leaf and key. The payload is empty.
+    Index = (byte)'K', // Lists the key of every record in byte order. The payload is empty.
 }
 
 /// <summary>The header of a store, which identifies its format, its cluster layout and the member that it belongs to.</summary>
@@ -38,7 +39,7 @@ internal sealed record RocksHeader(ulong Format, int Member, int Shards, IReadOn
 internal static class RocksLayout
 {
     /// <summary>The version number of the storage format. A data directory with a different version cannot be opened.</summary>
-    public const ulong Format = 5;
+    public const ulong Format = 6;
 
     public const int PrefixLength = 6;
     public const int ExpiryPrefixLength = 14;
@@ -75,6 +76,8 @@ internal static class RocksLayout
         destination[5] = (byte)leaf;
         key.CopyTo(destination[PrefixLength..]);
     }
+
+    public static byte[] IndexKey(ReadOnlySpan<byte> key) => [(byte)RocksTable.Index, .. key];
 
     /// <summary>Builds a key for the Expiry table. The keys sort by time, including times before 1970.</summary>
     public static byte[] ExpiryKey(long time, int shard = 0, int leaf = 0, ReadOnlySpan<byte> key = default)

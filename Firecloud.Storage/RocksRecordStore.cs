@@ -28,10 +28,7 @@ internal sealed class RocksRecordStore : IOpenStore
     private readonly Ballot[] _promised;
     private readonly RecordVersion[] _purgeWatermarks;
     private readonly TombstoneCache _tombstones;
-
-    // A lower bound on the expiration times of all stored records. Scans start at this time to skip the deleted rows of the
-    // expiry index.
-    private long _earliestExpiryMs = long.MinValue;
+    private readonly RocksExpiryIndex _expiry = new();
     private readonly long _scrubBytesPerSecond;
     private RocksHeader _header;
     private CrashVector _crashVector;
@@ -148,20 +145,7 @@ internal sealed class RocksRecordStore : IOpenStore
 
     /// <inheritdoc/>
     /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
-    public StoredRecord Get(int shard, Key key)
-    {
-        if (EnsureUsable(_cache).TryGet(key, out var stored))
-            return stored;
-        if (_pending.Records.TryGetValue(key, out var entry) || _syncing.Records.TryGetValue(key, out entry))
-            return entry.Stored;
-        var rowKey = RocksLayout.KeyOf(RocksTable.Record, shard, key.Leaf, key.Span);
-        stored = _directory.Read(rowKey, _members, _shards, RecordCodec.Read);
-        if (stored.Record is null)
-            stored = StoredRecord.None;
-        RecordsRead++;
-        _cache.Set(key, stored);
-        return stored;
-    }
+    public StoredRecord Get(int shard, Key key) => Get(shard, key, fillCache: true);
 
     /// <inheritdoc/>
     /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
@@ -235,6 +219,17 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
+    /// <remarks>The records are not added to the cache, so that a long scan does not evict frequently used records.</remarks>
+    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount)
+    {
+        foreach (var key in EnsureUsable(_directory).Index.GetKeys(interval, isReverse, maxCount, _syncing, _pending))
+        {
+            var stored = Get(key.Shard(_shards), key, fillCache: false);
+            yield return stored.Record.Exists ? (key, stored) : throw _directory.Index.CreateMismatch(key, hasRecord: false);
+        }
+    }
+
+    /// <inheritdoc/>
     public ulong GetLeafHash(int shard, int leaf) => EnsureUsable(_trees)[shard][leaf];
 
     /// <inheritdoc/>
@@ -250,39 +245,8 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount)
-    {
-        var (keys, earliestExpiry) = (new List<Key>(), untilMs == long.MaxValue ? untilMs : untilMs + 1);
-        foreach (
-            var (key, entry) in EnsureUsable(_pending)
-                .Records.Concat(_syncing.Records.Where(w => !_pending.Records.ContainsKey(w.Key)))
-        )
-        {
-            var time = entry.Stored.Record.EffectiveExpiresAt;
-            if (time == 0 || time > untilMs)
-                continue;
-            earliestExpiry = Math.Min(earliestExpiry, time);
-            if (keys.Count < maxCount)
-                keys.Add(key);
-        }
-        foreach (
-            var (rowKey, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.Expiry), RocksLayout.ExpiryKey(_earliestExpiryMs))
-        )
-        {
-            var time = RocksLayout.ExpiryTimeOf(rowKey);
-            if (time > untilMs)
-                break;
-            earliestExpiry = Math.Min(earliestExpiry, time);
-            if (keys.Count >= maxCount)
-                break;
-            _directory.VerifyChecksum(rowKey, value);
-            var key = new Key(rowKey[RocksLayout.ExpiryPrefixLength..]);
-            if (!_pending.Records.ContainsKey(key) && !_syncing.Records.ContainsKey(key))
-                keys.Add(key);
-        }
-        _earliestExpiryMs = earliestExpiry;
-        return keys;
-    }
+    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount) =>
+        _expiry.GetExpiredKeys(EnsureUsable(_directory), _syncing, _pending, untilMs, maxCount);
 
     /// <inheritdoc/>
     /// <remarks>
@@ -399,6 +363,22 @@ internal sealed class RocksRecordStore : IOpenStore
 
     private static int GetLeafIndex(int shard, int leaf) => shard * MerkleTree.LeafCount + leaf;
 
+    private StoredRecord Get(int shard, Key key, bool fillCache)
+    {
+        if (EnsureUsable(_cache).TryGet(key, out var stored))
+            return stored;
+        if (_pending.Records.TryGetValue(key, out var entry) || _syncing.Records.TryGetValue(key, out entry))
+            return entry.Stored;
+        var rowKey = RocksLayout.KeyOf(RocksTable.Record, shard, key.Leaf, key.Span);
+        stored = _directory.Read(rowKey, _members, _shards, RecordCodec.Read);
+        if (stored.Record is null)
+            stored = StoredRecord.None;
+        RecordsRead++;
+        if (fillCache)
+            _cache.Set(key, stored);
+        return stored;
+    }
+
     private IEnumerable<(byte[] RowKey, int Shard, Key Key, RecordVersion Version)> ScanTombstones(byte[] from)
     {
         foreach (var (rowKey, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.Tombstone), from))
@@ -418,9 +398,10 @@ internal sealed class RocksRecordStore : IOpenStore
         _trees[shard].Replace(key.Leaf, before.Digest, RecordMetadata.From(key, after).Digest);
         ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_pending.Records, key, out var hasPendingEntry);
         var wasTombstone = before.IsTombstone || (hasPendingEntry && entry.WasTombstone);
-        entry = new RocksChanges.Entry(shard, after, wasTombstone, hasPendingEntry ? entry.PreviousExpiry : before.Expires);
-        if (after.Record.EffectiveExpiresAt != 0)
-            _earliestExpiryMs = Math.Min(_earliestExpiryMs, after.Record.EffectiveExpiresAt);
+        entry = hasPendingEntry
+            ? entry with { Stored = after, WasTombstone = wasTombstone }
+            : new RocksChanges.Entry(shard, after, wasTombstone, before.Expires, before.Exists);
+        _expiry.OnWritten(after.Record);
         _pending.Leaves[leafIndex] = new LeafState(_trees[shard][key.Leaf], _keyCountByLeaf[leafIndex]);
         if (before.Exists)
             _pending.GarbageBytes += RocksChanges.EstimateGarbageBytes(key, before);

@@ -2,8 +2,8 @@
 // have intact copies.
 //
 // Each step resumes where the previous step ended and uses a new iterator, because a long-lived iterator would prevent RocksDB
-// from deleting compacted files. RocksDB verifies the block checksums, and this class verifies the checksum of each value. The
-// scrub does not cover cached blocks, obsolete entries or the write-ahead log.
+// from deleting compacted files. RocksDB verifies the block checksums, and this class verifies the checksum of each value and
+// that the records and the key index contain the same keys. The scrub does not cover cached blocks, obsolete entries or the write-ahead log.
 namespace Firecloud.Storage;
 
 /// <summary>
@@ -12,6 +12,9 @@ namespace Firecloud.Storage;
 internal sealed class RocksScrub : IDisposable
 {
     private const int StepBytes = 256 << 10;
+
+    // The rate limit counts each comparison with the key index as this many bytes, because the comparison is a random read.
+    private const int LookupCostBytes = 1024;
     private static readonly TimeSpan DefaultPassInterval = TimeSpan.FromHours(1);
 
     private readonly RocksDirectory _directory;
@@ -73,23 +76,24 @@ internal sealed class RocksScrub : IDisposable
     // Verifies the next chunk of the store and returns the delay before the following chunk.
     private TimeSpan Step()
     {
-        var bytes = 0L;
+        var (bytes, cost) = (0L, 0L);
         byte[]? resumeKey = null;
         foreach (var (key, value) in _directory.ScanAll(_nextKey))
         {
-            if (bytes >= StepBytes)
+            if (cost >= StepBytes)
             {
                 resumeKey = key;
                 break;
             }
             _directory.VerifyChecksum(key, value);
             bytes += key.Length + value.Length;
+            cost += key.Length + value.Length + (_directory.Index.Verify(key) ? LookupCostBytes : 0);
         }
         Interlocked.Add(ref _bytesRead, bytes);
         _nextKey = resumeKey ?? [];
         if (resumeKey is null)
             Interlocked.Increment(ref _completedPasses);
-        var delay = TimeSpan.FromSeconds((double)bytes / _bytesPerSecond);
+        var delay = TimeSpan.FromSeconds((double)cost / _bytesPerSecond);
         return resumeKey is not null || delay > _passInterval ? delay : _passInterval;
     }
 }

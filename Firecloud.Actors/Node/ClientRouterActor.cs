@@ -15,7 +15,7 @@ namespace Firecloud.Actors.Node;
 internal sealed class ClientRouterActor(
     IActorRef coordinator,
     IActorRef master,
-    IActorRef keys,
+    IActorRef ranges,
     IActorRef watch,
     NodeCounters counters
 ) : UntypedActor
@@ -30,8 +30,8 @@ internal sealed class ClientRouterActor(
             case MessageKind.StatusRequest or MessageKind.ConfigurationRequest or MessageKind.ForwardRequest:
                 master.Forward(message);
                 break;
-            case MessageKind.KeysRequest:
-                keys.Forward(message);
+            case MessageKind.RangeRequest:
+                ranges.Forward(message);
                 break;
             case MessageKind.WatchRequest:
                 watch.Forward(message);

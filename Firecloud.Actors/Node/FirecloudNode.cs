@@ -7,6 +7,7 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
@@ -196,6 +197,18 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <summary>Executes a membership command and returns the reply.</summary>
     internal Task<AdminReply> ExecuteMembershipCommandAsync(MemberRequest request, TimeSpan timeout) =>
         _supervisor.Ask<AdminReply>(request, timeout);
+
+    /// <summary>Reads the first keys of an interval. The result omits all keys that the user may not read.</summary>
+    /// <param name="request">The request, which the node validates.</param>
+    /// <param name="user">The user for whom the keys are read.</param>
+    /// <param name="cancellationToken">A token that ends the wait for the response.</param>
+    internal Task<RangeResponse> ReadRangeAsync(RangeRequest request, Principal user, CancellationToken cancellationToken)
+    {
+        var scope = user.Prefixes.Count == 0 ? RangeScope.Unrestricted : new RangeScope(user.Prefixes);
+        var local = new LocalRangeRequest(request, scope, user.Name);
+        _context.Peers[_context.Self].Ranges.Tell(local, ActorRefs.NoSender);
+        return local.Completion.Task.WaitAsync(cancellationToken);
+    }
 
     /// <summary>Requests a page of keys from the replica of a member, which may be the local member.</summary>
     /// <param name="member">The index of the member to query.</param>

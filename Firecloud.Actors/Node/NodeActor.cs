@@ -97,7 +97,10 @@ internal sealed class NodeActor : UntypedActor
         );
         _master = Context.ActorOf(Props.Create(() => new MasterActor(_node)), "master");
         var master = _master;
-        var keys = Context.ActorOf(Props.Create(() => new KeysActor(_node)), "keys");
+        var ranges = Context.ActorOf(
+            Props.Create(() => new RangeActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
+            "ranges"
+        );
         _watch = Context.ActorOf(
             Props.Create(() => new WatchActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
             "watch"
@@ -105,7 +108,7 @@ internal sealed class NodeActor : UntypedActor
         var watch = _watch;
         var clients = Context.ActorOf(
             Props
-                .Create(() => new ClientRouterActor(coordinator, master, keys, watch, _node.Counters))
+                .Create(() => new ClientRouterActor(coordinator, master, ranges, watch, _node.Counters))
                 .WithDispatcher(FrameFastPath.InlineDispatcherId),
             ActorNames.Clients
         );
@@ -120,9 +123,10 @@ internal sealed class NodeActor : UntypedActor
         fastPath.Register(coordinator);
         fastPath.Register(clients);
         fastPath.Register(watch);
+        fastPath.Register(ranges);
 
         Peer CreatePeer(Firecloud.Protocol.Model.Member member, int slot) =>
-            slot == _node.Self ? new Peer(replica, coordinator, ActorRefs.Nobody, scans, watch)
+            slot == _node.Self ? new Peer(replica, coordinator, ActorRefs.Nobody, scans, watch) { Ranges = ranges }
             : member == Firecloud.Protocol.Model.Member.Vacant ? Peer.Vacant
             : new Peer(
                 ResolveFastPath(member, "replica"),
@@ -130,7 +134,7 @@ internal sealed class NodeActor : UntypedActor
                 ResolveRemote(member, "links"),
                 ResolveRemote(member, ActorNames.Scans),
                 ResolveFastPath(member, "watch")
-            );
+            ) { Ranges = ResolveFastPath(member, "ranges") };
 
         // Heartbeats go through Akka.Remote, which most other messages bypass, so that they also detect an Akka association that
         // has stopped delivering messages.
@@ -151,6 +155,7 @@ internal sealed class NodeActor : UntypedActor
             case MembershipViewChanged:
                 _master.Forward(message);
                 _watch.Forward(message);
+                _node.Peers[_node.Self].Ranges.Forward(message);
                 _events.Forward(message);
                 break;
             case ShardsOwned or NodeEventsActor.Subscribe:
@@ -198,7 +203,8 @@ internal sealed class NodeActor : UntypedActor
         _onContextChanged(_node);
         if (isNewEpoch)
             UpdateTransportMembers();
-        foreach (var actor in (IActorRef[])[_node.Peers[_node.Self].Coordinator, _membership, _master, _scans, _watch, _events])
+        var local = _node.Peers[_node.Self];
+        foreach (var actor in (IActorRef[])[local.Coordinator, local.Ranges, _membership, _master, _scans, _watch, _events])
             actor.Tell(installed, Self);
     }
 

@@ -140,6 +140,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             case ChangesRequest local:
                 _replica.OnChangesRequest(local);
                 break;
+            case RangePageRequest local:
+                _replica.OnRangePageRequest(local);
+                break;
             case Flush:
                 OnFlush();
                 return;
@@ -383,19 +386,20 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     }
 
     // Resolves the recipient of an outgoing message. Only messages for other members are encoded.
-    private (IActorRef Recipient, object Message) ResolveRecipient(in ReplicaMessage outgoing) =>
-        outgoing.To switch
+    private (IActorRef Recipient, object Message) ResolveRecipient(in ReplicaMessage outgoing)
+    {
+        if (outgoing.To == ReplicaReceiver.Host)
+            return RouteNotification(outgoing.Message);
+        var peer = _node.Peers[outgoing.Member];
+        var recipient = outgoing.To switch
         {
-            ReplicaReceiver.Host => RouteNotification(outgoing.Message),
-            ReplicaReceiver.Coordinator when outgoing.Member == _node.Self => (
-                _node.Peers[outgoing.Member].Coordinator,
-                outgoing.Message
-            ),
-            ReplicaReceiver.Coordinator => (_node.Peers[outgoing.Member].Coordinator, _node.Encode(outgoing.Message)),
-            ReplicaReceiver.Watcher when outgoing.Member == _node.Self => (_node.Peers[outgoing.Member].Watch, outgoing.Message),
-            ReplicaReceiver.Watcher => (_node.Peers[outgoing.Member].Watch, _node.Encode(outgoing.Message)),
-            _ => (_node.Peers[outgoing.Member].Replica, _node.Encode(outgoing.Message)),
+            ReplicaReceiver.Coordinator => peer.Coordinator,
+            ReplicaReceiver.Watcher => peer.Watch,
+            ReplicaReceiver.RangeReader => peer.Ranges,
+            _ => peer.Replica,
         };
+        return (recipient, outgoing.Member == _node.Self ? outgoing.Message : _node.Encode(outgoing.Message));
+    }
 
     private (IActorRef Recipient, object Message) RouteNotification(object notification)
     {

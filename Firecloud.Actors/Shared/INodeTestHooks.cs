@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Storage;
 
@@ -20,6 +21,9 @@ internal interface INodeTestHooks
     /// <param name="batch">The requests that the client has sent.</param>
     /// <param name="replies">The replies that the node should send for all other requests of the batch.</param>
     RequestBatch FilterRequests(RequestBatch batch, out IReadOnlyList<Reply> replies);
+
+    /// <summary>Returns the refusal for a client's range read, or null if the node should execute the read.</summary>
+    OperationResult? FilterRangeRequest();
 
     /// <summary>Returns the replies that the node should send instead of the given ones.</summary>
     ReplyBatch FilterReplies(ReplyBatch batch);

@@ -17,6 +17,9 @@ namespace Firecloud.Actors.Shared;
 /// <param name="Watch">The member's watch actor, which notifies clients of changed keys.</param>
 internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef Membership, IActorRef Scans, IActorRef Watch)
 {
+    /// <summary>Gets the member's range actor, which reads ranges of keys for clients.</summary>
+    public IActorRef Ranges { get; init; } = ActorRefs.Nobody;
+
     /// <summary>The placeholder for an unused position in the member list.</summary>
     public static readonly Peer Vacant = new(
         ActorRefs.Nobody,

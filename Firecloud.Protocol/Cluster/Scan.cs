@@ -184,28 +184,13 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
 
     private ScannedKey? MergeKey(Key key)
     {
-        var newest = default(ScanEntry);
-        var acceptedBy = MemberSet.Empty;
-        byte[]? value = null;
-        var consideredMembers = _rules.Quorums.GetUsableResponders(_counted, Members);
-        for (var i = 0; i < _cursors.Length; i++)
+        var merge = new KeyMerge(_rules);
+        foreach (var member in _rules.Quorums.GetUsableResponders(_counted, Members))
         {
-            if (!consideredMembers.Contains(i) || _cursors[i]?.GetEntry(key) is not { } entry)
-                continue;
-            if (entry.Version > newest.Version)
-                (newest, acceptedBy, value) = (entry, MemberSet.Empty, null);
-            if (entry.Version != newest.Version)
-                continue;
-            value ??= entry.Value;
-            var countsAsAccepted =
-                _counted.Contains(i) && _rules.Quorums.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted));
-            if (countsAsAccepted)
-                acceptedBy = acceptedBy.With(i);
+            if (_cursors[member]?.GetEntry(key) is { } entry)
+                merge.Add(member, entry, _counted.Contains(member));
         }
-        var decided = _rules.Quorums.ScanProvesChosen(configuration.Votes, acceptedBy);
-        if (decided && newest.IsTombstone)
-            return null;
-        return new ScannedKey(key, newest.Modified, newest.ExpiresAt, value, decided) { LeaseMs = newest.LeaseMs };
+        return merge.GetResult(key, configuration.Votes);
     }
 
     private bool IsInOrder(ScanResponse page)

@@ -112,14 +112,3 @@ internal readonly record struct ScanEntry(
     /// <summary>Gets the data type of the value, which is known even if the value was not requested.</summary>
     public ValueKind ValueKind { get; init; }
 }
-
-/// <summary>A client's request for the next page of keys. The node collects the keys from the members.</summary>
-/// <param name="Cursor">The cursor from the previous response, or 0 for the first page.</param>
-/// <param name="Count">The approximate number of keys to examine.</param>
-/// <param name="Prefix">The prefix that returned keys must have, or an empty array to list all keys.</param>
-internal sealed record KeysRequest(long Cursor, int Count, byte[] Prefix);
-
-/// <summary>A page of keys that a node returns to a client.</summary>
-/// <param name="Cursor">The cursor for the next request, or 0 if the listing is complete.</param>
-/// <param name="Keys">The keys, in unspecified order.</param>
-internal sealed record KeysResponse(long Cursor, IReadOnlyList<Key> Keys);

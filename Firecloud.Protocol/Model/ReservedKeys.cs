@@ -9,6 +9,9 @@ internal static class ReservedKeys
 
     private static ReadOnlySpan<byte> Prefix => "\0firecloud\0"u8;
 
+    /// <summary>Gets the interval that contains exactly the reserved keys.</summary>
+    public static KeyInterval Interval { get; } = KeyInterval.ForPrefix(Prefix.ToArray());
+
     /// <summary>Returns true if the key is reserved, which means that clients cannot use it for data.</summary>
     /// <param name="key">The key to test.</param>
     public static bool Contains(Key key) => Contains(key.Span);

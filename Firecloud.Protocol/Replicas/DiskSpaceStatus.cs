@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Messages;
+
 namespace Firecloud.Protocol.Replicas;
 
 /// <summary>The disk space that is available to a store.</summary>
@@ -10,4 +12,23 @@ internal readonly record struct DiskSpaceStatus(bool IsFull, bool IsExhausted, l
 {
     /// <summary>Gets the status of a store that does not use a disk.</summary>
     public static DiskSpaceStatus NoDisk { get; } = new(false, false, -1);
+
+    /// <summary>
+    /// Filters a request while the disk is nearly full. Writes of values are dropped if the members with free space form a quorum.
+    /// Otherwise they are kept, because shard owners then refuse new values and only rewrite existing ones. If the disk is
+    /// completely full, everything except reads is dropped.
+    /// </summary>
+    /// <param name="request">The request to filter.</param>
+    /// <param name="othersFormQuorum">True if the other members that have free space form a quorum.</param>
+    public ReplicaRequest Filter(ReplicaRequest request, bool othersFormQuorum)
+    {
+        var isExhausted = IsExhausted;
+        return request with { Items = [.. request.Items.Where(HasSpaceFor)] };
+
+        bool HasSpaceFor(ReplicaItem item)
+        {
+            var writesValue = item.Operation is ReplicaOperation.Accept or ReplicaOperation.Repair && item.Record?.Value is not null;
+            return item.Operation == ReplicaOperation.Read || !(isExhausted || (othersFormQuorum && writesValue));
+        }
+    }
 }

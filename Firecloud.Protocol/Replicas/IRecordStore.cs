@@ -114,6 +114,15 @@ internal interface IRecordStore
     IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount);
 
     /// <summary>
+    /// Enumerates the first records of an interval in key order, including tombstones. The cost must not depend on the number of
+    /// keys outside the interval. The store must not change during the enumeration.
+    /// </summary>
+    /// <param name="interval">The keys to read.</param>
+    /// <param name="isReverse">True to start at the end of the interval and read in descending order.</param>
+    /// <param name="maxCount">The maximum number of records to return.</param>
+    IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount);
+
+    /// <summary>
     /// Returns the hash of all records in a Merkle tree leaf. Replicas with the same keys, versions and values have the same
     /// hash.
     /// </summary>

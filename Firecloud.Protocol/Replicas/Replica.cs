@@ -135,7 +135,7 @@ internal sealed class Replica
             return;
         _hadRequestsSinceTick = true;
         if (DiskSpace.IsFull)
-            request = FilterByDiskSpace(request);
+            request = DiskSpace.Filter(request, _configuration.Votes.IsQuorum(_view.Usable.Without(_self) - _view.DiskFull));
         var (immediate, afterSync) = _acceptor.SplitBySyncRequirement(request);
         ExecuteAndRespond(immediate, _immediate);
         ExecuteAndRespond(afterSync, _afterSync);
@@ -189,6 +189,9 @@ internal sealed class Replica
             case ChangesRequest m when m.From != self:
                 OnChangesRequest(m);
                 return true;
+            case RangePageRequest m when m.From != self:
+                OnRangePageRequest(m);
+                return true;
             case TreeResponse m when m.From != self:
                 _antiEntropy.OnResponse(m);
                 break;
@@ -217,6 +220,18 @@ internal sealed class Replica
     {
         var page = CanVote ? ScanServer.ReadPage(_store, _configuration, _self, request, _limits.FrameSize) : null;
         _afterSync.Add(ReplicaReceiver.Host, _self, new ScanPageResult(replyTo, page));
+    }
+
+    /// <summary>Handles a request for one page of a range. The requester can be the local node.</summary>
+    public void OnRangePageRequest(RangePageRequest request)
+    {
+        if (!CanVote)
+            return;
+        var page = ScanServer.ReadPage(_store, _configuration, _self, request, _limits.FrameSize);
+        var mustWait =
+            _rules.Durability.WaitsForRecordSync
+            && page.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(_configuration.Shards), entry.Key));
+        (mustWait ? _afterSync : _immediate).Add(ReplicaReceiver.RangeReader, request.From, page);
     }
 
     /// <summary>
@@ -399,28 +414,6 @@ internal sealed class Replica
     {
         if (request is not null && _acceptor.Handle(request) is { Items.Count: > 0 } response)
             outbox.Add(request.From, response);
-    }
-
-    // Filters a request while the disk is nearly full. Writes of values are dropped if the members with free space form a quorum.
-    // Otherwise they are kept, because shard owners then refuse new values and only rewrite existing ones. If the disk is
-    // completely full, everything except reads is dropped.
-    private ReplicaRequest FilterByDiskSpace(ReplicaRequest request)
-    {
-        var othersFormQuorum = _configuration.Votes.IsQuorum(_view.Usable.Without(_self) - _view.DiskFull);
-        return request with { Items = [.. request.Items.Where(HasSpaceFor)] };
-
-        bool HasSpaceFor(ReplicaItem item)
-        {
-            if (item.Operation == ReplicaOperation.Read)
-                return true;
-            if (DiskSpace.IsExhausted)
-                return false;
-            return !(
-                othersFormQuorum
-                && item.Operation is ReplicaOperation.Accept or ReplicaOperation.Repair
-                && item.Record?.Value is not null
-            );
-        }
     }
 
     // Records in the store's metadata that no data is missing. The notification is sent only after that change is synced to disk.

@@ -72,6 +72,9 @@ internal enum ReplicaReceiver : byte
 
     /// <summary>The component that serves the watches of a member's clients.</summary>
     Watcher,
+
+    /// <summary>The component that serves the range reads of a member's clients.</summary>
+    RangeReader,
 }
 
 /// <summary>A message from a replica, together with its destination.</summary>

@@ -3,11 +3,17 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>Reads pages of a replica's records for a scan. No state is kept between pages.</summary>
+/// <summary>Reads pages of a replica's records for a full scan or a range read. No state is kept between pages.</summary>
 internal static class ScanServer
 {
-    // The size of a page is limited, because the replica cannot serve other requests while it reads the page.
-    private const int MaxEntries = 256;
+    /// <summary>
+    /// The maximum number of records in a page. The replica cannot serve other requests while it reads the page.
+    /// </summary>
+    public const int MaxEntries = 256;
+
+    // The maximum size of the values that are read for a range page that does not include them.
+    private const int MaxOmittedValueBytes = 1 << 20;
+    private const int EntryOverheadBytes = 32;
     private const int MaxLeaves = 4096;
     private const int KeyBatchSize = 32;
 
@@ -51,6 +57,36 @@ internal static class ScanServer
 
         ScanResponse CreateResponse() =>
             new(self, configuration.Epoch, request.Nonce, store.CrashVector, request.After, upTo, promised, entries);
+    }
+
+    /// <summary>Reads the first records of an interval in key order.</summary>
+    /// <param name="store">The replica's record store.</param>
+    /// <param name="configuration">The cluster configuration.</param>
+    /// <param name="self">The replica's member index.</param>
+    /// <param name="request">The request, which specifies the interval and whether to include values.</param>
+    /// <param name="maxBytes">The approximate maximum size of the page, in bytes.</param>
+    public static RangePage ReadPage(
+        IRecordStore store,
+        Configuration configuration,
+        int self,
+        RangePageRequest request,
+        int maxBytes
+    )
+    {
+        var (entries, maxRecords) = (new List<ScanEntry>(), Math.Clamp(request.MaxRecords, 1, MaxEntries));
+        var (keyBytes, valueBytes, hasMore) = (0, 0, false);
+        // One additional record shows whether the page is the last one, which saves the reader a round trip.
+        foreach (var (key, stored) in store.GetRange(request.Interval, request.IsReverse, maxRecords + 1))
+        {
+            var pageBytes = keyBytes + (request.Content == RangePageContent.Keys ? 0 : valueBytes);
+            hasMore = entries.Count == maxRecords || pageBytes >= maxBytes || valueBytes >= MaxOmittedValueBytes;
+            if (hasMore)
+                break;
+            entries.Add(CreateEntry(key, stored, request.Content == RangePageContent.Values));
+            keyBytes += key.Length + EntryOverheadBytes;
+            valueBytes += (stored.Record.Value?.Length ?? 0) + (stored.Record.Previous?.Length ?? 0);
+        }
+        return new RangePage(self, configuration.Epoch, request.Nonce, store.CrashVector, entries, hasMore);
     }
 
     // Fetches keys in small batches to bound memory usage, because a malicious client can craft many keys that hash to the same

@@ -37,5 +37,7 @@ internal sealed class Rules
 
     public ReconfigurationRules Reconfiguration { get; init; } = new();
 
+    public RangeRules Ranges { get; init; } = new();
+
     public WatchRules Watches { get; init; } = new();
 }

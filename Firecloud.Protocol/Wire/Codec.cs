@@ -147,6 +147,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 or (>= MessageKind.IncarnationRequest and <= MessageKind.RecordsResponse)
                 or MessageKind.RefreshRequest
                 or MessageKind.ScanResponse
+                or MessageKind.RangePageRequest
+                or MessageKind.RangePage
                 or MessageKind.ChangesRequest
                 or MessageKind.ChangesResponse;
 
@@ -273,13 +275,21 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.ScanResponse);
                 ScanCodec.Write(writer, m);
                 break;
-            case KeysRequest m:
-                WriteHeader(MessageKind.KeysRequest);
-                ScanCodec.Write(writer, m);
+            case RangeRequest m:
+                WriteHeader(MessageKind.RangeRequest);
+                RangeCodec.Write(writer, m);
                 break;
-            case KeysResponse m:
-                WriteHeader(MessageKind.KeysResponse);
-                ScanCodec.Write(writer, m);
+            case RangeResponse m:
+                WriteHeader(MessageKind.RangeResponse);
+                RangeCodec.Write(writer, m);
+                break;
+            case RangePageRequest m:
+                WriteHeader(MessageKind.RangePageRequest);
+                RangeCodec.Write(writer, m);
+                break;
+            case RangePage m:
+                WriteHeader(MessageKind.RangePage);
+                RangeCodec.Write(writer, m);
                 break;
             case ChangesRequest m:
                 WriteHeader(MessageKind.ChangesRequest);
@@ -368,8 +378,10 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.ScanRequest => ScanCodec.ReadRequest(ref reader),
             MessageKind.ScanResponse => ScanCodec.ReadResponse(ref reader),
             MessageKind.MemberRequest => NodeCodec.ReadMemberRequest(ref reader),
-            MessageKind.KeysRequest => ScanCodec.ReadKeysRequest(ref reader),
-            MessageKind.KeysResponse => ScanCodec.ReadKeysResponse(ref reader),
+            MessageKind.RangeRequest => RangeCodec.ReadRequest(ref reader),
+            MessageKind.RangeResponse => RangeCodec.ReadResponse(ref reader),
+            MessageKind.RangePageRequest => RangeCodec.ReadPageRequest(ref reader),
+            MessageKind.RangePage => RangeCodec.ReadPage(ref reader),
             MessageKind.ChangesRequest => WatchCodec.ReadChangesRequest(ref reader),
             MessageKind.ChangesResponse => WatchCodec.ReadChangesResponse(ref reader),
             MessageKind.WatchRequest => WatchCodec.ReadWatchRequest(ref reader),

@@ -151,13 +151,11 @@ internal enum MessageKind : byte
     /// <summary>An operator's membership command. See <see cref="MemberRequest"/>.</summary>
     MemberRequest = 34,
 
-    /// <summary>
-    /// A request for one page of the keys with a prefix. See <see cref="Firecloud.Protocol.Messages.KeysRequest"/>.
-    /// </summary>
-    KeysRequest = 35,
+    /// <summary>A client's request for a range of keys. See <see cref="Messages.RangeRequest"/>.</summary>
+    RangeRequest = 35,
 
-    /// <summary>One page of the keys with a prefix. See <see cref="Firecloud.Protocol.Messages.KeysResponse"/>.</summary>
-    KeysResponse = 36,
+    /// <summary>The first keys of a range, sent to a client. See <see cref="Messages.RangeResponse"/>.</summary>
+    RangeResponse = 36,
 
     /// <summary>A poll of a member's change log. See <see cref="Firecloud.Protocol.Messages.ChangesRequest"/>.</summary>
     ChangesRequest = 37,
@@ -182,4 +180,10 @@ internal enum MessageKind : byte
 
     /// <summary>A request to forward to another member. See <see cref="Firecloud.Protocol.Messages.ForwardRequest"/>.</summary>
     ForwardRequest = 42,
+
+    /// <summary>A request for a replica's records in key order. See <see cref="Messages.RangePageRequest"/>.</summary>
+    RangePageRequest = 43,
+
+    /// <summary>One page of a replica's records in key order. See <see cref="Messages.RangePage"/>.</summary>
+    RangePage = 44,
 }

@@ -3,7 +3,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Encodes and decodes the messages for scanning records and listing keys.</summary>
+/// <summary>Encodes and decodes the messages for scanning records.</summary>
 internal static class ScanCodec
 {
     private const byte HasValue = 1;
@@ -32,9 +32,7 @@ internal static class ScanCodec
         Write(writer, response.After);
         Write(writer, response.UpTo);
         writer.WriteBallot(response.Promised);
-        writer.WriteInt32(response.Entries.Count);
-        foreach (var entry in response.Entries)
-            Write(writer, entry);
+        Write(writer, response.Entries);
     }
 
     public static ScanResponse ReadResponse(ref ByteReader reader)
@@ -46,40 +44,25 @@ internal static class ScanCodec
             ReplicaCodec.ReadCrashVector(ref reader)
         );
         var (after, upTo, promised) = (ReadPosition(ref reader), ReadPosition(ref reader), reader.ReadBallot());
+        return new ScanResponse(from, epoch, nonce, crashVector, after, upTo, promised, ReadEntries(ref reader));
+    }
+
+    public static void Write(ByteWriter writer, IReadOnlyList<ScanEntry> entries)
+    {
+        writer.WriteInt32(entries.Count);
+        foreach (var entry in entries)
+            Write(writer, entry);
+    }
+
+    public static ScanEntry[] ReadEntries(ref ByteReader reader)
+    {
         var entries = new ScanEntry[reader.ReadCount(15)];
         for (var i = 0; i < entries.Length; i++)
             entries[i] = ReadEntry(ref reader);
-        return new ScanResponse(from, epoch, nonce, crashVector, after, upTo, promised, entries);
+        return entries;
     }
 
-    public static void Write(ByteWriter writer, KeysRequest request)
-    {
-        writer.WriteVarint((ulong)request.Cursor);
-        writer.WriteInt32(request.Count);
-        writer.WriteBytes(request.Prefix);
-    }
-
-    public static KeysRequest ReadKeysRequest(ref ByteReader reader) =>
-        new((long)(reader.ReadVarint() & long.MaxValue), reader.ReadInt32(), reader.ReadBytes());
-
-    public static void Write(ByteWriter writer, KeysResponse response)
-    {
-        writer.WriteVarint((ulong)response.Cursor);
-        writer.WriteInt32(response.Keys.Count);
-        foreach (var key in response.Keys)
-            writer.WriteKey(key);
-    }
-
-    public static KeysResponse ReadKeysResponse(ref ByteReader reader)
-    {
-        var cursor = (long)(reader.ReadVarint() & long.MaxValue);
-        var keys = new Key[reader.ReadCount(2)];
-        for (var i = 0; i < keys.Length; i++)
-            keys[i] = reader.ReadKey();
-        return new KeysResponse(cursor, keys);
-    }
-
-    private static void Write(ByteWriter writer, in ScanEntry entry)
+    public static void Write(ByteWriter writer, in ScanEntry entry)
     {
         var modifiedDiffers = entry.Modified != entry.Version;
         var flags =

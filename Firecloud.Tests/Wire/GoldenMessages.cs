@@ -464,7 +464,6 @@ internal static class GoldenMessages
             new MemberRequest(MembershipCommand.Replace, "a:1", "b:2", 1, IsDryRun: true),
             "0122 0000000000000000 0103613A3103623A320101"
         ),
-        ("keys request", new KeysRequest(300, 5, [0x61]), "0123 0000000000000000 AC02050161"),
         ("changes request", new ChangesRequest(2, 1, 7, 300, 5, true), "0125000000000000000002010700000000000000AC020501"),
         (
             "changes response",
@@ -497,7 +496,6 @@ internal static class GoldenMessages
             ]),
             "0129 0000000000000000 02 0101AC02 02020705"
         ),
-        ("keys response", new KeysResponse(0, [new Key("ab"), new Key("c")]), "0124 0000000000000000 00020261620163"),
     ];
 
     private static Request Request(Operation operation) =>

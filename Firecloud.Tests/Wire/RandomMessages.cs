@@ -104,8 +104,6 @@ internal sealed class RandomMessages(Random random)
                 Ballot(),
                 RandomArray(ScanEntry)
             ),
-            MessageKind.KeysRequest => new KeysRequest(random.NextInt64(), random.Next(), Bytes(9)),
-            MessageKind.KeysResponse => new KeysResponse(random.NextInt64(), RandomArray(Key)),
             MessageKind.ChangesRequest => new ChangesRequest(
                 Member(),
                 Epoch(),

@@ -38,6 +38,8 @@ internal sealed class NodeTestHooks(InjectedFailures failures) : INodeTestHooks
         return batch with { Requests = admitted };
     }
 
+    public OperationResult? FilterRangeRequest() => null; // TODO
+
     public ReplyBatch FilterReplies(ReplyBatch batch) => batch with { Replies = [.. batch.Replies.Select(HideOutcome)] };
 
     private Reply HideOutcome(Reply reply) =>

@@ -19,6 +19,8 @@ using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Wire;
 
+using ValueKind = Firecloud.Server.Resp.Commands.ValueKind;
+
 namespace Firecloud.Server.Resp.Connections;
 
 /// <summary>A single store operation that is issued on behalf of a Redis command.</summary>

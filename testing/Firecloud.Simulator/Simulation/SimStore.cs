@@ -63,6 +63,9 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     public void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after) =>
         Write(new Entry(shard, key, before, after));
 
+    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount) =>
+        _store.GetRange(interval, isReverse, maxCount);
+
     public Ballot GetPromised(int shard) => _store.GetPromised(shard);
 
     public void SetPromised(int shard, Ballot ballot) => Write(new Entry { Shard = shard, Promised = ballot });

@@ -1,0 +1,120 @@
+using Akka.Actor;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
+using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Node;
+
+/// <summary>A range read from a server in the node's own process.</summary>
+/// <param name="Request">The request to execute.</param>
+/// <param name="Scope">The keys that the user may read.</param>
+/// <param name="Client">The identity by which requests are queued fairly.</param>
+internal sealed record LocalRangeRequest(RangeRequest Request, RangeScope Scope, object Client)
+{
+    public TaskCompletionSource<RangeResponse> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+}
+
+/// <summary>Serves the range reads of this node's clients by hosting the <see cref="RangeReader"/> state machine.</summary>
+internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
+{
+    private const int TickMs = 20;
+
+    private readonly RangeReader _reader = new(
+        node.Configuration,
+        node.Self,
+        node.Settings.Limits.MaxKeyBytes,
+        node.Settings.Gateway.QuorumGraceMs,
+        Random.Shared
+    );
+    private readonly FrameFastPath _fastPath = FrameFastPath.For(Context.System);
+    private NodeContext _node = node;
+    private bool _isTicking;
+
+    public ITimerScheduler Timers { get; set; } = null!;
+
+    protected override void OnReceive(object message)
+    {
+        var now = _node.Time.MonotonicMs();
+        switch (message)
+        {
+            case LocalRangeRequest local:
+                _reader.OnRequest(local.Request, local.Scope, new ReplyTarget(local), local.Client, now);
+                break;
+            case RangePage page:
+                _reader.OnPage(page, now, _node.Time.UnixMs());
+                break;
+            case Frame frame:
+                OnFrame(frame, now);
+                break;
+            case GetCompleted completed:
+                _reader.OnGetCompleted(completed.Get, completed.Result, now);
+                break;
+            case MembershipViewChanged view:
+                if (view.Epoch == _node.Configuration.Epoch)
+                    _reader.SetView(view.Usable, view.Suspected, now);
+                break;
+            case ConfigurationInstalled installed:
+                _node = _node.WithConfiguration(installed.Record);
+                _reader.SetConfiguration(_node.Configuration, now);
+                break;
+            case Tick:
+                _isTicking = false;
+                _reader.OnTick(now);
+                break;
+            default:
+                Unhandled(message);
+                return;
+        }
+        SendOutput();
+    }
+
+    // A frame is either a page from another member or a request from a client.
+    private void OnFrame(Frame frame, long now)
+    {
+        if (!_node.TryDecode(frame, out var message) || message is not (RangePage or RangeRequest))
+            _node.Counters.CountBadFrame();
+        else if (message is RangePage page)
+            _reader.OnPage(page, now, _node.Time.UnixMs());
+        else if (_node.TestHooks?.FilterRangeRequest() is { } refusal)
+            _reader.Responses.Add((new ReplyTarget(Sender), RangeResponse.Refused(refusal)));
+        else
+            _reader.OnRequest((RangeRequest)message, RangeScope.Unrestricted, new ReplyTarget(Sender), Sender.Path.Address, now);
+    }
+
+    private void SendOutput()
+    {
+        foreach (var (member, request) in _reader.PageRequests)
+            _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Encode(request), Self);
+        _reader.PageRequests.Clear();
+        if (_reader.Gets.Count > 0)
+        {
+            var self = Self;
+            PendingRequest[] gets = [.. _reader.Gets.Select(get => new PendingGet(get, self) { IsInternal = true })];
+            _node.Peers[_node.Self].Coordinator.Tell(gets, Self);
+            _reader.Gets.Clear();
+        }
+        foreach (var (replyTo, response) in _reader.Responses)
+        {
+            if (replyTo.GetAddress<object>() is LocalRangeRequest local)
+                local.Completion.SetResult(response);
+            else
+                _node.EncodeToSend(response).SendTo(_fastPath.Wrap(replyTo.GetAddress<IActorRef>()), Self);
+        }
+        _reader.Responses.Clear();
+        if (_isTicking || _reader.IsIdle)
+            return;
+        _isTicking = true;
+        Timers.StartSingleTimer(Tick.Instance, Tick.Instance, TimeSpan.FromMilliseconds(TickMs));
+    }
+
+    private sealed class PendingGet(RangeGet get, IActorRef actor) : PendingRequest(get.Key, RangeGet.Operation, get.TimeoutMs)
+    {
+        public override void Complete(in OperationResult result) => actor.Tell(new GetCompleted(get, result), ActorRefs.NoSender);
+    }
+
+    private sealed record GetCompleted(RangeGet Get, OperationResult Result);
+}

@@ -1,0 +1,44 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Protocol.Cluster;
+
+/// <summary>
+/// Applies the quorum read rule to the entries that the members' pages contain for one key. Full scans and range reads share this
+/// rule, which the header of Scan.cs explains.
+/// </summary>
+/// <param name="rules">The protocol rules.</param>
+internal struct KeyMerge(Rules rules)
+{
+    private ScanEntry _newest;
+    private MemberSet _acceptedBy;
+    private byte[]? _value;
+
+    /// <param name="member">The member whose page contains the entry.</param>
+    /// <param name="entry">The member's record of the key.</param>
+    /// <param name="isCounted">True if the member's page counts towards a quorum.</param>
+    public void Add(int member, in ScanEntry entry, bool isCounted)
+    {
+        if (entry.Version > _newest.Version)
+            (_newest, _acceptedBy, _value) = (entry, MemberSet.Empty, null);
+        if (entry.Version != _newest.Version)
+            return;
+        _value ??= entry.Value;
+        if (isCounted && rules.Quorums.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted)))
+            _acceptedBy = _acceptedBy.With(member);
+    }
+
+    /// <summary>Returns the newest state of the key, or null if the key is known to be deleted.</summary>
+    public readonly ScannedKey? GetResult(Key key, Votes votes)
+    {
+        var isDecided = rules.Quorums.ScanProvesChosen(votes, _acceptedBy);
+        return isDecided && _newest.IsTombstone
+            ? null
+            : new ScannedKey(key, _newest.Modified, _newest.ExpiresAt, _value, isDecided)
+            {
+                LeaseMs = _newest.LeaseMs,
+                ValueKind = _newest.ValueKind,
+            };
+    }
+}

@@ -1,0 +1,107 @@
+// Messages for reading a range of keys in byte order (see range reads in docs/internals/protocol.md). A client sends a
+// RangeRequest to any node. That node sends RangePageRequests to a quorum of replicas and merges their pages.
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
+
+/// <summary>A client's request for the first keys of an interval.</summary>
+/// <param name="Interval">The keys to read.</param>
+/// <param name="Limit">The maximum number of keys to return, at least 1. The response may contain fewer keys.</param>
+/// <param name="TimeoutMs">The time after which the node stops working on the request, in milliseconds.</param>
+internal sealed record RangeRequest(KeyInterval Interval, int Limit, int TimeoutMs)
+{
+    /// <summary>Gets a value indicating whether the keys are read in descending order, starting at the interval's end.</summary>
+    public bool IsReverse { get; init; }
+
+    /// <summary>Gets a value indicating whether the response includes the values.</summary>
+    public bool WithValues { get; init; }
+}
+
+/// <summary>The response to a <see cref="RangeRequest"/>.</summary>
+/// <param name="Entries">
+/// The keys in the requested order. The list can be empty although keys remain, because the work for one response is bounded and
+/// the interval may begin with many tombstones.
+/// </param>
+/// <param name="Remaining">The part of the interval that has not been read, or null if the read is complete.</param>
+internal sealed record RangeResponse(IReadOnlyList<RangeEntry> Entries, KeyInterval? Remaining)
+{
+    /// <summary>Gets the refusal if nothing could be read, or null if the request succeeded.</summary>
+    public OperationResult? Refusal { get; init; }
+
+    public static RangeResponse Refused(in OperationResult refusal) => new([], null) { Refusal = refusal };
+}
+
+/// <summary>A key and the state that it had at some moment while a <see cref="RangeRequest"/> was in progress.</summary>
+/// <param name="Key">The key.</param>
+/// <param name="Version">The version of the value as reported to clients.</param>
+/// <param name="ValueKind">The data type of the value, which is known even if the value was not requested.</param>
+/// <param name="Value">The value, or null if values were not requested.</param>
+/// <param name="ExpiresAt">The expiration time in Unix milliseconds, or 0 if the value never expires.</param>
+/// <param name="LeaseMs">The duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</param>
+internal readonly record struct RangeEntry(
+    Key Key,
+    RecordVersion Version,
+    ValueKind ValueKind,
+    byte[]? Value,
+    long ExpiresAt,
+    long LeaseMs
+)
+{
+    /// <summary>Returns the result that a get of the key would have returned. The entry must include its value.</summary>
+    public OperationResult ToResult() =>
+        new(ResultKind.Done)
+        {
+            Outcome = Outcome.Applied,
+            Value = Value,
+            ValueKnown = true,
+            ValueKind = ValueKind,
+            Version = Version,
+            ExpiresAt = ExpiresAt,
+            LeaseMs = LeaseMs,
+        };
+}
+
+/// <summary>Requests the first records of an interval from one replica.</summary>
+/// <param name="From">The index of the requesting member.</param>
+/// <param name="Nonce">The ID of the request, which the response echoes.</param>
+/// <param name="Interval">The keys to read.</param>
+/// <param name="IsReverse">True to read in descending order.</param>
+/// <param name="MaxRecords">The maximum number of records to return, including tombstones.</param>
+/// <param name="Content">Whether the page includes the values.</param>
+internal sealed record RangePageRequest(
+    int From,
+    ulong Nonce,
+    KeyInterval Interval,
+    bool IsReverse,
+    int MaxRecords,
+    RangePageContent Content
+);
+
+/// <summary>Specifies what a replica includes in a <see cref="RangePage"/>.</summary>
+internal enum RangePageContent : byte
+{
+    /// <summary>The page contains no values.</summary>
+    Keys = 1,
+
+    /// <summary>The page contains the values.</summary>
+    Values = 2,
+
+    /// <summary>The page contains no values, but ends at the same key as a page with values, which another member sends.</summary>
+    KeysOfValuePage = 3,
+}
+
+/// <summary>The first records that one replica stored in an interval at one moment.</summary>
+/// <param name="From">The index of the responding member.</param>
+/// <param name="Epoch">The epoch of the responder's configuration.</param>
+/// <param name="Nonce">The nonce of the request.</param>
+/// <param name="CrashVector">The responder's crash vector.</param>
+/// <param name="Entries">The records in the requested order, including tombstones.</param>
+/// <param name="HasMore">True if the replica stores further records after the last entry.</param>
+internal sealed record RangePage(
+    int From,
+    uint Epoch,
+    ulong Nonce,
+    CrashVector CrashVector,
+    IReadOnlyList<ScanEntry> Entries,
+    bool HasMore
+);

@@ -1,0 +1,116 @@
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Protocol.Ranges;
+
+/// <summary>The progress of one <see cref="RangeRequest"/>, which is served in one or more rounds.</summary>
+/// <param name="request">The client's request.</param>
+/// <param name="scope">The keys that the client may read.</param>
+/// <param name="replyTo">The destination of the response.</param>
+/// <param name="client">The identity by which requests are queued fairly.</param>
+/// <param name="arrivedMs">The time at which the request arrived, on a monotonic clock in milliseconds.</param>
+internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTarget replyTo, object client, long arrivedMs)
+{
+    // A response is sent when either limit is reached, so that its cost is bounded even if the range holds only tombstones.
+    private const int MaxRounds = 16;
+    private const int MaxResponseBytes = 256 << 10;
+    private const int EntryOverheadBytes = 24;
+
+    private readonly List<RangeEntry> _entries = [];
+    private KeyInterval? _remaining = scope.GetFirstPart(request.Interval, request.IsReverse) is null ? null : request.Interval;
+    private int _rounds;
+    private long _bytes;
+
+    // The result of the latest round. An element is null if its key does not exist or if its get is still in flight.
+    private RangeEntry?[] _merged = [];
+    private KeyInterval? _remainingAfterMerged;
+
+    public ReplyTarget ReplyTo => replyTo;
+
+    public object Client => client;
+
+    public long ArrivedMs => arrivedMs;
+
+    public long DeadlineMs => arrivedMs + request.TimeoutMs;
+
+    /// <summary>Gets or sets the round whose pages are outstanding, or null.</summary>
+    public RangeRound? Round { get; set; }
+
+    /// <summary>Gets the number of keys of the latest round whose gets have not completed.</summary>
+    public int PendingGets { get; private set; }
+
+    /// <summary>Gets a value indicating whether a round has completed, so that a response would advance the client.</summary>
+    public bool HasProgress => _rounds > 0;
+
+    public bool IsFinished =>
+        _remaining is null || _entries.Count >= request.Limit || _rounds >= MaxRounds || _bytes >= MaxResponseBytes;
+
+    public RangeResponse CreateResponse() => new(_entries, _remaining);
+
+    public RangePageRequest CreatePageRequest(int self, ulong nonce)
+    {
+        // A small limit needs only a small page. The pages grow if tombstones have prevented earlier rounds from filling it.
+        var maxRecords = (int)Math.Min((long)(request.Limit - _entries.Count) << (3 * Math.Min(_rounds, 4)), ScanServer.MaxEntries);
+        var content = request.WithValues ? RangePageContent.Values : RangePageContent.Keys;
+        return new(self, nonce, scope.GetFirstPart(_remaining, request.IsReverse)!, request.IsReverse, maxRecords, content);
+    }
+
+    /// <summary>Takes the keys of a round that has a quorum. Call <see cref="CompleteRound"/> after all gets.</summary>
+    /// <returns>The keys that must be read with a get, each with the index to pass to <see cref="OnGetDone"/>.</returns>
+    public List<(int Index, Key Key)> OnMerged(RangeRound round, Rules rules, long wallMs)
+    {
+        var (keys, last) = round.Merge();
+        var needed = request.Limit - _entries.Count;
+        if (keys.Count > needed)
+            last = keys[needed - 1].Key;
+        _remainingAfterMerged = last is { } key
+            ? _remaining!.After(key.Span, request.IsReverse)
+            : _remaining!.After(round.Request.Interval, request.IsReverse);
+        _merged = new RangeEntry?[Math.Min(keys.Count, needed)];
+        var gets = new List<(int, Key)>();
+        for (var i = 0; i < _merged.Length; i++)
+        {
+            var found = keys[i];
+            var isValueMissing = request.WithValues && found.Value is null;
+            if (rules.Ranges.IsUndecided(found) || rules.Ranges.MayHaveExpired(found, wallMs) || isValueMissing)
+                gets.Add((i, found.Key));
+            else
+                _merged[i] = new RangeEntry(found.Key, found.Version, found.ValueKind, found.Value, found.ExpiresAt, found.LeaseMs);
+        }
+        PendingGets = gets.Count;
+        return gets;
+    }
+
+    public void OnGetDone(int index, Key key, in OperationResult result)
+    {
+        PendingGets--;
+        var value = request.WithValues ? result.Value : null;
+        if (result.Value is not null)
+            _merged[index] = new RangeEntry(key, result.Version, result.ValueKind, value, result.ExpiresAt, result.LeaseMs);
+    }
+
+    /// <summary>Adds the keys of the latest round to the response.</summary>
+    public void CompleteRound()
+    {
+        var (merged, remaining) = (_merged, _remainingAfterMerged);
+        foreach (var slot in merged)
+        {
+            if (slot is not { } entry)
+                continue;
+            // The limit is checked for each key, because a get can return a much larger value than the pages contained.
+            if (_bytes >= 2 * MaxResponseBytes)
+            {
+                remaining = _remaining!.After(_entries[^1].Key.Span, request.IsReverse);
+                break;
+            }
+            _entries.Add(entry);
+            _bytes += EntryOverheadBytes + entry.Key.Length + (entry.Value?.Length ?? 0);
+        }
+        _remaining = scope.GetFirstPart(remaining, request.IsReverse) is null ? null : remaining;
+        _merged = [];
+        _rounds++;
+    }
+}

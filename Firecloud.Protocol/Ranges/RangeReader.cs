@@ -1,0 +1,298 @@
+// Serves the range reads of one node (see range reads in docs/internals/protocol.md). The class performs no I/O. It is hosted by
+// RangeActor in production and by the simulator.
+//
+// A read proceeds in rounds. Each round merges one page from each member of a quorum, and reads the keys that the pages leave
+// undecided with ordinary gets. Only a few rounds wait for pages at a time, because a replica cannot vote while it reads a page.
+// The clients take turns, so a long scan delays another client's read by about one page.
+//
+// Pages may be delayed, duplicated or lost.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Protocol.Ranges;
+
+/// <summary>A get that a range read needs in order to decide one key.</summary>
+/// <param name="Read">The range read.</param>
+/// <param name="Index">The position of the key in the read's latest round.</param>
+/// <param name="Key">The key to read.</param>
+/// <param name="TimeoutMs">The time until the deadline of the read, in milliseconds.</param>
+internal readonly record struct RangeGet(RangeRead Read, int Index, Key Key, int TimeoutMs)
+{
+    /// <summary>The operation to execute.</summary>
+    public static readonly Operation Operation = Operation.Get with { ReturnsExpiry = true };
+}
+
+/// <summary>Reads ranges of keys from a quorum of replicas.</summary>
+/// <param name="configuration">The cluster configuration.</param>
+/// <param name="self">The index of the local member.</param>
+/// <param name="maxKeyBytes">The maximum length of a key, in bytes.</param>
+/// <param name="quorumGraceMs">How long a read waits for a quorum before it is refused, in milliseconds.</param>
+/// <param name="random">The source of the first nonce, which must differ between runs of the node.</param>
+/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
+internal sealed class RangeReader(
+    Configuration configuration,
+    int self,
+    int maxKeyBytes,
+    int quorumGraceMs,
+    Random random,
+    Rules? rules = null
+)
+{
+    private const int MaxRoundsInFlight = 3;
+    private const int MaxReads = 4096;
+    private const int MaxTimeoutMs = 600_000;
+    private const int HedgeDelayMs = 50;
+    private const int RetryIntervalMs = 400;
+
+    private readonly Rules _rules = rules ?? Rules.Protocol;
+    private readonly HashSet<RangeRead> _reads = [];
+    private readonly List<RangeRead> _awaitingPages = [];
+    private readonly Dictionary<object, ClientReads> _clients = [];
+    private readonly LinkedList<ClientReads> _turns = new(); // The clients that have a read that is ready for its next round.
+    private Configuration _configuration = configuration;
+    private NearestQuorum _nearest = new(configuration.Votes, self);
+    private MemberSet _usable;
+    private MemberSet _suspected;
+    private long _hadQuorumMs;
+    private ulong _nonce = (ulong)random.NextInt64();
+
+    /// <summary>Gets the requests that the host must send to the members' replicas. The host clears the list.</summary>
+    public List<(int Member, RangePageRequest Request)> PageRequests { get; } = [];
+
+    /// <summary>Gets the gets that the host must execute and pass to <see cref="OnGetCompleted"/>. The host clears the list.</summary>
+    public List<RangeGet> Gets { get; } = [];
+
+    /// <summary>Gets the responses that the host must send. The host clears the list.</summary>
+    public List<(ReplyTarget ReplyTo, RangeResponse Response)> Responses { get; } = [];
+
+    /// <summary>Gets a value indicating whether no read is in progress, so that the host does not need to tick.</summary>
+    public bool IsIdle => _reads.Count == 0;
+
+    private bool HasQuorum => _rules.Quorums.IsQuorum(_configuration.Votes, _usable);
+
+    /// <summary>Starts a read.</summary>
+    /// <param name="request">The client's request, which is validated here.</param>
+    /// <param name="scope">The keys that the client may read.</param>
+    /// <param name="replyTo">The destination of the response.</param>
+    /// <param name="client">The identity by which requests are queued fairly.</param>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    public void OnRequest(RangeRequest request, RangeScope scope, ReplyTarget replyTo, object client, long nowMs)
+    {
+        if (GetRefusal(request, _clients.GetValueOrDefault(client)?.Count ?? 0) is { } refusal)
+        {
+            Responses.Add((replyTo, RangeResponse.Refused(refusal)));
+            return;
+        }
+        request = request with { TimeoutMs = Math.Min(request.TimeoutMs, MaxTimeoutMs) };
+        var read = new RangeRead(request, scope, replyTo, client, nowMs);
+        _reads.Add(read);
+        _clients.TryAdd(client, new ClientReads());
+        _clients[client].Count++;
+        Continue(read, nowMs);
+    }
+
+    /// <summary>Handles a page from a replica.</summary>
+    /// <param name="page">The page.</param>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <param name="wallMs">The node's wall-clock time, in Unix milliseconds.</param>
+    public void OnPage(RangePage page, long nowMs, long wallMs)
+    {
+        if (_awaitingPages.Find(r => r.Round!.Request.Nonce == page.Nonce) is not { Round: { } round } read)
+            return;
+        round.Add(page);
+        if (round.Selected.Contains(page.From))
+            _nearest.RecordLatency(page.From, nowMs - round.StartedMs);
+        if (!round.HasQuorum)
+            return;
+        foreach (var late in round.Selected - round.Counted)
+            _nearest.RecordLatency(late, 2 * (nowMs - round.StartedMs));
+        _awaitingPages.Remove(read);
+        read.Round = null;
+        foreach (var (index, key) in read.OnMerged(round, _rules, wallMs))
+            Gets.Add(new RangeGet(read, index, key, (int)Math.Max(1, read.DeadlineMs - nowMs)));
+        if (read.PendingGets == 0)
+            CompleteRound(read, nowMs);
+        StartRounds(nowMs);
+    }
+
+    /// <summary>Handles the result of a get from <see cref="Gets"/>.</summary>
+    public void OnGetCompleted(in RangeGet get, in OperationResult result, long nowMs)
+    {
+        if (!_reads.Contains(get.Read))
+            return;
+        if (result.Kind != ResultKind.Done)
+        {
+            Stop(get.Read, result.Kind == ResultKind.Refused ? result : CreateTimeout(get.Read));
+            return;
+        }
+        get.Read.OnGetDone(get.Index, get.Key, result);
+        if (get.Read.PendingGets == 0)
+            CompleteRound(get.Read, nowMs);
+    }
+
+    /// <summary>Updates which members can serve pages.</summary>
+    /// <param name="usable">The reachable voting members.</param>
+    /// <param name="suspected">The members whose responses are overdue.</param>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    public void SetView(MemberSet usable, MemberSet suspected, long nowMs)
+    {
+        if (HasQuorum)
+            _hadQuorumMs = nowMs;
+        (_usable, _suspected) = (usable, suspected);
+        StartRounds(nowMs);
+    }
+
+    /// <summary>Installs a configuration. Rounds of an earlier epoch start again after the next <see cref="SetView"/>.</summary>
+    public void SetConfiguration(Configuration next, long nowMs)
+    {
+        if (next.Epoch == _configuration.Epoch)
+            return;
+        SetView([], [], nowMs);
+        (_configuration, _nearest) = (next, new NearestQuorum(next.Votes, self));
+        foreach (var read in _awaitingPages)
+        {
+            read.Round = null;
+            Enqueue(read);
+        }
+        _awaitingPages.Clear();
+    }
+
+    /// <summary>Retries overdue page requests, and ends the reads that have timed out or have no quorum.</summary>
+    public void OnTick(long nowMs)
+    {
+        foreach (var read in _reads.Where(r => nowMs >= r.DeadlineMs || HasWaitedForQuorum(r, nowMs)).ToArray())
+            Stop(read, HasQuorum ? CreateTimeout(read) : CreateNoQuorum());
+        foreach (var read in _awaitingPages)
+        {
+            if (read.Round is not { } round || nowMs < round.RetryAtMs)
+                continue;
+            round.RetryAtMs = nowMs + RetryIntervalMs;
+            foreach (var member in _usable - round.Counted)
+                PageRequests.Add((member, round.Request));
+        }
+        StartRounds(nowMs);
+    }
+
+    private bool HasWaitedForQuorum(RangeRead read, long nowMs) =>
+        !HasQuorum && nowMs - Math.Max(_hadQuorumMs, read.ArrivedMs) >= quorumGraceMs;
+
+    private OperationResult? GetRefusal(RangeRequest request, int clientReads)
+    {
+        // A bound that continues a read after the longest possible key is one byte longer than that key.
+        var length = Math.Max(request.Interval.Start.Length, request.Interval.End?.Length ?? 0);
+        var error =
+            request.Limit < 1 ? $"The limit is {request.Limit}, but it must be at least 1."
+            : length > maxKeyBytes + 1
+                ? $"A prefix or bound of the range has {length} bytes, but keys have at most {maxKeyBytes} (firecloud.limits.key)."
+            : request.Interval.ValidationError;
+        if (error is not null)
+            return OperationResult.Refused(RefusalCode.BadRequest, error);
+        // A client gets another slot only while more slots are free than it holds, so it can never take all of them.
+        return clientReads < MaxReads - _reads.Count
+            ? null
+            : OperationResult.Refused(
+                RefusalCode.Busy,
+                $"This client already has {clientReads} range reads in progress on this node, which serves at most {MaxReads} "
+                    + "for all clients. Retry with fewer concurrent reads."
+            );
+    }
+
+    private void CompleteRound(RangeRead read, long nowMs)
+    {
+        read.CompleteRound();
+        Continue(read, nowMs);
+    }
+
+    private void Continue(RangeRead read, long nowMs)
+    {
+        if (read.IsFinished)
+            Respond(read, read.CreateResponse());
+        else
+            Enqueue(read);
+        StartRounds(nowMs);
+    }
+
+    private void Enqueue(RangeRead read)
+    {
+        var client = _clients[read.Client];
+        if (client.Ready.Count == 0)
+            _turns.AddLast(client);
+        // A read that has buffered entries continues before the client's new reads, which bounds the buffered bytes.
+        if (read.HasProgress)
+            client.Ready.AddFirst(read);
+        else
+            client.Ready.AddLast(read);
+    }
+
+    private void StartRounds(long nowMs)
+    {
+        while (HasQuorum && _awaitingPages.Count < MaxRoundsInFlight && _turns.First is { Value: var client })
+        {
+            _turns.RemoveFirst();
+            var read = client.Ready.First!.Value;
+            client.Ready.RemoveFirst();
+            if (client.Ready.Count > 0)
+                _turns.AddLast(client);
+            StartRound(read, nowMs);
+        }
+    }
+
+    private void StartRound(RangeRead read, long nowMs)
+    {
+        var request = read.CreatePageRequest(self, ++_nonce);
+        var members = _nearest.SelectNext(_usable - _suspected) & _usable;
+        read.Round = new RangeRound(request, _configuration, _rules)
+        {
+            Selected = members,
+            StartedMs = nowMs,
+            RetryAtMs = nowMs + HedgeDelayMs + (long)Math.Min(RetryIntervalMs, _nearest.GetHedgeDelayMs(members)),
+        };
+        _awaitingPages.Add(read);
+        // The local replica supplies the values if it can, so that they do not cross the network twice.
+        var needsRemoteValues = request.Content != RangePageContent.Values || !members.Contains(self);
+        var remote = needsRemoteValues ? request : request with { Content = RangePageContent.KeysOfValuePage };
+        foreach (var member in members)
+            PageRequests.Add((member, member == self ? request : remote));
+    }
+
+    // Ends a read early. The keys of completed rounds are returned, so that the client's retry does not repeat those rounds.
+    private void Stop(RangeRead read, in OperationResult refusal) =>
+        Respond(read, read.HasProgress ? read.CreateResponse() : RangeResponse.Refused(refusal));
+
+    private void Respond(RangeRead read, RangeResponse response)
+    {
+        _reads.Remove(read);
+        _awaitingPages.Remove(read);
+        var client = _clients[read.Client];
+        if (client.Ready.Remove(read) && client.Ready.Count == 0)
+            _turns.Remove(client);
+        if (--client.Count == 0)
+            _clients.Remove(read.Client);
+        Responses.Add((read.ReplyTo, response));
+    }
+
+    private static OperationResult CreateTimeout(RangeRead read) =>
+        OperationResult.Refused(
+            RefusalCode.TimedOut,
+            $"The range could not be read from a quorum within {read.DeadlineMs - read.ArrivedMs} ms. It is safe to retry."
+        );
+
+    private OperationResult CreateNoQuorum()
+    {
+        var (reachable, needed) = (_configuration.Votes.CountVotes(_usable), _configuration.Votes.Quorum);
+        var message =
+            $"No quorum: {_configuration.Members[self]} can reach only {reachable} of the {needed} required votes. It is safe to retry.";
+        return OperationResult.Refused(RefusalCode.NoQuorum, message) with { VotesReachable = reachable, VotesNeeded = needed };
+    }
+
+    private sealed class ClientReads
+    {
+        /// <summary>Gets the reads that wait for their next round.</summary>
+        public LinkedList<RangeRead> Ready { get; } = new();
+
+        /// <summary>Gets or sets the number of the client's reads that are in progress.</summary>
+        public int Count { get; set; }
+    }
+}

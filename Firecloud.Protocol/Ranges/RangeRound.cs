@@ -1,0 +1,101 @@
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Protocol.Ranges;
+
+/// <summary>One step of a range read, which collects a page from each member of a quorum and merges the pages.</summary>
+/// <param name="request">The request that the members receive.</param>
+/// <param name="configuration">The cluster configuration.</param>
+/// <param name="rules">The protocol rules.</param>
+internal sealed class RangeRound(RangePageRequest request, Configuration configuration, Rules rules)
+{
+    private readonly RangePage?[] _pages = new RangePage?[configuration.Members.Count];
+    private Tally _tally;
+
+    public RangePageRequest Request => request;
+
+    /// <summary>Gets or sets the time at which the request was first sent, on a monotonic clock in milliseconds.</summary>
+    public long StartedMs { get; set; }
+
+    /// <summary>Gets or sets the time at which the request is sent to all members whose pages are missing.</summary>
+    public long RetryAtMs { get; set; }
+
+    /// <summary>Gets or sets the members to which the request was first sent.</summary>
+    public MemberSet Selected { get; set; }
+
+    /// <summary>Gets the members whose pages count. A page does not count if its sender has since lost its state.</summary>
+    public MemberSet Counted { get; private set; }
+
+    public bool HasQuorum => rules.Quorums.IsQuorum(configuration.Votes, Counted);
+
+    /// <summary>Adds a member's page. A page from another epoch and a malformed page are ignored.</summary>
+    public void Add(RangePage page)
+    {
+        if (!rules.Reconfiguration.IsSameEpoch(page.Epoch, configuration.Epoch) || !IsWellFormed(page))
+            return;
+        _pages[page.From] = page;
+        _tally.Add(page.From, page.CrashVector);
+        Counted = _tally.GetCountedMembers(configuration.Votes, rules);
+    }
+
+    /// <summary>Merges the pages, and omits the keys that are known to be deleted. The pages must form a quorum.</summary>
+    /// <returns>The keys in read order, and the last key that all pages cover, or null if they cover the whole interval.</returns>
+    public (List<ScannedKey> Keys, Key? Last) Merge()
+    {
+        var members = rules.Quorums.GetUsableResponders(Counted, _tally.Responded);
+        Key? last = null;
+        foreach (var member in members)
+        {
+            if (_pages[member] is { HasMore: true, Entries: [.., var end] } && EndsEarlier(end.Key, last))
+                last = end.Key;
+        }
+        var (keys, next) = (new List<ScannedKey>(), new int[_pages.Length]);
+        while (GetFirstKey(members, next) is { } key && !(last is { } bound && Precedes(bound, key)))
+        {
+            var merge = new KeyMerge(rules);
+            foreach (var member in members)
+            {
+                var entries = _pages[member]!.Entries;
+                if (next[member] < entries.Count && entries[next[member]].Key == key)
+                    merge.Add(member, entries[next[member]++], Counted.Contains(member));
+            }
+            if (merge.GetResult(key, configuration.Votes) is { } merged)
+                keys.Add(merged);
+        }
+        return (keys, last);
+    }
+
+    private bool EndsEarlier(Key end, Key? last) => last is not { } other || rules.Ranges.EndsMerge(Precedes(end, other));
+
+    private Key? GetFirstKey(MemberSet members, int[] next)
+    {
+        Key? first = null;
+        foreach (var member in members)
+        {
+            var entries = _pages[member]!.Entries;
+            if (next[member] < entries.Count && (first is not { } other || Precedes(entries[next[member]].Key, other)))
+                first = entries[next[member]].Key;
+        }
+        return first;
+    }
+
+    private bool Precedes(Key left, Key right) =>
+        left.Span.SequenceCompareTo(right.Span) is var order && (request.IsReverse ? order > 0 : order < 0);
+
+    private bool IsWellFormed(RangePage page)
+    {
+        var entries = page.Entries;
+        if (page.From >= _pages.Length)
+            return false;
+        if (entries.Count == 0)
+            return !page.HasMore;
+        for (var i = 1; i < entries.Count; i++)
+        {
+            if (!Precedes(entries[i - 1].Key, entries[i].Key))
+                return false;
+        }
+        return request.Interval.Contains(entries[0].Key.Span) && request.Interval.Contains(entries[^1].Key.Span);
+    }
+}

@@ -1,0 +1,45 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Ranges;
+
+/// <summary>
+/// The intervals that a client may read. A range read skips everything else, so hidden keys cost nothing and never appear in a
+/// cursor. A scope never contains <see cref="ReservedKeys"/>.
+/// </summary>
+internal sealed class RangeScope
+{
+    /// <summary>The scope of a client that may read every key.</summary>
+    public static readonly RangeScope Unrestricted = new([]);
+
+    private readonly KeyInterval[] _intervals; // The intervals are disjoint and sorted in ascending order.
+
+    /// <param name="prefixes">The prefixes that the client may read. An empty list allows all keys.</param>
+    public RangeScope(IReadOnlyList<byte[]> prefixes)
+    {
+        var allowed = new List<KeyInterval>();
+        foreach (var prefix in prefixes.DefaultIfEmpty([]).Order(HashValue.ByName))
+        {
+            // The intervals of two prefixes are either disjoint or nested, and the outer one sorts first.
+            if (allowed.Count == 0 || !allowed[^1].Contains(prefix))
+                allowed.Add(KeyInterval.ForPrefix(prefix));
+        }
+        var reserved = ReservedKeys.Interval;
+        _intervals =
+        [
+            .. allowed
+                .SelectMany(i => new[] { i.After(reserved, isReverse: true), i.After(reserved, isReverse: false) })
+                .OfType<KeyInterval>(),
+        ];
+    }
+
+    /// <summary>Returns the first allowed part of an interval in read order, or null if no part is allowed.</summary>
+    public KeyInterval? GetFirstPart(KeyInterval? interval, bool isReverse)
+    {
+        for (var i = 0; interval is not null && i < _intervals.Length; i++)
+        {
+            if (_intervals[isReverse ? ^(i + 1) : i].Intersect(interval) is { } part)
+                return part;
+        }
+        return null;
+    }
+}

@@ -1,0 +1,122 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Wire;
+
+/// <summary>Encodes and decodes the messages of range reads.</summary>
+internal static class RangeCodec
+{
+    // The flags of a request.
+    private const byte IsReverse = 1;
+    private const byte WithValues = 2;
+
+    // The flags of a response.
+    private const byte HasRemaining = 1;
+    private const byte IsRefused = 2;
+
+    public static void Write(ByteWriter writer, RangeRequest request)
+    {
+        Write(writer, request.Interval);
+        writer.WriteInt32(request.Limit);
+        writer.WriteInt32(request.TimeoutMs);
+        writer.WriteByte((byte)((request.IsReverse ? IsReverse : 0) | (request.WithValues ? WithValues : 0)));
+    }
+
+    public static RangeRequest ReadRequest(ref ByteReader reader)
+    {
+        var request = new RangeRequest(ReadInterval(ref reader), reader.ReadInt32(), reader.ReadInt32());
+        var flags = reader.ReadFlags(IsReverse | WithValues);
+        return request with { IsReverse = (flags & IsReverse) != 0, WithValues = (flags & WithValues) != 0 };
+    }
+
+    public static void Write(ByteWriter writer, RangeResponse response)
+    {
+        if (response.Refusal is { } refusal)
+        {
+            writer.WriteByte(IsRefused);
+            writer.WriteByte((byte)refusal.Reason);
+            writer.WriteString(refusal.Message ?? "");
+            writer.WriteInt32(refusal.VotesReachable);
+            writer.WriteInt32(refusal.VotesNeeded);
+            return;
+        }
+        writer.WriteByte(response.Remaining is null ? (byte)0 : HasRemaining);
+        if (response.Remaining is not null)
+            Write(writer, response.Remaining);
+        writer.WriteInt32(response.Entries.Count);
+        foreach (var entry in response.Entries)
+        {
+            ScanCodec.Write(
+                writer,
+                new ScanEntry(entry.Key, entry.Version, entry.Version, false, false, entry.ExpiresAt, entry.Value)
+                {
+                    LeaseMs = entry.LeaseMs,
+                    ValueKind = entry.ValueKind,
+                }
+            );
+        }
+    }
+
+    public static RangeResponse ReadResponse(ref ByteReader reader)
+    {
+        var flags = reader.ReadFlags(HasRemaining | IsRefused);
+        if ((flags & IsRefused) != 0)
+        {
+            var refusal = OperationResult.Refused((RefusalCode)reader.ReadEnum((byte)RefusalCode.DiskFull), reader.ReadString());
+            return RangeResponse.Refused(refusal with { VotesReachable = reader.ReadInt32(), VotesNeeded = reader.ReadInt32() });
+        }
+        var remaining = (flags & HasRemaining) != 0 ? ReadInterval(ref reader) : null;
+        var entries = Array.ConvertAll(ScanCodec.ReadEntries(ref reader), e =>
+            new RangeEntry(e.Key, e.Modified, e.ValueKind, e.Value, e.ExpiresAt, e.LeaseMs)
+        );
+        return new RangeResponse(entries, remaining);
+    }
+
+    public static void Write(ByteWriter writer, RangePageRequest request)
+    {
+        writer.WriteMember(request.From);
+        writer.WriteFixed64(request.Nonce);
+        Write(writer, request.Interval);
+        writer.WriteByte(request.IsReverse ? IsReverse : (byte)0);
+        writer.WriteInt32(request.MaxRecords);
+        writer.WriteByte((byte)request.Content);
+    }
+
+    public static RangePageRequest ReadPageRequest(ref ByteReader reader) =>
+        new(
+            reader.ReadMember(),
+            reader.ReadFixed64(),
+            ReadInterval(ref reader),
+            reader.ReadFlags(IsReverse) != 0,
+            reader.ReadInt32(),
+            (RangePageContent)reader.ReadEnum((byte)RangePageContent.KeysOfValuePage)
+        );
+
+    public static void Write(ByteWriter writer, RangePage page)
+    {
+        writer.WriteMember(page.From);
+        writer.WriteVarint(page.Epoch);
+        writer.WriteFixed64(page.Nonce);
+        ReplicaCodec.Write(writer, page.CrashVector);
+        ScanCodec.Write(writer, page.Entries);
+        writer.WriteByte(page.HasMore ? (byte)1 : (byte)0);
+    }
+
+    public static RangePage ReadPage(ref ByteReader reader) =>
+        new(
+            reader.ReadMember(),
+            reader.ReadEpoch(),
+            reader.ReadFixed64(),
+            ReplicaCodec.ReadCrashVector(ref reader),
+            ScanCodec.ReadEntries(ref reader),
+            reader.ReadFlags(1) != 0
+        );
+
+    private static void Write(ByteWriter writer, KeyInterval interval)
+    {
+        writer.WriteBytes(interval.Start);
+        writer.WriteOptionalBytes(interval.End);
+    }
+
+    private static KeyInterval ReadInterval(ref ByteReader reader) => new(reader.ReadBytes(), reader.ReadOptionalBytes());
+}

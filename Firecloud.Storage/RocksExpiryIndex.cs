@@ -1,0 +1,49 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Storage;
+
+/// <summary>Finds the expired keys of a RocksDB store in the Expiry table and in the changes that are not synced yet.</summary>
+internal sealed class RocksExpiryIndex
+{
+    // A lower bound on the expiration times of all stored records. Scans start at this time to skip the deleted rows of the
+    // table.
+    private long _earliestExpiryMs = long.MinValue;
+
+    /// <summary>Notes a record that the store has written.</summary>
+    public void OnWritten(Record record)
+    {
+        if (record.EffectiveExpiresAt != 0)
+            _earliestExpiryMs = Math.Min(_earliestExpiryMs, record.EffectiveExpiresAt);
+    }
+
+    /// <inheritdoc cref="Protocol.Replicas.IRecordStore.GetExpiredKeys" path="/summary"/>
+    public List<Key> GetExpiredKeys(RocksDirectory directory, RocksChanges syncing, RocksChanges pending, long untilMs, int maxCount)
+    {
+        var (keys, earliestExpiry) = (new List<Key>(), untilMs == long.MaxValue ? untilMs : untilMs + 1);
+        foreach (var (key, entry) in pending.Records.Concat(syncing.Records.Where(w => !pending.Records.ContainsKey(w.Key))))
+        {
+            var time = entry.Stored.Record.EffectiveExpiresAt;
+            if (time == 0 || time > untilMs)
+                continue;
+            earliestExpiry = Math.Min(earliestExpiry, time);
+            if (keys.Count < maxCount)
+                keys.Add(key);
+        }
+        var firstRow = RocksLayout.ExpiryKey(_earliestExpiryMs);
+        foreach (var (rowKey, value) in directory.Scan(RocksLayout.KeyOf(RocksTable.Expiry), firstRow))
+        {
+            var time = RocksLayout.ExpiryTimeOf(rowKey);
+            if (time > untilMs)
+                break;
+            earliestExpiry = Math.Min(earliestExpiry, time);
+            if (keys.Count >= maxCount)
+                break;
+            directory.VerifyChecksum(rowKey, value);
+            var key = new Key(rowKey[RocksLayout.ExpiryPrefixLength..]);
+            if (!pending.Records.ContainsKey(key) && !syncing.Records.ContainsKey(key))
+                keys.Add(key);
+        }
+        _earliestExpiryMs = earliestExpiry;
+        return keys;
+    }
+}
