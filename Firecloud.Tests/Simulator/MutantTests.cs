@@ -54,6 +54,15 @@ public sealed class MutantTests(ITestOutputHelper output)
         Assert.Fail($"The mutant {name} was not detected within {MaxSchedules} schedules.");
     }
 
+    // The state invariant finds this mutant first, so the previous test does not show that clients would notice the missing key.
+    [Fact]
+    public void Range_read_violates_linearizability_when_a_copied_record_has_no_index_row()
+    {
+        var mutant = Mutant.GetByName("CopyWithoutIndexRow");
+        var results = Enumerable.Range(0, (int)MaxSchedules).Select(seed => mutant.RunFocused((ulong)seed));
+        Assert.True(results.Any(r => r.Failure == FailureKind.NotLinearizable), "No range read omitted a key that exists.");
+    }
+
     // Ordinary random schedules rarely make a coordinator evict a gateway from its table. This test therefore reuses schedules
     // that were designed to expose an injected eviction bug (IgnoreGatewayEviction), but runs them with the correct protocol.
     [Fact]

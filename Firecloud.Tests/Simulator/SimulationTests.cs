@@ -71,6 +71,24 @@ public sealed class SimulationTests
         );
     }
 
+    [Fact]
+    public void Simulation_checks_returned_and_omitted_keys_when_a_run_has_range_reads()
+    {
+        var (returned, omitted, changedMembers) = (0, 0, 0);
+        for (var seed = 0ul; seed < 50; seed++)
+        {
+            var simulation = new Simulation(seed, RangeSwarms.AllFaults);
+            var reads = simulation.Run().Operations.Intersect(simulation.Ranges!.Reads).ToList();
+            returned += reads.Count(a => a.Result.Value is not null);
+            omitted += reads.Count(a => a.Result.Value is null);
+            changedMembers += simulation.Group.Newest.Configuration.Epoch > simulation.Configuration.Epoch ? 1 : 0;
+        }
+        Assert.True(
+            returned > 200 && omitted > 200 && changedMembers > 0,
+            $"Coverage is too low: returned {returned}, omitted {omitted}, runs with membership changes {changedMembers}"
+        );
+    }
+
     private static bool HasExpired(Firecloud.Protocol.Model.Record record) =>
         record.IsTombstone && record.RecentRequests.Count > 0 && !record.IsUnchangedSince(record.RecentRequests[^1]);
 

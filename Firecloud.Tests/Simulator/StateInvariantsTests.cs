@@ -33,6 +33,7 @@ public sealed class StateInvariantsTests
     [InlineData(nameof(StateInvariant.RequestsAreDecidedOnce), "RetryIgnoresDedupWatermark")]
     [InlineData(nameof(StateInvariant.PurgedTombstonesAreAcceptedByAll), "PurgeTombstoneAfterQuorum")]
     [InlineData(nameof(StateInvariant.ChosenVersionsAreDurable), "RespondBeforeSync")]
+    [InlineData(nameof(StateInvariant.IndexListsAllRecords), "CopyWithoutIndexRow")]
     public void Injected_protocol_bug_violates_the_expected_invariant_in_random_simulations(string invariant, string mutant)
     {
         var expected = Enum.Parse<StateInvariant>(invariant);

@@ -1,5 +1,6 @@
 // The mutants of the protocol. Each class disables one safety rule, so that tests can verify that the simulator detects the
 // resulting violation. Mutant.All registers the mutants by name.
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -385,4 +386,25 @@ internal static class MutantRules
     {
         public override bool TracksAdoptedLeases => false;
     }
+
+    internal sealed class RangeReturnsUndecidedKey : RangeRules
+    {
+        public override bool IsUndecided(in ScannedKey key) => false;
+    }
+
+    internal sealed class RangeBeyondShortestPage : RangeRules
+    {
+        public override bool EndsMerge(bool isShortest) => !isShortest;
+    }
+
+    internal sealed class RangeReturnsExpiredValue : RangeRules
+    {
+        public override bool MayHaveExpired(in ScannedKey key, long wallMs) => false;
+    }
+
+    /// <summary>
+    /// Makes <see cref="SimStore"/> omit the index row when recovery or anti-entropy inserts a record. The class overrides no
+    /// rule, because the production stores maintain the index without consulting the rules.
+    /// </summary>
+    internal sealed class CopyWithoutIndexRow : RangeRules;
 }

@@ -157,6 +157,22 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         {
             PreferredSwarm = Swarms.VoteChanges,
         },
+        new("RangeReturnsUndecidedKey", () => new Rules { Ranges = new RangeReturnsUndecidedKey() })
+        {
+            PreferredSwarm = RangeSwarms.DivergentPages,
+        },
+        new("RangeBeyondShortestPage", () => new Rules { Ranges = new RangeBeyondShortestPage() })
+        {
+            PreferredSwarm = RangeSwarms.DivergentPages,
+        },
+        new("RangeReturnsExpiredValue", () => new Rules { Ranges = new RangeReturnsExpiredValue() })
+        {
+            PreferredSwarm = RangeSwarms.Expiring,
+        },
+        new("CopyWithoutIndexRow", () => new Rules { Ranges = new CopyWithoutIndexRow() })
+        {
+            PreferredSwarm = RangeSwarms.DivergentPages,
+        },
     ];
 
     /// <summary>

@@ -16,6 +16,11 @@ internal static class PacketFormatter
             AnnouncementBatch m => "announces "
                 + string.Join("; ", m.Announcements.Select(a => $"shard {a.Shard} {a.Ballot} {a.Chosen}")),
             ScanResponse m => $"page {m.After} to {m.UpTo}: {string.Join("; ", m.Entries.Select(e => $"{e.Key}@{e.Version}"))}",
+            RangePage m => $"range page {m.Nonce} [crash vector {m.CrashVector}] more={m.HasMore}: "
+                + string.Join("; ", m.Entries.Select(e => $"{e.Key}@{e.Version}{(e.IsTombstone ? " deleted" : "")}")),
+            RangeResponse { Refusal: { } refusal } => $"refusal {refusal.Reason}",
+            RangeResponse m => string.Join("; ", m.Entries.Select(e => $"{e.Key}@{e.Version}={FormatValue(e.Value)}"))
+                + $" remaining {m.Remaining}",
             ConfigurationUpdate m => $"configuration update: {m.Record.Configuration}, revision {m.Record.Revision}",
             _ => message.ToString() ?? "",
         };

@@ -16,6 +16,7 @@ internal enum EventKind : byte
     Cancel,
     Watch,
     RetryWatchRead,
+    RangeStep,
 }
 
 /// <summary>An event that is scheduled at a point in virtual time.</summary>

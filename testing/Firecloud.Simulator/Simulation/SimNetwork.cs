@@ -118,14 +118,17 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
         && _recoveryNonces.TryGetValue(from, out var newest)
         && newest != registration.Nonce;
 
+    /// <summary>Encodes and decodes a message if the run serializes messages, and otherwise returns it unchanged.</summary>
+    public object PassThroughCodec(object message) => _codec is null ? message : _codec.Decode(_codec.Encode(message));
+
     public void Send(int from, int to, object message, uint epoch)
     {
         SentCount++;
         if (message is RegisterIncarnation recovery)
             _recoveryNonces[from] = recovery.Nonce;
         simulation.Invariants?.OnMessageSent(message);
-        if (_codec is not null && from != to)
-            message = _codec.Decode(_codec.Encode(message));
+        if (from != to)
+            message = PassThroughCodec(message);
         var packet = new Packet(from, to, message, epoch);
         if (ScriptedPackets is not null)
         {

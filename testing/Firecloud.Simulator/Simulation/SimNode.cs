@@ -23,6 +23,9 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     public IRecordStore Store { get; private set; } = null!;
     public SimReplica Replica => _replica;
 
+    /// <summary>Gets the host of the node's range reader, or null if the run has no range reads.</summary>
+    public SimRangeHost? Ranges { get; private set; }
+
     /// <summary>Gets the node's coordinator, or null while the node is down.</summary>
     public Coordinator? Coordinator { get; private set; }
 
@@ -118,6 +121,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         };
         Coordinator.OnTick(ClockMs);
         _reconfigurator = new Reconfigurator(Slot, InstalledConfiguration, simulation.Rules);
+        Ranges = simulation.Options.RangeReadRate > 0 ? new SimRangeHost(simulation, this) : null;
         Scheduler.OnNodeStarted();
         StartReplica();
     }
@@ -157,6 +161,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         StartReplica();
     }
 
+    public void EnsureTickingIfBusy() => Scheduler.EnsureTickingIfBusy();
+
     private void StartReplica()
     {
         _replica = new SimReplica(simulation, this, Configuration);
@@ -188,6 +194,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         InstalledConfiguration = record;
         Coordinator!.Adopt(record.Configuration);
         _reconfigurator.OnConfigurationInstalled(record);
+        Ranges?.OnConfigurationInstalled();
         if (isNewEpoch)
             simulation.ScheduleHeartbeats();
     }
@@ -236,6 +243,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             OnConfigurationInstalled(installed.Record);
             return;
         }
+        if (Ranges?.TryHandle(message) == true)
+            return;
         var localEpoch = Packet.IsForReplica(message) ? _replica.Epoch : Coordinator!.Epoch;
         if (
             !simulation.Rules.Reconfiguration.IsSameEpoch(epoch, localEpoch)
@@ -389,6 +398,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         Coordinator!.SetReachable(view, suspected);
         _replica.SetView(ClockMs);
         Scheduler.AfterInput();
+        Ranges?.OnViewChanged();
     }
 
     public void SetFullDiskMembers(MemberSet members)
@@ -404,6 +414,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         Coordinator!.WallMs = WallMs;
         Coordinator.OnTick(ClockMs);
         _replica.OnTick(ClockMs);
+        Ranges?.OnTick();
         if (simulation.Options.AllowsReconfiguration)
         {
             _reconfigurator.OnTick(ClockMs, View - Suspected);
@@ -478,5 +489,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
 
     /// <summary>Gets a value indicating whether the node has background work, even without client requests.</summary>
     public bool IsBusy =>
-        _replica.IsBusy || (simulation.Options.AllowsReconfiguration && InstalledConfiguration.IsChangeInProgress);
+        _replica.IsBusy
+        || Ranges is { IsBusy: true }
+        || (simulation.Options.AllowsReconfiguration && InstalledConfiguration.IsChangeInProgress);
 }

@@ -122,6 +122,9 @@ internal sealed record SimOptions
     /// </summary>
     public bool HasWatcher { get; init; }
 
+    /// <summary>Gets the probability that a range read starts together with a client call, or 0 for no range reads.</summary>
+    public double RangeReadRate { get; init; }
+
     /// <summary>Gets the size limits of each replica's change log.</summary>
     public ChangeLogLimits ChangeLog { get; init; } = new();
 
@@ -365,6 +368,6 @@ internal sealed record SimOptions
         + $"weights={string.Join(',', Weights)} affinity={EndpointAffinity} timeout={MeanTimeoutMs} resubmit={ResubmitRate}\n  "
         + $"delay={MaxDelayMs} local={MaxLocalDelayMs} loss={LossRate} duplicates={DuplicateRate} late={ExtraDelayRate:f3}/{MaxExtraDelayMs} ms fifo={Fifo} "
         + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
-        + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} healthy={FaultFreeLatencyLimitMs} "
+        + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
         + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} recoveryBuffer={MaxRecoveryBufferBytes}";
 }

@@ -66,6 +66,8 @@ internal sealed class SimReplica
         _replica.DiskSpace = _node.DiskSpace;
         if (message is ReplicaRequest request)
             _replica.OnRequest(request);
+        else if (message is RangePageRequest local && local.From == _node.Slot)
+            _replica.OnRangePageRequest(local);
         else if (!_replica.TryHandle(message))
             return false;
         Flush();

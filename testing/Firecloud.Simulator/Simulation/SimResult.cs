@@ -18,6 +18,9 @@ internal enum FailureKind
     /// <summary>A watcher missed a change or received changes out of order.</summary>
     WatchViolation,
 
+    /// <summary>A page of a range read was malformed, for example because it repeated a key or was out of order.</summary>
+    RangeViolation,
+
     /// <summary>Operations did not complete, although a quorum was healthy.</summary>
     LivenessViolation,
 
@@ -51,7 +54,8 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
                 or FailureKind.AssertionFailed
                 or FailureKind.StateInvariantViolated
                 or FailureKind.ExpiredValueReturned
-                or FailureKind.WatchViolation;
+                or FailureKind.WatchViolation
+                or FailureKind.RangeViolation;
 
     /// <summary>
     /// Gets a value indicating whether the injected bug caused a failure visible in production: a wrong client result or
@@ -64,7 +68,9 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
     {
         if (assertionFailure is not null)
             return new SimResult(simulation, FailureKind.AssertionFailed, assertionFailure);
-        var result = Evaluate(simulation, simulation.Workload.Operations);
+        var result = Evaluate(simulation, [.. simulation.Workload.Operations, .. simulation.Ranges?.Reads ?? []]);
+        if (simulation.Ranges?.Violation is { } rangeError)
+            return result with { Failure = FailureKind.RangeViolation, Reason = rangeError };
         if (result.IsOk && simulation.Watcher?.Violation is { } watchError)
             return result with { Failure = FailureKind.WatchViolation, Reason = watchError };
         if (!result.IsOk || !healed)
@@ -162,6 +168,8 @@ internal sealed partial class Simulation
             return $"{call.ClientOperation} did not complete within {LivenessTimeoutMs} ms after the cluster healed.";
         if (!_workload.IsFinished)
             return "The simulation ended before all operations were submitted.";
+        if (Ranges?.Unfinished is { } scan)
+            return $"The {scan} did not complete within {LivenessTimeoutMs} ms after the cluster healed.";
         if (Watcher is { IsDone: false })
             return "The watcher never caught up with the final values of the keys.";
         if (

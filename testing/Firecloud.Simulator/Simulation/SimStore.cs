@@ -21,10 +21,13 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
         public bool RemovesKey { get; init; }
 
+        public bool OmitsIndexRow { get; init; }
+
         public ConfigurationRecord? Configuration { get; init; }
     }
 
     private readonly List<Entry> _journal = [];
+    private readonly HashSet<Key> _unindexed = []; // The keys whose index rows a mutant has omitted.
     private MemoryRecordStore _store = CreateInMemory(shards, members, rules);
     private int _syncedCount;
 
@@ -61,10 +64,10 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     public RecordMetadata GetMetadata(int shard, Key key) => _store.GetMetadata(shard, key);
 
     public void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after) =>
-        Write(new Entry(shard, key, before, after));
+        Write(new Entry(shard, key, before, after) { OmitsIndexRow = OmitsIndexRow(after) });
 
     public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount) =>
-        _store.GetRange(interval, isReverse, maxCount);
+        _store.GetRange(interval, isReverse, int.MaxValue).Where(row => !_unindexed.Contains(row.Key)).Take(maxCount);
 
     public Ballot GetPromised(int shard) => _store.GetPromised(shard);
 
@@ -135,10 +138,14 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
             return false;
         _journal.RemoveRange(_syncedCount, _journal.Count - _syncedCount);
         _store = CreateInMemory(shards, members, rules);
+        _unindexed.Clear();
         foreach (var entry in _journal)
             Apply(entry);
         return true;
     }
+
+    private bool OmitsIndexRow(in StoredRecord stored) =>
+        rules.Ranges is MutantRules.CopyWithoutIndexRow && (stored.IsUnaccepted || Identity.IsRecovering);
 
     private void Write(in Entry entry)
     {
@@ -159,6 +166,16 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
         else if (entry.Key.Length == 0)
             _store.SetPromised(entry.Shard, entry.Promised);
         else
-            _store.Replace(entry.Shard, entry.Key, entry.Before, entry.After);
+            ApplyReplace(entry);
+    }
+
+    // A store writes an index row only when it inserts a key, so an omitted row stays missing until the record is removed.
+    private void ApplyReplace(in Entry entry)
+    {
+        if (entry.Before.Version.IsNone && entry.OmitsIndexRow)
+            _unindexed.Add(entry.Key);
+        else if (entry.Before.Version.IsNone)
+            _unindexed.Remove(entry.Key);
+        _store.Replace(entry.Shard, entry.Key, entry.Before, entry.After);
     }
 }

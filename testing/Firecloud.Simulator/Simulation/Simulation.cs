@@ -13,6 +13,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;
+using Firecloud.Storage;
 
 namespace Firecloud.Simulator.Simulation;
 
@@ -86,6 +87,7 @@ internal sealed partial class Simulation
         _workload = new Workload(this);
         _faults = new FaultInjector(this);
         Watcher = Options.HasWatcher ? new SimWatcher(this) : null;
+        Ranges = Options.RangeReadRate > 0 ? new RangeWorkload(this) : null;
         foreach (var node in Nodes)
             node.Start();
         foreach (var endpoint in Endpoints)
@@ -126,6 +128,9 @@ internal sealed partial class Simulation
 
     /// <summary>Gets the simulated watcher, or null if the run has none.</summary>
     public SimWatcher? Watcher { get; }
+
+    /// <summary>Gets the range reads of the run, or null if the run has none.</summary>
+    public RangeWorkload? Ranges { get; }
 
     /// <summary>
     /// Gets a value indicating whether the fault phase has ended, after which the healthy quorum must complete all operations.
@@ -273,7 +278,7 @@ internal sealed partial class Simulation
             return false;
         return NowMs > _healedAtMs + LivenessTimeoutMs
             || !_faults.CanMakeProgress
-            || (_workload.IsFinished && Watcher is not { IsDone: false });
+            || (_workload.IsFinished && Watcher is not { IsDone: false } && Ranges?.Unfinished is null);
     }
 
     private bool Step()
@@ -296,6 +301,8 @@ internal sealed partial class Simulation
         AddToTraceHash((ulong)NowMs << 16 | (ulong)simEvent.Kind << 8 | (uint)(simEvent.From << 4) | (uint)simEvent.To);
         Log?.Add($"{NowMs, 7} {Describe(simEvent)}");
         Dispatch(simEvent, endpoint);
+        if (Ranges is not null && endpoint is SimNode { Store: { } store })
+            Invariants?.CheckIndex(endpoint.Id, store, store is SimStore disk ? disk.Count : ((MemoryRecordStore)store).Count);
         if (FirstViolationMs < 0 && Invariants?.FirstViolated is { } violation)
         {
             FirstViolationMs = NowMs;
@@ -323,6 +330,7 @@ internal sealed partial class Simulation
                 break;
             case EventKind.Call:
                 _workload.CallNext();
+                Ranges?.MaybeStartScan();
                 break;
             case EventKind.Resubmit:
                 _workload.Resubmit((ClientOperation)simEvent.Payload!);
@@ -336,7 +344,7 @@ internal sealed partial class Simulation
             case EventKind.Watch:
                 Watcher!.Step();
                 break;
-            case EventKind.RetryWatchRead:
+            case EventKind.RetryWatchRead or EventKind.RangeStep:
                 ((Action)simEvent.Payload!)();
                 break;
             case EventKind.Fault:
@@ -355,6 +363,7 @@ internal sealed partial class Simulation
             case EventKind.Heal:
                 _healedAtMs = NowMs;
                 _faults.Heal();
+                Ranges?.StartFinalScan();
                 break;
         }
     }

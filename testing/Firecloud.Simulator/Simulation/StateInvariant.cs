@@ -43,4 +43,7 @@ internal enum StateInvariant
 
     /// <summary>No owner expires a lease before the lease's duration has elapsed since the client requested it.</summary>
     LeasesLastTheirDuration,
+
+    /// <summary>The key index of every store lists exactly the keys of the store's records, in ascending order.</summary>
+    IndexListsAllRecords,
 }

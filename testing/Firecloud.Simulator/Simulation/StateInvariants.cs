@@ -10,6 +10,7 @@
 // non-linearizable history.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Simulator.Simulation;
 
@@ -50,6 +51,12 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// effect.
     /// </summary>
     public bool HasWritten(RequestId request) => _written.Contains(request);
+
+    /// <summary>Returns the value that an owner wrote to a key at the given version, or null if there is no such value.</summary>
+    public byte[]? FindWrittenValue(Key key, RecordVersion version) =>
+        Shard(key.Shard(_shards.Length)).Written.TryGetValue(version, out var written) && written.Key.Key == key
+            ? written.Record.Value
+            : null;
 
     /// <summary>Gets the details of the first violation, or null if all invariants hold.</summary>
     public string? ViolationDetails { get; private set; }
@@ -124,6 +131,25 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
                     );
             }
         }
+    }
+
+    /// <summary>Checks that the key index of a node's store lists exactly the store's records.</summary>
+    public void CheckIndex(int node, IRecordStore store, long recordCount)
+    {
+        // Distinct rows that each have a record cover all records if the counts are equal.
+        var (rows, previous, isValid) = (0, default(Key), true);
+        foreach (var (key, stored) in store.GetRange(KeyInterval.All, isReverse: false, int.MaxValue))
+        {
+            isValid &= stored.Record.Exists && (rows++ == 0 || previous.Span.SequenceCompareTo(key.Span) < 0);
+            previous = key;
+        }
+        if (isValid && rows == recordCount)
+            return;
+        var keys = store.GetRange(KeyInterval.All, isReverse: false, int.MaxValue).Select(row => row.Key);
+        ReportViolation(
+            StateInvariant.IndexListsAllRecords,
+            $"node {node} stores {recordCount} records, but its index lists the keys [{string.Join(", ", keys)}]"
+        );
     }
 
     private void OnRequest(ReplicaRequest request)

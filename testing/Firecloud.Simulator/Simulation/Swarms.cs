@@ -1,6 +1,6 @@
 // Defines swarms, which are families of run configurations that each stress one mechanism. If every fault is enabled, no single
-// combination occurs often enough to expose bugs (swarm testing, Groce et al. 2012). Half of all seeds use the broad swarm, and
-// the others rotate through all swarms.
+// combination occurs often enough to expose bugs (swarm testing, Groce et al. 2012). Half of all seeds rotate through all swarms.
+// Of the others, one in four adds range reads to a random swarm, and the rest use the broad swarm.
 //
 // A swarm overrides some of the randomly generated options and keeps the rest. Each mutant specifies the swarm that is most
 // likely to detect it.
@@ -380,7 +380,7 @@ internal static class Swarms
     private const Faults ReconfigurationFaults =
         Faults.CutLinks | Faults.Partition | Faults.Crash | Faults.LoseState | Faults.UndetectedLinkFailure | Faults.Pause;
 
-    public static IReadOnlyList<Swarm> All { get; } =
+    public static IReadOnlyList<Swarm> WithoutRangeReads { get; } =
     [
         Broad,
         StaleOwners,
@@ -410,8 +410,14 @@ internal static class Swarms
         Leasing,
     ];
 
+    public static IReadOnlyList<Swarm> All { get; } =
+    [.. WithoutRangeReads, RangeSwarms.AllFaults, RangeSwarms.DivergentPages, RangeSwarms.Expiring];
+
     /// <summary>Returns the family of simulation settings that a seed uses by default.</summary>
-    public static Swarm ForSeed(ulong seed) => seed % 2 == 0 ? Broad : All[(int)(seed / 2 % (ulong)All.Count)];
+    public static Swarm ForSeed(ulong seed) =>
+        seed % 2 == 1 ? All[(int)(seed / 2 % (ulong)All.Count)]
+        : seed % 8 == 2 ? RangeSwarms.AllFaults
+        : Broad;
 
     public static Swarm GetByName(string name) =>
         All.FirstOrDefault(s => s.Name == name)

@@ -281,8 +281,8 @@ internal sealed class Workload(Simulation simulation)
         return simulation.Nodes[node].IsUp ? node : null;
     }
 
-    // Returns a strictly increasing history timestamp whose high bits are the virtual time.
-    private long NextTimestamp() => _time = Math.Max(_time + 1, simulation.NowMs << SimHistory.SequenceBits);
+    /// <summary>Returns a strictly increasing history timestamp whose high bits are the virtual time.</summary>
+    public long NextTimestamp() => _time = Math.Max(_time + 1, simulation.NowMs << SimHistory.SequenceBits);
 
     private Operation ChooseOperation(int endpoint)
     {

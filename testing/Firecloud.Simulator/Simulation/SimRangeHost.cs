@@ -1,0 +1,90 @@
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
+
+namespace Firecloud.Simulator.Simulation;
+
+/// <summary>Hosts the <see cref="RangeReader"/> of one simulated node, as RangeActor does in production.</summary>
+internal sealed class SimRangeHost(Simulation simulation, SimNode node)
+{
+    private const int MaxKeyBytes = 16;
+
+    private readonly RangeReader _reader = new(
+        node.Configuration,
+        node.Slot,
+        MaxKeyBytes,
+        simulation.Options.Gateway.QuorumGraceMs,
+        simulation.Random,
+        simulation.Rules
+    );
+
+    public bool IsBusy => !_reader.IsIdle;
+
+    /// <summary>
+    /// Starts a read. The request and the response pass through the codec but are not delayed, because a short call leaves the
+    /// linearizability checker fewer ways to explain a wrong result.
+    /// </summary>
+    public void OnRequest(RangeRequest request, SimRangeScan scan)
+    {
+        request = (RangeRequest)simulation.Network.PassThroughCodec(request);
+        _reader.OnRequest(request, RangeScope.Unrestricted, new ReplyTarget(scan), scan, node.ClockMs);
+        Flush();
+    }
+
+    /// <summary>Handles a message from any epoch, because the reader itself must reject the pages of other epochs.</summary>
+    /// <returns>False if the message is not addressed to the range reader.</returns>
+    public bool TryHandle(object message)
+    {
+        if (message is RangePage page)
+            _reader.OnPage(page, node.ClockMs, node.WallMs);
+        else if (message is GetCompleted completed)
+            _reader.OnGetCompleted(completed.Get, completed.Result, node.ClockMs);
+        else
+            return false;
+        Flush();
+        return true;
+    }
+
+    public void OnViewChanged()
+    {
+        _reader.SetView(node.View & node.Configuration.Votes.AllMembers, node.Suspected, node.ClockMs);
+        Flush();
+    }
+
+    public void OnConfigurationInstalled()
+    {
+        _reader.SetConfiguration(node.Configuration, node.ClockMs);
+        Flush();
+    }
+
+    public void OnTick()
+    {
+        _reader.OnTick(node.ClockMs);
+        Flush();
+    }
+
+    private void Flush()
+    {
+        foreach (var (member, request) in _reader.PageRequests)
+            node.SendTo(member, request, node.Configuration.Epoch);
+        _reader.PageRequests.Clear();
+        foreach (var get in _reader.Gets)
+            node.Submit(new PendingGet(this, get) { IsInternal = true });
+        _reader.Gets.Clear();
+        foreach (var (replyTo, response) in _reader.Responses)
+            replyTo.GetAddress<SimRangeScan>().OnResponse(this, (RangeResponse)simulation.Network.PassThroughCodec(response));
+        _reader.Responses.Clear();
+        node.EnsureTickingIfBusy();
+    }
+
+    private void SendToSelf(GetCompleted completed) =>
+        simulation.Network.Send(node.Id, node.Id, completed, node.Configuration.Epoch);
+
+    private sealed class PendingGet(SimRangeHost host, RangeGet get) : PendingRequest(get.Key, RangeGet.Operation, get.TimeoutMs)
+    {
+        public override void Complete(in OperationResult result) => host.SendToSelf(new GetCompleted(get, result));
+    }
+
+    private sealed record GetCompleted(RangeGet Get, OperationResult Result);
+}
