@@ -4,9 +4,11 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Client;
 
 /// <summary>
-/// The stored value of a key. Two entries are equal if they have the same bytes, version and expiration time.
+/// The stored value of a key. Two entries are equal if they have the same type, bytes, version and expiration time.
 /// </summary>
-/// <param name="Value">The bytes of the value.</param>
+/// <param name="Value">
+/// The bytes of a string. For a hash, the bytes are an internal encoding; use <see cref="GetFields"/> instead.
+/// </param>
 /// <param name="Version">
 /// The version of the value. The version increases with every write to the key, even if the key is deleted and recreated.
 /// </param>
@@ -18,40 +20,54 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     /// </summary>
     public DateTimeOffset? ExpiresAt { get; init; }
 
-    /// <summary>Gets the value decoded as UTF-8 text.</summary>
-    public string Text => Encoding.UTF8.GetString(Value.Span);
+    /// <summary>Gets the data type of the value.</summary>
+    public EntryType Type { get; init; }
 
-    /// <summary>
-    /// Gets a value indicating whether the key holds a hash. <see cref="Value"/> is then an internal encoding of the fields; use
-    /// <see cref="IFirecloudClient.HashGetAllAsync"/> to read them.
-    /// </summary>
-    public bool IsHash => HashValue.IsHash(Value.Span);
+    /// <summary>Gets a string decoded as UTF-8 text, or the fields of a hash as a JSON object.</summary>
+    public string Text => Encoding.UTF8.GetString(DisplayBytes.Span);
 
-    /// <summary>Returns true if both entries have the same bytes, version and expiration time.</summary>
+    internal ValueKind ValueKind => (ValueKind)Type;
+
+    internal ReadOnlyMemory<byte> DisplayBytes => ValueFormat.ToDisplayBytes(Value, ValueKind);
+
+    /// <summary>Returns the fields of a hash. Each call decodes the fields into a new dictionary.</summary>
+    /// <exception cref="InvalidOperationException"><see cref="Type"/> is not <see cref="EntryType.Hash"/>.</exception>
+    public IReadOnlyDictionary<StoreKey, StoreValue> GetFields() =>
+        Type == EntryType.Hash
+            ? Hashes.GetAllFields(this)
+            : throw new InvalidOperationException($"The entry has the type {Type}, so it has no fields. Use Value or Text.");
+
+    /// <summary>Returns true if both entries have the same type, bytes, version and expiration time.</summary>
     /// <param name="other">The entry to compare with.</param>
     public bool Equals(Entry? other) =>
         other is not null
         && Version == other.Version
+        && Type == other.Type
         && ExpiresAt == other.ExpiresAt
         && Value.Span.SequenceEqual(other.Value.Span);
 
     /// <inheritdoc/>
     public override int GetHashCode() => HashCode.Combine(Version, Value.Length);
 
-    /// <summary>Returns the value decoded as UTF-8 text.</summary>
+    /// <summary>Returns <see cref="Text"/>.</summary>
     public override string ToString() => Text;
 }
 
 /// <summary>The result of a put or delete that returns the previous value of the key.</summary>
 /// <param name="PreviousValue">
-/// The value before the write, or null if the key did not exist or the previous value is unknown.
+/// The value before the write, or null if the key did not exist or the previous value is unknown. A hash is returned
+/// as a JSON object of its fields, as in <see cref="Entry.Text"/>.
 /// </param>
 /// <param name="IsPreviousValueKnown">
 /// True if the previous value is known. The value can be unknown after an internal retry, if the first attempt applied the write
 /// and the cluster has since discarded the previous value.
 /// </param>
 /// <param name="Version">The version of the new value, or <see cref="EntryVersion.None"/> after a delete.</param>
-public sealed record ReplaceResult(StoreValue? PreviousValue, bool IsPreviousValueKnown, EntryVersion Version);
+public sealed record ReplaceResult(StoreValue? PreviousValue, bool IsPreviousValueKnown, EntryVersion Version)
+{
+    /// <summary>Gets the data type of the previous value, which is a string if <see cref="PreviousValue"/> is null.</summary>
+    public EntryType PreviousType { get; init; }
+}
 
 /// <summary>The result of a compare-and-set or compare-and-delete operation.</summary>
 /// <param name="Swapped">True if the comparison succeeded and the write was applied.</param>

@@ -217,12 +217,13 @@ public static class FirecloudJson
     ) => client.UpdateJsonAsync(key, update, GetTypeInfo<T>(options), expiry, cancellationToken);
 
     private static JsonEntry<T>? Deserialize<T>(Entry? entry, JsonTypeInfo<T> type) =>
-        entry is null
-            ? null
-            : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, type)!, entry.Version)
-            {
-                ExpiresAt = entry.ExpiresAt,
-            };
+        entry is null ? null
+        : entry.Type != EntryType.String
+            ? throw new FirecloudRefusedException(
+                RefusalReason.WrongType,
+                "The key holds a hash instead of a JSON string. Read it with HashGetAllAsync."
+            )
+        : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, type)!, entry.Version) { ExpiresAt = entry.ExpiresAt };
 
     [RequiresUnreferencedCode(UsesReflection), RequiresDynamicCode(UsesReflection)]
     private static JsonTypeInfo<T> GetTypeInfo<T>(JsonSerializerOptions? options)

@@ -181,6 +181,7 @@ internal static class FirecloudWatches
             new OperationResult(ResultKind.Done)
             {
                 Value = state.Value,
+                ValueKind = state.ValueKind,
                 Version = state.Version,
                 ExpiresAt = state.ExpiresAt,
             }

@@ -38,6 +38,6 @@ internal static class Hashes
 
     private static HashFields ReadFields(Entry? entry) =>
         entry is null ? new HashFields([])
-        : entry.IsHash ? new HashFields(entry.Value.Span)
+        : entry.Type == EntryType.Hash ? new HashFields(entry.Value.Span)
         : throw new FirecloudRefusedException(RefusalReason.WrongType, "The key's value is not a hash. Read it with GetAsync.");
 }

@@ -35,6 +35,7 @@ internal static class ResultConverter
             ? null
             : new Entry(result.Value, ToVersion(result))
             {
+                Type = (EntryType)result.ValueKind,
                 ExpiresAt = result.ExpiresAt is 0 or > MaxUnixTimeMs
                     ? null
                     : DateTimeOffset.FromUnixTimeMilliseconds(result.ExpiresAt),
@@ -42,10 +43,15 @@ internal static class ResultConverter
 
     public static ReplaceResult ToReplaceResult(OperationResult result) =>
         new(
-            result.Value is null ? default(StoreValue?) : new StoreValue([.. result.Value]),
+            result.Value is null
+                ? default(StoreValue?)
+                : new StoreValue(ValueFormat.ToDisplayBytes(result.Value, result.ValueKind).ToArray()),
             result.ValueKnown,
             ToVersion(result)
-        );
+        )
+        {
+            PreviousType = (EntryType)result.ValueKind,
+        };
 
     public static CompareAndSetResult ToCompareAndSetResult(OperationResult result) =>
         IsApplied(result)

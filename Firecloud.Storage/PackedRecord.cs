@@ -1,7 +1,7 @@
 // This encoding is never persisted or sent over the network, so it may change in any release.
 //
-// Most records come from an unconditional Put, for which only the version, the request ID and the value are encoded. All
-// other records use the on-disk encoding of RecordCodec.
+// Most records come from an unconditional Put of a string, for which only the version, the request ID and the value are encoded.
+// All other records use the on-disk encoding of RecordCodec. Only that encoding sets RecordCodec.ExistsFlag.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 
@@ -10,10 +10,6 @@ namespace Firecloud.Storage;
 /// <summary>Encodes and decodes a <see cref="StoredRecord"/> in the compact in-memory format.</summary>
 internal static class PackedRecord
 {
-    // The flag that indicates the shorter encoding for records written by an unconditional put. The general encoding
-    // (RecordCodec) never sets this bit.
-    private const byte BlindPutFlag = 0x80;
-
     /// <param name="writer">The writer that receives the encoded record.</param>
     /// <param name="stored">The record to encode, which must exist and include its value.</param>
     public static void Write(ByteWriter writer, in StoredRecord stored)
@@ -24,7 +20,7 @@ internal static class PackedRecord
             RecordCodec.Write(writer, stored);
             return;
         }
-        writer.WriteByte((byte)(BlindPutFlag | (stored.IsUnaccepted ? RecordCodec.UnacceptedFlag : 0)));
+        writer.WriteByte(stored.IsUnaccepted ? RecordCodec.UnacceptedFlag : (byte)0);
         writer.WriteVersion(record.Version);
         writer.WriteRequestId(request);
         writer.WriteBytes(record.Value);
@@ -33,7 +29,7 @@ internal static class PackedRecord
     /// <summary>Decodes a record that <see cref="Write"/> encoded.</summary>
     public static StoredRecord Read(ref ByteReader reader)
     {
-        if (reader.NextByte < BlindPutFlag)
+        if (!IsBlindPut(reader.NextByte))
             return RecordCodec.Read(ref reader);
         var isUnaccepted = IsUnaccepted(reader.ReadByte());
         return new StoredRecord(
@@ -52,16 +48,19 @@ internal static class PackedRecord
     /// <summary>Decodes only the metadata of a record. Every write reads the metadata of the record that it replaces.</summary>
     public static RecordMetadata ReadMetadata(ref ByteReader reader, Key key)
     {
-        if (reader.NextByte < BlindPutFlag)
+        if (!IsBlindPut(reader.NextByte))
             return RecordCodec.ReadMetadata(ref reader, key);
         var (isUnaccepted, version, _) = (IsUnaccepted(reader.ReadByte()), reader.ReadVersion(), reader.ReadRequestId());
         var value = reader.ReadSpan();
-        return new RecordMetadata(version, MerkleTree.ComputeDigest(key, version, value, isTombstone: false, expiresAt: 0))
+        var digest = MerkleTree.ComputeDigest(key, version, value, ValueKind.String, isTombstone: false, expiresAt: 0);
+        return new RecordMetadata(version, digest)
         {
             IsUnaccepted = isUnaccepted,
             ValueBytes = value.Length,
         };
     }
+
+    private static bool IsBlindPut(int flags) => (flags & RecordCodec.ExistsFlag) == 0;
 
     private static bool IsUnaccepted(byte flags) => (flags & RecordCodec.UnacceptedFlag) != 0;
 }

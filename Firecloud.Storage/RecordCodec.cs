@@ -1,7 +1,8 @@
 // The on-disk record layout is specified in docs/internals/storage-format.md and verified by GoldenRowsTests.
 //
 // The wire encoding in ReplicaCodec is similar but deliberately separate, because messages may change with a new protocol
-// version, whereas stored bytes change only with a new storage format. Only the encoding of the deduplication list is shared.
+// version, whereas stored bytes change only with a new storage format. Only the extension byte and the deduplication list
+// are shared.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 
@@ -16,6 +17,9 @@ internal static class RecordCodec
     /// </summary>
     public const byte UnacceptedFlag = (byte)RecordFlags.Unaccepted;
 
+    /// <summary>The flag bit that is set in every encoded record.</summary>
+    public const byte ExistsFlag = (byte)RecordFlags.Exists;
+
     [Flags]
     private enum RecordFlags : byte
     {
@@ -27,7 +31,7 @@ internal static class RecordCodec
         Previous = 16,
         Exists = 32,
         Unaccepted = 64,
-        All = 127,
+        Extended = 128,
     }
 
     /// <param name="writer">The writer that receives the encoded record.</param>
@@ -38,6 +42,7 @@ internal static class RecordCodec
         Invariant.That(record.Exists && !stored.IsValueOmitted);
         writer.WriteByte((byte)GetFlags(stored));
         writer.WriteVersion(record.Version);
+        RecordExtension.From(record).WriteIfNeeded(writer);
         if (record.Modified != record.Version)
             writer.WriteVersion(record.Modified);
         if (record.Value is not null)
@@ -52,12 +57,13 @@ internal static class RecordCodec
     /// <exception cref="MalformedBytesException">The bytes are not a valid record.</exception>
     public static StoredRecord Read(ref ByteReader reader)
     {
-        var flags = (RecordFlags)reader.ReadFlags((byte)RecordFlags.All);
+        var flags = (RecordFlags)reader.ReadByte();
         if (!Has(RecordFlags.Exists))
             throw new MalformedBytesException("The stored record does not have its Exists flag set.");
         var version = reader.ReadVersion();
         if (version.IsNone)
             throw new MalformedBytesException("The stored record has no version.");
+        var extension = Has(RecordFlags.Extended) ? RecordExtension.Read(ref reader) : default;
         var leaseMs = 0L;
         var record = new Record
         {
@@ -68,6 +74,8 @@ internal static class RecordCodec
             LeaseMs = leaseMs,
             KeepsPrevious = Has(RecordFlags.KeepsPrevious),
             Previous = Has(RecordFlags.Previous) ? reader.ReadBytes() : null,
+            ValueKind = extension.ValueKind,
+            PreviousKind = extension.PreviousKind,
             PackedDedupList = PackedDedupList.Read(ref reader),
         };
         return new StoredRecord(record, Has(RecordFlags.Unaccepted));
@@ -80,13 +88,14 @@ internal static class RecordCodec
     {
         var flags = (RecordFlags)reader.ReadByte();
         var version = reader.ReadVersion();
+        var kind = (flags & RecordFlags.Extended) != 0 ? RecordExtension.Read(ref reader).ValueKind : ValueKind.String;
         if ((flags & RecordFlags.ModifiedDiffers) != 0)
             reader.ReadVersion();
         var isTombstone = (flags & RecordFlags.Value) == 0;
         var value = isTombstone ? default : reader.ReadSpan();
         var expiresAt = (flags & RecordFlags.Expires) != 0 ? reader.ReadExpiry(out _) : 0;
         var previous = (flags & RecordFlags.Previous) != 0 ? reader.ReadSpan() : default;
-        return new RecordMetadata(version, MerkleTree.ComputeDigest(key, version, value, isTombstone, expiresAt))
+        return new RecordMetadata(version, MerkleTree.ComputeDigest(key, version, value, kind, isTombstone, expiresAt))
         {
             IsUnaccepted = (flags & RecordFlags.Unaccepted) != 0,
             IsTombstone = isTombstone,
@@ -99,6 +108,7 @@ internal static class RecordCodec
     {
         var record = stored.Record;
         return RecordFlags.Exists
+            | FlagIf(RecordExtension.From(record).IsNeeded, RecordFlags.Extended)
             | FlagIf(stored.IsUnaccepted, RecordFlags.Unaccepted)
             | FlagIf(record.Value is not null, RecordFlags.Value)
             | FlagIf(record.Modified != record.Version, RecordFlags.ModifiedDiffers)

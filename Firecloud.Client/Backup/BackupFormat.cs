@@ -16,7 +16,10 @@ internal enum BlockKind : byte
 internal static class BackupFormat
 {
     /// <summary>The format version that this program writes, which is also the newest version that it can read.</summary>
-    public const uint Format = 2;
+    public const uint Format = 3;
+
+    /// <summary>The first format that stores the type of each value. See <see cref="LegacyHash"/> for older formats.</summary>
+    public const uint FirstTypedFormat = 3;
 
     /// <summary>The oldest readable format. Format 1 has no leases and is otherwise identical to format 2.</summary>
     public const uint MinFormat = 1;
@@ -95,24 +98,29 @@ internal static class BackupFormat
 
     public static void Write(ByteWriter writer, BackupRecord record)
     {
+        writer.WriteByte((byte)record.ValueKind);
         writer.WriteBytes(record.Key);
         writer.WriteBytes(record.Value);
         writer.WriteVersion(record.Version);
         writer.WriteExpiry(record.ExpiresAt, record.LeaseMs);
     }
 
-    public static BackupRecord ReadRecord(ref ByteReader reader)
+    public static BackupRecord ReadRecord(ref ByteReader reader, uint format)
     {
+        var kind = format >= FirstTypedFormat ? ValueKindBits.FromNumber(reader.ReadByte()) : ValueKind.String;
         var record = new BackupRecord(
             reader.ReadKey().Bytes,
             reader.ReadBytes(),
             reader.ReadVersion(),
             reader.ReadExpiry(out var leaseMs)
         );
+        if (kind == ValueKind.Hash && !HashValue.IsWellFormed(record.Value))
+            throw new MalformedBytesException("A record has the type hash, but its value is not a valid hash.");
         return leaseMs <= Operation.MaxLeaseMs
             ? record with
             {
                 LeaseMs = leaseMs,
+                ValueKind = kind,
             }
             : throw new MalformedBytesException(
                 $"The lease duration of {leaseMs} ms exceeds the maximum of {Operation.MaxLeaseMs} ms."

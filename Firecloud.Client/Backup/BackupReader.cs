@@ -8,6 +8,7 @@ internal sealed class BackupReader : IDisposable
 {
     private readonly string _file;
     private readonly FileStream _stream;
+    private readonly uint _format;
     private long _blockCount;
 
     /// <summary>Opens a backup file and reads its header.</summary>
@@ -33,7 +34,7 @@ internal sealed class BackupReader : IDisposable
                     $"{file} is not a regular file. A backup is read twice, so save it to a file before you restore it."
                 );
             }
-            ReadPreamble();
+            _format = ReadPreamble();
             var (kind, content) = ReadNextBlock();
             if (kind != BlockKind.Header)
                 throw CorruptionError("The first block is not a header block.");
@@ -77,7 +78,7 @@ internal sealed class BackupReader : IDisposable
             {
                 records++;
                 bytes += record.Key.Length + record.Value.Length;
-                yield return record;
+                yield return _format >= BackupFormat.FirstTypedFormat ? record : record.WithInferredType();
             }
         }
         if (Summary.Records != records || Summary.Bytes != bytes)
@@ -92,15 +93,15 @@ internal sealed class BackupReader : IDisposable
 
     public void Dispose() => _stream.Dispose();
 
-    private static List<BackupRecord> ReadAll(ref ByteReader reader)
+    private List<BackupRecord> ReadAll(ref ByteReader reader)
     {
         var records = new List<BackupRecord>();
         while (!reader.AtEnd)
-            records.Add(BackupFormat.ReadRecord(ref reader));
+            records.Add(BackupFormat.ReadRecord(ref reader, _format));
         return records;
     }
 
-    private void ReadPreamble()
+    private uint ReadPreamble()
     {
         var preamble = new byte[BackupFormat.PreambleLength];
         var read = _stream.ReadAtLeast(preamble, preamble.Length, throwOnEndOfStream: false);
@@ -112,7 +113,7 @@ internal sealed class BackupReader : IDisposable
         }
         var format = BinaryPrimitives.ReadUInt32LittleEndian(preamble.AsSpan(8));
         if (format is >= BackupFormat.MinFormat and <= BackupFormat.Format)
-            return;
+            return format;
         throw new BackupFileException(
             $"{_file} has format {format}, but this program reads formats {BackupFormat.MinFormat} to {BackupFormat.Format}. "
                 + "Use the program that wrote the file, or a newer one."

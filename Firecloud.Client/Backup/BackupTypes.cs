@@ -16,16 +16,27 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
     /// </summary>
     public long LeaseMs { get; init; }
 
+    /// <summary>Gets the data type of the value.</summary>
+    public ValueKind ValueKind { get; init; }
+
     /// <summary>Creates the record from the result of a scan.</summary>
     internal static BackupRecord From(in ScannedKey key) =>
-        new(key.Key.Bytes, key.Value ?? [], key.Version, key.ExpiresAt) { LeaseMs = key.LeaseMs };
+        new(key.Key.Bytes, key.Value ?? [], key.Version, key.ExpiresAt) { LeaseMs = key.LeaseMs, ValueKind = key.ValueKind };
 
     /// <summary>Creates the record from the result of a read that returned a value and its expiration.</summary>
     internal static BackupRecord From(Key key, in OperationResult result) =>
-        new(key.Bytes, result.Value!, result.Version, result.ExpiresAt) { LeaseMs = result.LeaseMs };
+        new(key.Bytes, result.Value!, result.Version, result.ExpiresAt)
+        {
+            LeaseMs = result.LeaseMs,
+            ValueKind = result.ValueKind,
+        };
+
+    /// <summary>Determines the type of a record that was saved without one, and removes the marker from a hash.</summary>
+    internal BackupRecord WithInferredType() =>
+        LegacyHash.Matches(Value) ? this with { Value = Value[LegacyHash.Marker.Length..], ValueKind = ValueKind.Hash } : this;
 
     /// <summary>Returns a Put operation that recreates the record.</summary>
-    internal Operation ToPut() => Operation.Put(Value).WithExpiryOf(ExpiresAt, LeaseMs);
+    internal Operation ToPut() => Operation.Put(Value).WithExpiryOf(ExpiresAt, LeaseMs) with { ValueKind = ValueKind };
 }
 
 /// <summary>Identifies the cluster from which a backup was taken.</summary>

@@ -19,7 +19,8 @@ public static class FirecloudLines
     /// Exports all keys in no particular order, one line per key: {"key":…,"value":…,"version":…}. Each line contains the value
     /// that a read would have returned at some point during the call. Keys and values that are not valid UTF-8 are written as
     /// "keyBase64" and "valueBase64". A value that expires also has "expiresAtMs", in milliseconds since the Unix epoch. A key
-    /// with a sliding expiration or a lease also has "leaseMs", which is the duration in milliseconds.
+    /// with a sliding expiration or a lease also has "leaseMs", which is the duration in milliseconds. A hash has
+    /// "type":"hash" and the object "fields" or "fieldsBase64" instead of a value.
     /// </summary>
     /// <param name="client">
     /// A client that is connected to the cluster. If the cluster uses secrets, the client must be configured with the members'
@@ -142,7 +143,7 @@ public static class FirecloudLines
         {
             json.WriteStartObject();
             WriteBytes(json, "key", record.Key);
-            WriteBytes(json, "value", record.Value);
+            ValueFormat.WriteJsonProperties(json, record.Value, record.ValueKind);
             json.WriteString("version", record.Version.ToString());
             if (record.ExpiresAt != 0)
                 json.WriteNumber(ExpiryName, record.ExpiresAt);
@@ -165,6 +166,7 @@ public static class FirecloudLines
             byte[]? key = null,
                 value = null;
             var (version, expiresAt, leaseMs) = (RecordVersion.None, 0L, 0L);
+            var (kind, declaredKind) = (ValueKind.String, default(ValueKind?));
             foreach (var property in json.RootElement.EnumerateObject())
             {
                 switch (property.Name)
@@ -174,6 +176,12 @@ public static class FirecloudLines
                         break;
                     case "value" or "valueBase64":
                         value = ReadBytesField(value, property, lineNumber);
+                        break;
+                    case "fields" or "fieldsBase64":
+                        (value, kind) = (ReadHash(value, property, lineNumber), ValueKind.Hash);
+                        break;
+                    case "type":
+                        declaredKind = ReadType(property.Value, lineNumber);
                         break;
                     case "version":
                         version = ReadVersion(property.Value, lineNumber);
@@ -188,11 +196,16 @@ public static class FirecloudLines
                         throw new ImportLineException(
                             lineNumber,
                             $"The field \"{property.Name}\" is not known. The valid fields are key, keyBase64, value, valueBase64, version, "
-                                + $"{ExpiryName} and {LeaseName}."
+                                + $"type, fields, fieldsBase64, {ExpiryName} and {LeaseName}."
                         );
                 }
             }
-            return new BackupRecord(
+            if (declaredKind is not null && declaredKind != kind)
+                throw new ImportLineException(
+                    lineNumber,
+                    "The type does not match the other fields. A hash requires \"fields\", and a string requires \"value\"."
+                );
+            var record = new BackupRecord(
                 key ?? throw new ImportLineException(lineNumber, "The line has no key. Add a \"key\" or \"keyBase64\" field."),
                 value
                     ?? throw new ImportLineException(
@@ -204,7 +217,9 @@ public static class FirecloudLines
             )
             {
                 LeaseMs = leaseMs,
+                ValueKind = kind,
             };
+            return declaredKind is null && kind == ValueKind.String ? record.WithInferredType() : record;
         }
         catch (JsonException e)
         {
@@ -231,6 +246,37 @@ public static class FirecloudLines
                 throw new ImportLineException(lines.LineNumber, error);
             yield return record;
         }
+    }
+
+    private static ValueKind ReadType(JsonElement value, long lineNumber) =>
+        JsonMarshal.GetRawUtf8Value(value) is var text && text.SequenceEqual("\"string\""u8) ? ValueKind.String
+        : text.SequenceEqual("\"hash\""u8) ? ValueKind.Hash
+        : throw new ImportLineException(lineNumber, "\"type\" is not a known type. Specify \"string\" or \"hash\".");
+
+    private static byte[] ReadHash(byte[]? existing, JsonProperty property, long lineNumber)
+    {
+        if (existing is not null)
+            throw new ImportLineException(lineNumber, $"The line has more than one value. Remove \"{property.Name}\".");
+        var isBase64 = property.NameEquals("fieldsBase64");
+        try
+        {
+            var fields = property.Value.EnumerateObject().Select(f => (Decode(f.Name), Decode(f.Value.GetString()))).ToList();
+            return fields.Count > 0
+                ? HashValue.Encode(fields)
+                : throw new ImportLineException(lineNumber, $"\"{property.Name}\" is empty. A hash requires at least one field.");
+        }
+        catch (Exception e) when (e is InvalidOperationException or FormatException)
+        {
+            throw new ImportLineException(
+                lineNumber,
+                $"\"{property.Name}\" is not an object whose names and values are valid {(isBase64 ? "Base64" : "text")} strings."
+            );
+        }
+
+        byte[] Decode(string? text) =>
+            text is null ? throw new FormatException()
+            : isBase64 ? Convert.FromBase64String(text)
+            : Encoding.UTF8.GetBytes(text);
     }
 
     private static long ReadExpiry(JsonElement value, long lineNumber) =>

@@ -12,7 +12,7 @@ namespace Firecloud.Host.Commands;
 
 /// <summary>
 /// Prints results as text or JSON and returns the exit code. Keys and values are escaped when they are printed alongside other
-/// text. In JSON, data that is not valid UTF-8 is printed as Base64.
+/// text. In JSON, data that is not valid UTF-8 is printed as Base64. A hash is printed as a JSON object of its fields.
 /// </summary>
 /// <remarks>
 /// A failure to write a result throws an <see cref="IOException"/>. A failure to write an error message is ignored, because the
@@ -38,15 +38,13 @@ internal static class Printer
         if (entry is null)
             return bytesOnly ? ExitCodes.NegativeResult : PrintResult(json, ExitCodes.NegativeResult, Absent, ("found", false));
         if (bytesOnly)
-            StandardOutput.Write(entry.Value.Span);
+            StandardOutput.Write(entry.DisplayBytes.Span);
         else
             PrintResult(
                 json,
                 ExitCodes.Success,
-                json || Console.IsOutputRedirected ? entry.Value : EscapeValue(entry.Value, Absent),
-                ("found", true),
-                CreateJsonField("value", entry.Value),
-                ("version", $"{entry.Version}")
+                json || Console.IsOutputRedirected ? entry.DisplayBytes : EscapeValue(entry.DisplayBytes, Absent),
+                [("found", true), .. CreateValueFields(entry), ("version", $"{entry.Version}")]
             );
         return ExitCodes.Success;
     }
@@ -81,10 +79,8 @@ internal static class Printer
             : PrintResult(
                 json,
                 ExitCodes.NegativeResult,
-                (byte[])[.. "not swapped; current value: "u8, .. EscapeValue(swap.Current?.Value, NoValue)],
-                ("swapped", false),
-                CreateJsonField("value", swap.Current?.Value),
-                ("version", swap.Current?.Version.ToString())
+                (byte[])[.. "not swapped; current value: "u8, .. EscapeValue(swap.Current?.DisplayBytes, NoValue)],
+                [("swapped", false), .. CreateValueFields(swap.Current), ("version", swap.Current?.Version.ToString())]
             );
 
     public static int PrintNumber(long number, bool json) =>
@@ -107,7 +103,7 @@ internal static class Printer
             [
                 eventName,
                 key is null ? null : Escaping.Field(key),
-                entry is null ? null : Escaping.Field(entry.Value.Span),
+                entry is null ? null : Escaping.Field(entry.DisplayBytes.Span),
             ];
             WriteLine(string.Join('\t', fields.OfType<string>()));
             return;
@@ -119,7 +115,8 @@ internal static class Printer
             Add(CreateJsonField("key", new ReadOnlyMemory<byte>(key)));
         if (entry is not null)
         {
-            Add(CreateJsonField("value", entry.Value));
+            foreach (var field in CreateValueFields(entry))
+                Add(field);
             row["version"] = $"{entry.Version}";
             if (entry.ExpiresAt is { } time)
                 row["expiresAtMs"] = time.ToUnixTimeMilliseconds();
@@ -176,6 +173,9 @@ internal static class Printer
         return code;
     }
 
+    private static (string Name, JsonNode? Value)[] CreateValueFields(Entry? entry) =>
+        entry is null ? [("value", null)] : ValueFormat.ToJsonProperties(entry.Value.Span, entry.ValueKind);
+
     private static (string Name, JsonNode? Value) CreateJsonField(string name, ReadOnlyMemory<byte>? bytes) =>
         bytes is not { } presentBytes ? (name, null)
         : Utf8.IsValid(presentBytes.Span) ? (name, Encoding.UTF8.GetString(presentBytes.Span))
@@ -203,13 +203,17 @@ internal static class Printer
         var text = replaceResult.IsPreviousValueKnown
             ? EscapeValue(previous, Absent)
             : Encoding.UTF8.GetBytes(PreviousValueUnknown);
+        (string, JsonNode?)[] type = replaceResult.PreviousType == EntryType.Hash ? [("oldType", "hash")] : [];
         return PrintResult(
             json,
             code,
             text,
-            CreateJsonField("old", previous),
-            ("oldKnown", replaceResult.IsPreviousValueKnown),
-            ("version", $"{replaceResult.Version}")
+            [
+                CreateJsonField("old", previous),
+                .. type,
+                ("oldKnown", replaceResult.IsPreviousValueKnown),
+                ("version", $"{replaceResult.Version}"),
+            ]
         );
     }
 }

@@ -26,6 +26,15 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
     }
 
     [Fact]
+    public async Task Get_command_prints_a_hash_as_fields()
+    {
+        await node.Client.HashSetAsync("hash", "a", "1");
+        var runs = await Task.WhenAll(node.RunAsync("get", "hash"), node.RunAsync("get", "hash", "--json"));
+        Assert.Equal("{\"a\":\"1\"}\n", runs[0].Output);
+        Assert.Contains("\"type\":\"hash\",\"fields\":{\"a\":\"1\"}", runs[1].Output, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Put_command_accepts_binary_data_only_from_stdin_or_as_base64()
     {
         const string Bytes = "printf '\\xff\\x00\\n\\xfe'";

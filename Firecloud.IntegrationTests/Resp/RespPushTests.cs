@@ -114,6 +114,8 @@ public sealed class RespPushTests
         Assert.Equal("[\"firecloud.watch\", \"set\", \"a:1\", \"one\"]", await watching.ReadAsync());
         await other.ExecuteAsync("DEL", "a:1");
         Assert.Equal("[\"firecloud.watch\", \"deleted\", \"a:1\", nil]", await watching.ReadAsync());
+        await other.ExecuteAsync("HSET", "a:1", "f", "1");
+        Assert.Equal("[\"firecloud.watch\", \"set\", \"a:1\", {\"f\": \"1\"}]", await watching.ReadAsync());
     }
 
     [Fact]

@@ -205,7 +205,11 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         var decided = _rules.Quorums.ScanProvesChosen(configuration.Votes, acceptedBy);
         if (decided && newest.IsTombstone)
             return null;
-        return new ScannedKey(key, newest.Modified, newest.ExpiresAt, value, decided) { LeaseMs = newest.LeaseMs };
+        return new ScannedKey(key, newest.Modified, newest.ExpiresAt, value, decided)
+        {
+            LeaseMs = newest.LeaseMs,
+            ValueKind = newest.ValueKind,
+        };
     }
 
     private bool IsInOrder(ScanResponse page)

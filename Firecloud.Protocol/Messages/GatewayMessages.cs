@@ -158,6 +158,9 @@ internal sealed record Reply
     /// <summary>Gets the value that a completed operation returns, or null if there is none.</summary>
     public byte[]? Value { get; init; }
 
+    /// <summary>Gets the data type of <see cref="Value"/>.</summary>
+    public ValueKind ValueKind { get; init; }
+
     /// <summary>
     /// Gets a value indicating whether <see cref="Value"/> is available. It can be false for a retried request, because the
     /// record may no longer contain the value that the original attempt returned.
@@ -210,6 +213,7 @@ internal sealed record Reply
         {
             Outcome = Outcome,
             Value = Value,
+            ValueKind = ValueKind,
             ValueKnown = ValueKnown,
             Version = VisibleVersion,
             Chosen = Chosen,

@@ -18,7 +18,7 @@ internal static class HashEdit
     /// <param name="fields">The fields to change, encoded as a hash value.</param>
     public static string? Validate(UpdateChange change, ReadOnlySpan<byte> fields)
     {
-        if (!HashValue.IsHash(fields))
+        if (!HashValue.IsWellFormed(fields))
             return $"The {change} operation requires at least one field.";
         if (change is UpdateChange.HashSet or UpdateChange.HashRemove)
             return null;
@@ -46,7 +46,6 @@ internal static class HashEdit
     {
         (after, number) = (null, 0);
         var output = new ArrayBufferWriter<byte>((before?.Length ?? 0) + fields.Length);
-        output.Write(HashValue.Marker);
         var old = new HashFields(before);
         var edits = new HashFields(fields);
         var hasOld = old.MoveNext();
@@ -83,7 +82,7 @@ internal static class HashEdit
             HashValue.WriteField(output, old.Name, old.Value);
         if (change == UpdateChange.HashRemove && number == 0)
             return Outcome.NotMatched;
-        after = output.WrittenCount > HashValue.Marker.Length ? output.WrittenSpan.ToArray() : null;
+        after = output.WrittenCount > 0 ? output.WrittenSpan.ToArray() : null;
         return Outcome.Applied;
     }
 

@@ -1,38 +1,31 @@
-// A Redis-style hash (a map from field names to values) is stored as one ordinary value, so replicas, backups and digests need no
-// special handling. The shard owner modifies individual fields (see HashEdit.cs).
+// A Redis-style hash (a map from field names to values) is stored as one value whose type is ValueKind.Hash. The shard owner
+// modifies individual fields (see HashEdit.cs).
 //
-// The encoding starts with an 8-byte marker. Each field follows as a name and a value, each prefixed with its 4-byte
-// little-endian length. Names are unique and sorted in ascending byte order, so equal hashes have equal bytes and a change needs
-// only one pass.
-//
-// Any value in exactly this format is treated as a hash, regardless of how it was written. Every other value is a string, even if
-// it starts with the marker.
+// Each field is encoded as a name and a value, each prefixed with its 4-byte little-endian length. Names are unique and sorted in
+// ascending byte order, so equal hashes have equal bytes and a change needs only one pass.
 using System.Buffers;
 using System.Buffers.Binary;
 
 namespace Firecloud.Protocol.Model;
 
-/// <summary>Encodes hash values and distinguishes them from string values.</summary>
+/// <summary>Encodes and validates hash values.</summary>
 internal static class HashValue
 {
     private const int LengthBytes = 4;
 
-    /// <summary>Gets the 8-byte prefix that identifies a stored value as a Redis hash (a map of fields).</summary>
-    public static ReadOnlySpan<byte> Marker => "\0FCHASH\u0001"u8;
-
     /// <summary>Gets a comparer that sorts field names in ascending byte order.</summary>
     public static IComparer<byte[]> ByName { get; } = Comparer<byte[]>.Create((a, b) => a.AsSpan().SequenceCompareTo(b));
 
-    /// <summary>Returns true if the value is a well-formed hash with at least one field.</summary>
-    /// <param name="value">The value to test. An empty span represents an absent value.</param>
-    public static bool IsHash(ReadOnlySpan<byte> value)
+    /// <summary>Returns true if the bytes are a valid encoding of a hash with at least one field.</summary>
+    /// <param name="value">The bytes to validate. A string may have the same bytes as a hash.</param>
+    public static bool IsWellFormed(ReadOnlySpan<byte> value)
     {
-        if (!value.StartsWith(Marker) || value.Length == Marker.Length)
+        if (value.IsEmpty)
             return false;
-        var remaining = value[Marker.Length..];
+        var remaining = value;
         for (ReadOnlySpan<byte> previousName = default, name; !remaining.IsEmpty; previousName = name)
         {
-            var isFirst = remaining.Length == value.Length - Marker.Length;
+            var isFirst = remaining.Length == value.Length;
             if (!TryReadLengthPrefixed(ref remaining, out name) || !TryReadLengthPrefixed(ref remaining, out _))
                 return false;
             if (!isFirst && previousName.SequenceCompareTo(name) >= 0)
@@ -50,14 +43,13 @@ internal static class HashValue
             sorted[name] = value;
         Invariant.That(sorted.Count > 0);
         var output = new ArrayBufferWriter<byte>();
-        output.Write(Marker);
         foreach (var (name, value) in sorted)
             WriteField(output, name, value);
         return output.WrittenSpan.ToArray();
     }
 
     /// <summary>Appends a field to an encoded hash. Fields must be appended in ascending name order.</summary>
-    /// <param name="output">The buffer to append to, which must already start with <see cref="Marker"/>.</param>
+    /// <param name="output">The buffer to append to.</param>
     /// <param name="name">The field name.</param>
     /// <param name="value">The field value.</param>
     public static void WriteField(ArrayBufferWriter<byte> output, ReadOnlySpan<byte> name, ReadOnlySpan<byte> value)
@@ -90,11 +82,11 @@ internal static class HashValue
 
 /// <summary>Enumerates the fields of an encoded hash in ascending name order.</summary>
 /// <param name="hash">
-/// A value for which <see cref="HashValue.IsHash"/> returns true, or an empty span for a hash without fields.
+/// A value for which <see cref="HashValue.IsWellFormed"/> returns true, or an empty span for a hash without fields.
 /// </param>
 internal ref struct HashFields(ReadOnlySpan<byte> hash)
 {
-    private ReadOnlySpan<byte> _remaining = hash.IsEmpty ? default : hash[HashValue.Marker.Length..];
+    private ReadOnlySpan<byte> _remaining = hash;
     private ReadOnlySpan<byte> _name;
     private ReadOnlySpan<byte> _value;
     private bool _isAtField;

@@ -26,7 +26,7 @@ internal sealed class KeyTransaction
     public KeyTransaction(in OperationResult initial)
     {
         _initial = initial;
-        _record = CreateRecord(initial.Value, initial.ExpiresAt);
+        _record = CreateRecord(initial.Value, initial.ValueKind, initial.ExpiresAt);
     }
 
     /// <summary>
@@ -47,6 +47,7 @@ internal sealed class KeyTransaction
             };
             return Operation.FromUpdate(update, _record.Value) with
             {
+                ValueKind = _record.ValueKind,
                 ExpectedVersion = _initial.Version,
                 ExpiresAt = update.Expiry == ExpiryRule.At ? _expiryOperation.ExpiresAt : 0,
                 ExpiresFromNow = update.Expiry == ExpiryRule.At && _expiryOperation.ExpiresFromNow,
@@ -68,24 +69,26 @@ internal sealed class KeyTransaction
     {
         // Treat the value as absent if an earlier operation of this transaction set an expiration time that has already passed.
         if (_hasWrites && _expiry == ExpiryRule.At && _record.EffectiveExpiresAt != 0 && _record.EffectiveExpiresAt <= wallMs)
-            (_record, _expiry) = (CreateRecord(null, 0), ExpiryRule.None);
+            (_record, _expiry) = (Record.None, ExpiryRule.None);
         var before = _record;
         var decision = operation.IsGet ? Decision.NoChange(Outcome.Applied) : operation.Decide(before, maxValueBytes, wallMs);
         if (decision.Writes)
         {
             _hasWrites = true;
-            _record = CreateRecord(decision.Value, decision.ExpiresAt);
+            _record = CreateRecord(decision.Value, decision.ValueKind, decision.ExpiresAt);
             UpdateExpiry(operation);
         }
         var returnsNew = !decision.Writes || operation.Update is { ReturnsNew: true };
         var isValueKnown = returnsNew || decision.KeepsPrevious;
+        var returned =
+            !isValueKnown ? Record.None
+            : returnsNew ? _record
+            : before;
         return new OperationResult(ResultKind.Done)
         {
             Outcome = decision.Outcome,
-            Value =
-                !isValueKnown ? null
-                : returnsNew ? _record.Value
-                : before.Value,
+            Value = returned.Value,
+            ValueKind = returned.ValueKind,
             ValueKnown = isValueKnown,
             Number = decision.Number,
             ExpiresAt = operation.ReturnsExpiry ? _record.ExpiresAt : 0,
@@ -107,6 +110,13 @@ internal sealed class KeyTransaction
             (_expiry, _expiryOperation) = (rule, operation);
     }
 
-    private static Record CreateRecord(byte[]? value, long expiresAt) =>
-        new() { Value = value, ExpiresAt = value is null ? 0 : expiresAt };
+    private static Record CreateRecord(byte[]? value, ValueKind valueKind, long expiresAt) =>
+        value is null
+            ? Record.None
+            : new Record
+            {
+                Value = value,
+                ValueKind = valueKind,
+                ExpiresAt = expiresAt,
+            };
 }

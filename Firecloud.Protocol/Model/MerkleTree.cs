@@ -34,6 +34,7 @@ internal sealed class MerkleTree
     /// <param name="key">The record's key.</param>
     /// <param name="version">The record's version.</param>
     /// <param name="value">The record's value, which is empty for a tombstone.</param>
+    /// <param name="valueKind">The data type of the value.</param>
     /// <param name="isTombstone">True if the record is a tombstone.</param>
     /// <param name="expiresAt">
     /// The record's expiration time in Unix milliseconds. It is included in the digest even for a tombstone.
@@ -42,6 +43,7 @@ internal sealed class MerkleTree
         Key key,
         RecordVersion version,
         ReadOnlySpan<byte> value,
+        ValueKind valueKind,
         bool isTombstone,
         long expiresAt
     )
@@ -54,7 +56,8 @@ internal sealed class MerkleTree
         BinaryPrimitives.WriteUInt64LittleEndian(fixedPart[16..], ballot.Round);
         BinaryPrimitives.WriteUInt64LittleEndian(fixedPart[24..], ballot.Boot);
         BinaryPrimitives.WriteUInt64LittleEndian(fixedPart[32..], version.Sequence);
-        BinaryPrimitives.WriteUInt64LittleEndian(fixedPart[40..], isTombstone ? 0 : XxHash3.HashToUInt64(value, 1) | 1);
+        var valueHash = isTombstone ? 0 : XxHash3.HashToUInt64(value, seed: 1 + (long)valueKind) | 1;
+        BinaryPrimitives.WriteUInt64LittleEndian(fixedPart[40..], valueHash);
         BinaryPrimitives.WriteInt64LittleEndian(fixedPart[48..], expiresAt);
         return XxHash3.HashToUInt64(fixedPart) | 1;
     }

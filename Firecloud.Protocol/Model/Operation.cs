@@ -41,8 +41,14 @@ internal sealed record Operation
     public byte[]? Value { get; init; }
 
     /// <summary>
+    /// Gets the data type with which <see cref="Value"/> is stored. Only an operation that replaces the entire value may specify
+    /// a type other than a string. The other changes of an update imply their type.
+    /// </summary>
+    public ValueKind ValueKind { get; init; }
+
+    /// <summary>
     /// Gets the value that a compare-and-set or an update condition compares with. In a compare-and-set, null requires the key to
-    /// be absent.
+    /// be absent. The expected value is a string, so it never equals a value of another type.
     /// </summary>
     public byte[]? Expected { get; init; }
 
@@ -115,7 +121,19 @@ internal sealed record Operation
     public bool IsGet => Kind == OperationKind.Get;
 
     /// <summary>Gets the reason why the operation is invalid, or null if it is valid.</summary>
-    internal string? ValidationError => Update?.Validate(this) ?? ExpectedVersion.ValidationError ?? ExpiryValidationError;
+    internal string? ValidationError =>
+        Update?.Validate(this) ?? ExpectedVersion.ValidationError ?? ExpiryValidationError ?? ValueKindValidationError;
+
+    /// <summary>Gets the reason why the value is invalid for its type, or null if it is valid.</summary>
+    internal string? ValueKindValidationError =>
+        ValueKind == ValueKind.String ? null
+        : ValueKind != ValueKind.Hash
+            ? $"Value type {(byte)ValueKind} is not supported by this node. The client may be a newer version."
+        : Value is null || Update is { Change: not UpdateChange.Set }
+            ? "Only an operation that replaces the entire value may specify the type of the value."
+        : !HashValue.IsWellFormed(Value)
+            ? "The value is not a valid hash. A hash requires at least one field, and unique field names in ascending order."
+        : null;
 
     /// <summary>Gets the reason why the operation's expiration is invalid, or null if it is valid.</summary>
     internal string? ExpiryValidationError =>
@@ -210,19 +228,19 @@ internal sealed record Operation
         switch (Kind)
         {
             case OperationKind.Put:
-                return Decision.Write(Value, ResolveExpiry(wallMs), ReturnsOld) with { LeaseMs = LeaseMs };
+                return Decision.Write(Value, ResolveExpiry(wallMs), ReturnsOld) with { LeaseMs = LeaseMs, ValueKind = ValueKind };
             case OperationKind.Delete:
                 // A delete that returns the old value writes no tombstone if the key is already absent.
                 return ReturnsOld && record.Value is null
                     ? Decision.NoChange(Outcome.NotMatched)
                     : Decision.Write(null, 0, ReturnsOld);
             case OperationKind.CompareAndSet:
-                return ValuesEqual(record.Value, Expected)
-                    ? Decision.Write(Value, 0, false)
+                return record.ValueKind == ValueKind.String && ValuesEqual(record.Value, Expected)
+                    ? ReplaceValue()
                     : Decision.NoChange(Outcome.NotMatched);
             case OperationKind.CompareVersionAndSet:
                 return record.VisibleVersion == ExpectedVersion
-                    ? Decision.Write(Value, 0, false)
+                    ? ReplaceValue()
                     : Decision.NoChange(Outcome.NotMatched);
             case OperationKind.Increment:
                 return DecideIncrement(record, wallMs);
@@ -240,6 +258,8 @@ internal sealed record Operation
         }
     }
 
+    private Decision ReplaceValue() => Decision.Write(Value, 0, false) with { ValueKind = ValueKind };
+
     // Converts a relative expiration to an absolute time. The sum saturates at long.MaxValue instead of overflowing.
     private long ResolveExpiry(long wallMs) =>
         !ExpiresFromNow || ExpiresAt == 0 ? ExpiresAt
@@ -248,7 +268,7 @@ internal sealed record Operation
 
     private Decision DecideIncrement(Record record, long wallMs)
     {
-        if (!TryAdd(record.Value, Delta, out var sum))
+        if (record.ValueKind != ValueKind.String || !TryAdd(record.Value, Delta, out var sum))
             return Decision.NoChange(Outcome.NotANumber);
         var text = Encoding.ASCII.GetBytes(sum.ToString(CultureInfo.InvariantCulture));
         var (expiresAt, leaseMs) =
@@ -301,6 +321,9 @@ internal readonly record struct Decision(
     bool KeepsPrevious
 )
 {
+    /// <summary>Gets the data type of the new value.</summary>
+    public ValueKind ValueKind { get; init; }
+
     /// <summary>Gets the lease duration of the new value in milliseconds, or 0 if it has no lease.</summary>
     public long LeaseMs { get; init; }
 

@@ -81,6 +81,17 @@ internal sealed class Record
     /// <summary>Gets the value, or null if the record is a tombstone or the key is not stored.</summary>
     public byte[]? Value { get; init; }
 
+    /// <summary>Gets the data type of <see cref="Value"/>, which is a string if there is no such value.</summary>
+    public ValueKind ValueKind
+    {
+        get => _optional?.ValueKind ?? ValueKind.String;
+        init
+        {
+            if (value != ValueKind.String)
+                (_optional ??= new OptionalFields()).ValueKind = value;
+        }
+    }
+
     /// <summary>
     /// Gets the expiration time in Unix milliseconds by the shard owner's clock, or 0 if the value never expires.
     /// </summary>
@@ -158,6 +169,17 @@ internal sealed class Record
         }
     }
 
+    /// <summary>Gets the data type of <see cref="Previous"/>, which is a string if there is no such value.</summary>
+    public ValueKind PreviousKind
+    {
+        get => _optional?.PreviousKind ?? ValueKind.String;
+        init
+        {
+            if (value != ValueKind.String)
+                (_optional ??= new OptionalFields()).PreviousKind = value;
+        }
+    }
+
     /// <summary>Gets a value indicating whether the key has a stored record, which may be a tombstone.</summary>
     public bool Exists => !Version.IsNone;
 
@@ -174,11 +196,11 @@ internal sealed class Record
     internal long SizeInBytes => 130 + PackedDedupList.Length + (_optional?.SizeInBytes ?? 0) + (Value?.Length ?? 0);
 
     /// <summary>
-    /// Computes the hash that anti-entropy uses to compare records across replicas. The hash covers the key, version, value and
-    /// expiration.
+    /// Computes the hash that anti-entropy uses to compare records across replicas. The hash covers the key, version, value,
+    /// type and expiration.
     /// </summary>
     /// <param name="key">The key of the record.</param>
-    internal ulong ComputeDigest(Key key) => MerkleTree.ComputeDigest(key, Version, Value, Value is null, ExpiresAt);
+    internal ulong ComputeDigest(Key key) => MerkleTree.ComputeDigest(key, Version, Value, ValueKind, Value is null, ExpiresAt);
 
     /// <summary>
     /// Returns a record that represents an absent key. The key may have had a tombstone that was purged along with its request
@@ -200,11 +222,13 @@ internal sealed class Record
             Version = version,
             Modified = Modified,
             Value = Value,
+            ValueKind = ValueKind,
             ExpiresAt = expiresAt ?? ExpiresAt,
             LeaseMs = LeaseMs,
             PackedDedupList = RepackDedupList(version.Ballot),
             KeepsPrevious = KeepsPrevious,
             Previous = Previous,
+            PreviousKind = PreviousKind,
         };
 
     /// <summary>
@@ -274,11 +298,13 @@ internal sealed class Record
             Version = version,
             Modified = decision.Writes ? version : Modified,
             Value = decision.Writes ? decision.Value : Value,
+            ValueKind = decision.Writes ? decision.ValueKind : ValueKind,
             ExpiresAt = decision.Writes ? decision.ExpiresAt : ExpiresAt,
             LeaseMs = decision.Writes ? decision.LeaseMs : LeaseMs,
             PackedDedupList = PackedDedupList.Pack(version.Ballot, dedupWatermark, entries),
             KeepsPrevious = decision.KeepsPrevious,
             Previous = decision.KeepsPrevious ? Value : null,
+            PreviousKind = decision.KeepsPrevious ? ValueKind : ValueKind.String,
         };
     }
 
@@ -295,6 +321,7 @@ internal sealed class Record
             Version = version,
             Modified = version,
             Value = decision.Value,
+            ValueKind = decision.ValueKind,
             ExpiresAt = decision.ExpiresAt,
             LeaseMs = decision.LeaseMs,
             PackedDedupList = PackedDedupList.Pack(
@@ -304,7 +331,7 @@ internal sealed class Record
             ),
         };
 
-    /// <summary>Creates the record for a put that sets no expiration and does not read the previous record.</summary>
+    /// <summary>Creates the record for a put of a string that sets no expiration and does not read the previous record.</summary>
     /// <param name="version">The version of the new record.</param>
     /// <param name="request">The ID of the request.</param>
     /// <param name="value">The value to store.</param>
@@ -312,7 +339,7 @@ internal sealed class Record
         ForBlindWrite(version, request, Decision.Write(value, expiresAt: 0, keepsPrevious: false));
 
     /// <summary>
-    /// Returns true if this record holds only a version, a value and one request ID, as created by <see cref="ForBlindPut"/>.
+    /// Returns true if this record holds only a version, a string and one request ID, as created by <see cref="ForBlindPut"/>.
     /// </summary>
     /// <param name="request">The ID of the request that wrote the record, if the method returns true.</param>
     internal bool IsBlindPut(out RequestId request)
@@ -339,6 +366,8 @@ internal sealed class Record
         public long LeaseMs { get; set; }
         public bool KeepsPrevious { get; set; }
         public byte[]? Previous { get; set; }
+        public ValueKind ValueKind { get; set; }
+        public ValueKind PreviousKind { get; set; }
 
         public long SizeInBytes => 90 + (Previous?.Length ?? 0);
     }

@@ -223,7 +223,7 @@ internal sealed record Update
     /// </param>
     internal Decision Decide(Operation operation, Record record, int maxValueBytes, long expiresAt)
     {
-        if ((FailsOnHash || IsPartialChange) && HashValue.IsHash(record.Value))
+        if ((FailsOnHash || IsPartialChange) && record.ValueKind != ValueKind.String)
             return Decision.NoChange(Outcome.NotANumber);
         if (!AreConditionsMet(operation, record, expiresAt) || (Expiry == ExpiryRule.Renew && record.LeaseMs == 0))
             return Decision.NoChange(Outcome.NotMatched);
@@ -275,7 +275,7 @@ internal sealed record Update
 
     private Decision EditHash(Operation operation, Record record, int maxValueBytes, long expiresAt)
     {
-        if (record.Value is not null && !HashValue.IsHash(record.Value))
+        if (record.Value is not null && record.ValueKind != ValueKind.Hash)
             return Decision.NoChange(Outcome.NotANumber);
         var outcome = HashEdit.Apply(Change, record.Value, operation.Value!, out var hash, out var number);
         if (outcome != Outcome.Applied)
@@ -299,21 +299,31 @@ internal sealed record Update
             ExpiryRule.Renew => (timeMs + record.LeaseMs, record.LeaseMs),
             _ => (0, 0),
         };
-        return Decision.Write(value, expiresAt, operation.ReturnsOld) with { Number = value.Length, LeaseMs = leaseMs };
+        return Decision.Write(value, expiresAt, operation.ReturnsOld) with
+        {
+            Number = value.Length,
+            LeaseMs = leaseMs,
+            ValueKind =
+                Change == UpdateChange.Keep ? record.ValueKind
+                : HashEdit.IsHashChange(Change) ? ValueKind.Hash
+                : operation.ValueKind,
+        };
     }
 
     private bool AreConditionsMet(Operation operation, Record record, long expiresAt)
     {
+        // Values and digests are compared only with strings, because a value of another type can have the same bytes.
+        var stringValue = record.ValueKind == ValueKind.String ? record.Value : null;
         var isConditionMet = If switch
         {
             UpdateCondition.None => true,
             UpdateCondition.Absent => record.Value is null,
             UpdateCondition.Present => record.Value is not null,
-            UpdateCondition.ValueEquals => IsExpected(operation, record.Value),
+            UpdateCondition.ValueEquals => IsExpected(operation, stringValue),
             UpdateCondition.VersionEquals => record.VisibleVersion == operation.ExpectedVersion,
-            UpdateCondition.ValueDiffers => !IsExpected(operation, record.Value),
-            UpdateCondition.DigestEquals => IsExpected(operation, ComputeDigest(record.Value)),
-            UpdateCondition.DigestDiffers => !IsExpected(operation, ComputeDigest(record.Value)),
+            UpdateCondition.ValueDiffers => !IsExpected(operation, stringValue),
+            UpdateCondition.DigestEquals => IsExpected(operation, ComputeDigest(stringValue)),
+            UpdateCondition.DigestDiffers => !IsExpected(operation, ComputeDigest(stringValue)),
             _ => throw new InvariantViolationException($"Unknown update condition {If}. The decoder should have rejected it."),
         };
         // Subtracting 1 in unsigned arithmetic maps 0 (no expiration) to ulong.MaxValue, which compares as later than every real

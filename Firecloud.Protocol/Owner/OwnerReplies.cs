@@ -38,7 +38,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             decision.Outcome,
             isOutcomeRecorded: true,
             visibleVersion: record.VisibleVersion,
-            value: returnsCurrentValue ? record.Value : record.Previous,
+            value: SelectValue(record, returnsCurrentValue),
             valueKnown: returnsCurrentValue || decision.KeepsPrevious,
             number: decision.Number,
             expiry: ExpiryFor(request, record)
@@ -66,9 +66,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             visibleVersion: isConditionFailed ? (isLatest ? record.VisibleVersion : RecordVersion.None)
                 : request.Operation.DeletesKey ? RecordVersion.None
                 : entry.Version,
-            value: !isLatest ? null
-                : returnsCurrentValue ? record.Value
-                : record.Previous,
+            value: isLatest ? SelectValue(record, returnsCurrentValue) : default,
             valueKnown: isLatest && (returnsCurrentValue || record.KeepsPrevious),
             number: entry.Number,
             expiry: isLatest ? ExpiryFor(request, record) : default
@@ -82,7 +80,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             outcome,
             isOutcomeRecorded: false,
             visibleVersion: record.VisibleVersion,
-            value: record.Value,
+            value: SelectValue(record, isCurrent: true),
             valueKnown: true,
             number: 0,
             expiry: ExpiryFor(request, record)
@@ -94,7 +92,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
         Outcome outcome,
         bool isOutcomeRecorded,
         RecordVersion visibleVersion,
-        byte[]? value,
+        (byte[]? Bytes, ValueKind Kind) value,
         bool valueKnown,
         long number,
         (long At, long LeaseMs) expiry
@@ -110,12 +108,16 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             Outcome = outcome,
             IsOutcomeRecorded = isOutcomeRecorded,
             VisibleVersion = visibleVersion,
-            Value = value,
+            Value = value.Bytes,
+            ValueKind = value.Kind,
             ValueKnown = valueKnown,
             Number = number,
             ExpiresAt = expiry.At,
             LeaseMs = expiry.LeaseMs,
         };
+
+    private static (byte[]? Bytes, ValueKind Kind) SelectValue(Record record, bool isCurrent) =>
+        isCurrent ? (record.Value, record.ValueKind) : (record.Previous, record.PreviousKind);
 
     private static bool ReturnsNew(Request request) => request.Operation.Update is { ReturnsNew: true };
 

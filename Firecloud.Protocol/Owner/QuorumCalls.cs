@@ -184,6 +184,7 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
             Outcome = Outcome.Applied,
             VisibleVersion = newest.VisibleVersion,
             Value = newest.Value,
+            ValueKind = newest.ValueKind,
             ValueKnown = true,
             ExpiresAt = ReadOperation.Request.Operation.ReturnsExpiry ? newest.EffectiveExpiresAt : 0,
             LeaseMs = ReadOperation.Request.Operation.ReturnsExpiry ? newest.LeaseMs : 0,

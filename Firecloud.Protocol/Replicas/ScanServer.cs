@@ -82,6 +82,7 @@ internal static class ScanServer
         )
         {
             LeaseMs = record.LeaseMs,
+            ValueKind = record.ValueKind,
         };
     }
 

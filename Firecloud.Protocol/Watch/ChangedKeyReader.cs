@@ -184,7 +184,7 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         }
         _published[key] = published with { Version = version, Exists = exists };
         var value = result.Value?.Length <= WatchedState.MaxInlineValueBytes ? result.Value : null;
-        return new WatchedState(key, version, exists, value, result.ExpiresAt);
+        return new WatchedState(key, version, exists, value, result.ExpiresAt) { ValueKind = result.ValueKind };
     }
 
     /// <summary>The state of a key that was last published to watchers.</summary>

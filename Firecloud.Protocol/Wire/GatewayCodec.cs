@@ -163,7 +163,7 @@ internal static class GatewayCodec
 
     private static void Write(ByteWriter writer, Operation operation)
     {
-        writer.WriteByte((byte)operation.Kind);
+        writer.WriteByte((byte)((int)operation.Kind | ValueKindBits.ToFlags(operation.ValueKind)));
         writer.WriteByte(
             (byte)(
                 (operation.ReturnsOld ? ReturnsOld : 0)
@@ -258,12 +258,22 @@ internal static class GatewayCodec
 
     private static Operation ReadOperation(ref ByteReader reader, out string? validationError)
     {
-        var kind = (OperationKind)reader.ReadEnum((byte)OperationKind.Update);
+        var kinds = reader.ReadByte();
+        var (kind, valueKind) = ((OperationKind)(kinds & ~ValueKindBits.Mask), ValueKindBits.FromFlagsUnchecked(kinds));
+        if (kind is < OperationKind.Get or > OperationKind.Update)
+            throw new MalformedBytesException(
+                $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Update}."
+            );
         var (flags, value) = (reader.ReadByte(), reader.ReadOptionalBytes());
         var operation =
             kind == OperationKind.Update
                 ? ReadUpdate(ref reader, flags, value, out validationError)
                 : ReadOperation(ref reader, kind, flags, value, out validationError);
+        if (valueKind != ValueKind.String)
+        {
+            operation = operation with { ValueKind = valueKind };
+            validationError ??= operation.ValueKindValidationError;
+        }
         if ((flags & ~OperationFlags) != 0)
             validationError = $"The operation flags {flags} are not supported by this node. The client may be a newer version.";
         return operation;
@@ -319,6 +329,7 @@ internal static class GatewayCodec
                 | (reply.ValueKnown ? ValueKnown : 0)
                 | (reply.IsOutcomeRecorded ? IsOutcomeRecorded : 0)
                 | (reply.ExpiresAt == 0 ? 0 : HasExpiry)
+                | ValueKindBits.ToFlags(reply.ValueKind)
             )
         );
         writer.WriteVersion(reply.VisibleVersion);
@@ -337,7 +348,7 @@ internal static class GatewayCodec
         var (shard, ballot, chosen) = (reader.ReadShard(), reader.ReadBallot(), reader.ReadVersion());
         var isDone = status == ReplyStatus.Done;
         var outcome = isDone ? (Outcome)reader.ReadEnum((byte)Outcome.TooLarge) : default;
-        var flags = isDone ? reader.ReadFlags(HasValue | ValueKnown | IsOutcomeRecorded | HasExpiry) : 0;
+        var flags = isDone ? reader.ReadFlags(HasValue | ValueKnown | IsOutcomeRecorded | HasExpiry | ValueKindBits.Mask) : 0;
         var leaseMs = 0L;
         return new Reply
         {
@@ -357,6 +368,7 @@ internal static class GatewayCodec
             IsOutcomeRecorded = (flags & IsOutcomeRecorded) != 0,
             VisibleVersion = isDone ? reader.ReadVersion() : RecordVersion.None,
             Value = (flags & HasValue) != 0 ? reader.ReadBytes() : null,
+            ValueKind = ValueKindBits.FromFlags(flags),
             Number = isDone ? reader.ReadSigned() : 0,
             ExpiresAt = (flags & HasExpiry) != 0 ? reader.ReadExpiry(out leaseMs) : 0,
             LeaseMs = leaseMs,

@@ -17,8 +17,11 @@ internal static class ReplicaCodec
         Previous = 16,
         Exists = 32,
         Unaccepted = 64,
-        Withheld = 128,
+        Extended = 128,
     }
+
+    // The flags of a record whose value the sender omitted. Exists is not set, because only the version follows.
+    private const RecordFlags Withheld = RecordFlags.Value;
 
     public static void Write(ByteWriter writer, ReplicaRequest request)
     {
@@ -90,6 +93,7 @@ internal static class ReplicaCodec
             writer.WriteVersion(record.Version);
         if (stored.IsValueOmitted)
             return;
+        RecordExtension.From(record).WriteIfNeeded(writer);
         if (record.Modified != record.Version)
             writer.WriteVersion(record.Modified);
         if (record.Value is not null)
@@ -108,20 +112,14 @@ internal static class ReplicaCodec
     public static StoredRecord ReadRecord(ref ByteReader reader, Ballot knownBallot, bool allowWithheldValue = false)
     {
         var flags = (RecordFlags)reader.ReadByte();
-        var isWithheld = (flags & RecordFlags.Withheld) != 0;
-        if (
-            isWithheld
-            && (
-                !allowWithheldValue
-                || (flags | RecordFlags.Unaccepted) != (RecordFlags.Exists | RecordFlags.Unaccepted | RecordFlags.Withheld)
-            )
-        )
+        var isWithheld = (flags & ~RecordFlags.Unaccepted) == Withheld;
+        if (isWithheld && !allowWithheldValue)
         {
             throw new MalformedBytesException(
-                $"The record flags {(byte)flags} mark the value as withheld (omitted by the sender), which this message type or flag combination does not allow."
+                $"The record flags {(byte)flags} mark the value as withheld (omitted by the sender), which this message type does not allow."
             );
         }
-        if ((flags & RecordFlags.Exists) == 0)
+        if (!isWithheld && (flags & RecordFlags.Exists) == 0)
         {
             if (flags != RecordFlags.None)
                 throw new MalformedBytesException(
@@ -135,6 +133,7 @@ internal static class ReplicaCodec
             throw new MalformedBytesException("A record is marked as existing but has no version.");
         if (isWithheld)
             return new StoredRecord(new Record { Version = version }, (flags & RecordFlags.Unaccepted) != 0).WithoutValue();
+        var extension = (flags & RecordFlags.Extended) != 0 ? RecordExtension.Read(ref reader) : default;
         var leaseMs = 0L;
         var record = new Record
         {
@@ -145,6 +144,8 @@ internal static class ReplicaCodec
             LeaseMs = leaseMs,
             KeepsPrevious = (flags & RecordFlags.KeepsPrevious) != 0,
             Previous = (flags & RecordFlags.Previous) != 0 ? reader.ReadBytes() : null,
+            ValueKind = extension.ValueKind,
+            PreviousKind = extension.PreviousKind,
             PackedDedupList = PackedDedupList.Read(ref reader),
         };
         return new StoredRecord(record, (flags & RecordFlags.Unaccepted) != 0);
@@ -240,11 +241,13 @@ internal static class ReplicaCodec
         var flags = RecordFlags.None;
         if (!record.Exists)
             return flags;
-        flags |= RecordFlags.Exists;
         if (stored.IsUnaccepted)
             flags |= RecordFlags.Unaccepted;
         if (stored.IsValueOmitted)
-            return flags | RecordFlags.Withheld;
+            return flags | Withheld;
+        flags |= RecordFlags.Exists;
+        if (RecordExtension.From(record).IsNeeded)
+            flags |= RecordFlags.Extended;
         if (record.Value is not null)
             flags |= RecordFlags.Value;
         if (record.Modified != record.Version)

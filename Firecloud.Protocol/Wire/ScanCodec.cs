@@ -87,7 +87,8 @@ internal static class ScanCodec
             | (entry.IsTombstone ? IsTombstone : 0)
             | (entry.IsUnaccepted ? IsUnaccepted : 0)
             | (modifiedDiffers ? ModifiedDiffers : 0)
-            | (entry.ExpiresAt == 0 ? 0 : HasExpiry);
+            | (entry.ExpiresAt == 0 ? 0 : HasExpiry)
+            | ValueKindBits.ToFlags(entry.ValueKind);
         writer.WriteKey(entry.Key);
         writer.WriteByte((byte)flags);
         writer.WriteVersion(entry.Version);
@@ -103,7 +104,7 @@ internal static class ScanCodec
     {
         var (key, flags, version) = (
             reader.ReadKey(),
-            reader.ReadFlags(HasValue | IsTombstone | IsUnaccepted | ModifiedDiffers | HasExpiry),
+            reader.ReadFlags(HasValue | IsTombstone | IsUnaccepted | ModifiedDiffers | HasExpiry | ValueKindBits.Mask),
             reader.ReadVersion()
         );
         if (version.IsNone)
@@ -117,6 +118,7 @@ internal static class ScanCodec
         return new ScanEntry(key, version, modified, (flags & IsUnaccepted) != 0, (flags & IsTombstone) != 0, expiresAt, value)
         {
             LeaseMs = leaseMs,
+            ValueKind = ValueKindBits.FromFlags(flags),
         };
     }
 

@@ -163,7 +163,12 @@ internal static class WatchCodec
     {
         writer.WriteKey(state.Key);
         writer.WriteByte(
-            (byte)((state.Value is null ? 0 : HasValue) | (state.ExpiresAt == 0 ? 0 : HasExpiry) | (state.Exists ? Exists : 0))
+            (byte)(
+                (state.Value is null ? 0 : HasValue)
+                | (state.ExpiresAt == 0 ? 0 : HasExpiry)
+                | (state.Exists ? Exists : 0)
+                | ValueKindBits.ToFlags(state.ValueKind)
+            )
         );
         writer.WriteVersion(state.Version);
         if (state.Value is not null)
@@ -174,10 +179,14 @@ internal static class WatchCodec
 
     private static WatchedState ReadState(ref ByteReader reader)
     {
-        var (key, flags, version) = (reader.ReadKey(), reader.ReadFlags(HasValue | HasExpiry | Exists), reader.ReadVersion());
+        var (key, flags, version) = (
+            reader.ReadKey(),
+            reader.ReadFlags(HasValue | HasExpiry | Exists | ValueKindBits.Mask),
+            reader.ReadVersion()
+        );
         if (((flags & Exists) == 0 || version.IsNone) && flags != 0)
             throw new MalformedBytesException(
-                "A watch response has the state flags {flags} for a key that is absent or has no version. The flags must be 0."
+                $"A watch response has the state flags {flags} for a key that is absent or has no version. The flags must be 0."
             );
         return new WatchedState(
             key,
@@ -185,7 +194,10 @@ internal static class WatchCodec
             (flags & Exists) != 0,
             (flags & HasValue) != 0 ? reader.ReadBytes() : null,
             (flags & HasExpiry) != 0 ? reader.ReadSigned() : 0
-        );
+        )
+        {
+            ValueKind = ValueKindBits.FromFlags(flags),
+        };
     }
 
     // Reads a log position or a duration as a non-negative 63-bit number.

@@ -96,7 +96,9 @@ internal sealed class Kv739Server : IAsyncDisposable
                 error is not null ? OperationResult.Refused(RefusalCode.BadRequest, error)
                 : request.IsPut ? await PutAsync(request, reply.From)
                 : await RunAsync(new PendingCall(new Key(request.Key), Operation.Get, TimeoutMs));
-            var hasResult = result is { Kind: ResultKind.Done, ValueKnown: true } && Kv739Request.CanEncodeValue(result.Value);
+            var hasResult =
+                result is { Kind: ResultKind.Done, ValueKnown: true, ValueKind: ValueKind.String }
+                && Kv739Request.CanEncodeValue(result.Value);
             byte[] response = hasResult
                 ? [.. Encoding.ASCII.GetBytes($"OK [{request.Id}] ["), .. result.Value ?? [], (byte)']']
                 : [];

@@ -144,8 +144,16 @@ internal sealed class KeyEndpoints
         await JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json =>
         {
             json.WriteString("key", Encoding.UTF8.GetString(key));
-            json.WriteString("text", Utf8.IsValid(entry.Value.Span) ? entry.Text : null);
-            json.WriteBase64String("base64", entry.Value.Span);
+            if (entry.Type == EntryType.String)
+            {
+                json.WriteString("type", "string");
+                json.WriteString("text", Utf8.IsValid(entry.Value.Span) ? entry.Text : null);
+                json.WriteBase64String("base64", entry.Value.Span);
+            }
+            else
+            {
+                ValueFormat.WriteJsonProperties(json, entry.Value.Span, entry.ValueKind);
+            }
             json.WriteString("version", entry.Version.ToString());
             if (entry.ExpiresAt is { } time)
                 json.WriteNumber("expiresAtMs", time.ToUnixTimeMilliseconds());

@@ -147,7 +147,9 @@ internal sealed class WatchEndpoint
             }
             if (watchEvent.Entry is { } entry)
             {
-                if (Utf8.IsValid(entry.Value.Span))
+                if (entry.Type != EntryType.String)
+                    ValueFormat.WriteJsonProperties(json, entry.Value.Span, entry.ValueKind);
+                else if (Utf8.IsValid(entry.Value.Span))
                     json.WriteString("value", entry.Value.Span);
                 else
                     json.WriteBase64String("base64", entry.Value.Span);

@@ -22,6 +22,12 @@ public sealed class BackupFileTests : IDisposable
         + "3A3201022C0000004BF97AA558EC23940161013101AC02020900000000000000050001620001AC0202090000000000000006"
         + "F5E19ECCE5EE01B0EA01030D000000498E60E7F3A29EC6C6B1ABFEF9620203010101AC02";
 
+    private const string Format3 =
+        "46495245434C424B03000000011C0000006605369CB87D3DDFC100000000000000F6A1ABFEF9620180020203613A31020362"
+        + "3A3201024A0000006C6C8F5EBF1D464B000161013101AC0202090000000000000005000001620001AC020209000000000000"
+        + "0006F5E19ECCE5EE01B0EA010101630A0100000001010000000201AC020209000000000000000700030D000000A38B2459AE"
+        + "20B8DEC6B1ABFEF962030E010A01AC02";
+
     private static readonly BackupHeader Header = new(
         0xC1,
         DateTimeOffset.FromUnixTimeMilliseconds(1_700_000_000_123),
@@ -31,6 +37,11 @@ public sealed class BackupFileTests : IDisposable
     );
 
     private static readonly Ballot HighestBallot = new(1, 300, 2, 9);
+
+    private static readonly BackupRecord GoldenHash = new([0x63], HashValue.Encode([([1], [2])]), new(HighestBallot, 7), 0)
+    {
+        ValueKind = ValueKind.Hash,
+    };
 
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
 
@@ -102,8 +113,8 @@ public sealed class BackupFileTests : IDisposable
     public void Verify_reports_why_a_file_cannot_be_read_as_a_backup()
     {
         var newer = File.ReadAllBytes(WriteBackup([]));
-        newer[8] = 3;
-        Assert.Contains("has format 3, but this program reads formats 1 to 2", AssertRejected(newer), StringComparison.Ordinal);
+        newer[8] = 4;
+        Assert.Contains("has format 4, but this program reads formats 1 to 3", AssertRejected(newer), StringComparison.Ordinal);
         Assert.Contains(
             "is not a Firecloud backup",
             AssertRejected("PK and so on, a file of another kind"u8.ToArray()),
@@ -179,14 +190,16 @@ public sealed class BackupFileTests : IDisposable
     }
 
     [Theory]
-    [InlineData(Format1, 0)]
-    [InlineData(Format2, 30_000)]
-    public void BackupReader_reads_the_golden_file_of_each_format(string hex, long leaseMs)
+    [InlineData(Format1, 0, false)]
+    [InlineData(Format2, 30_000, false)]
+    [InlineData(Format3, 30_000, true)]
+    public void BackupReader_reads_the_golden_file_of_each_format(string hex, long leaseMs, bool hasHash)
     {
         var file = Path.Combine(_directory, "golden");
         File.WriteAllBytes(file, Convert.FromHexString(hex));
         using var reader = new BackupReader(file);
-        Assert.Equal(GoldenRecords(leaseMs).Select(FormatRecord), reader.ReadRecords().Select(FormatRecord));
+        var expected = hasHash ? [.. GoldenRecords(leaseMs), GoldenHash] : GoldenRecords(leaseMs);
+        Assert.Equal(expected.Select(FormatRecord), reader.ReadRecords().Select(FormatRecord));
         Assert.Equal(Header with { Members = reader.Header.Members }, reader.Header);
     }
 
@@ -194,12 +207,23 @@ public sealed class BackupFileTests : IDisposable
     public void Every_backup_format_has_a_golden_file() =>
         Assert.Equal(
             Enumerable.Range(1, (int)BackupFormat.Format),
-            new[] { Format1, Format2 }.Select(hex => BinaryPrimitives.ReadInt32LittleEndian(Convert.FromHexString(hex).AsSpan(8)))
+            new[] { Format1, Format2, Format3 }.Select(hex =>
+                BinaryPrimitives.ReadInt32LittleEndian(Convert.FromHexString(hex).AsSpan(8))
+            )
         );
 
     [Fact]
     public void BackupWriter_writes_the_golden_file_of_the_current_format() =>
-        Assert.Equal(Format2, Convert.ToHexString(File.ReadAllBytes(WriteBackup(GoldenRecords(30_000)))));
+        Assert.Equal(Format3, Convert.ToHexString(File.ReadAllBytes(WriteBackup([.. GoldenRecords(30_000), GoldenHash]))));
+
+    [Theory]
+    [InlineData(ValueKind.Hash, "not a valid hash")]
+    [InlineData((ValueKind)2, "Value type 2")]
+    internal void Verify_rejects_a_value_that_does_not_match_its_type(ValueKind kind, string message)
+    {
+        var bytes = File.ReadAllBytes(WriteBackup([GoldenHash with { Value = [1], ValueKind = kind }]));
+        Assert.Contains(message, AssertRejected(bytes), StringComparison.Ordinal);
+    }
 
     [Fact]
     public void Verify_rejects_a_lease_longer_than_the_maximum()
@@ -238,7 +262,7 @@ public sealed class BackupFileTests : IDisposable
     }
 
     private static string FormatRecord(BackupRecord r) =>
-        $"{Convert.ToHexString(r.Key)} {Convert.ToHexString(r.Value)} {r.Version} {r.ExpiresAt} {r.LeaseMs}";
+        $"{Convert.ToHexString(r.Key)} {Convert.ToHexString(r.Value)} {r.Version} {r.ExpiresAt} {r.LeaseMs} {r.ValueKind}";
 
     private static List<byte[]> SplitIntoBlocks(byte[] file)
     {

@@ -2,6 +2,7 @@
 using System.Text;
 using CsCheck;
 using Firecloud.Client.Backup;
+using Firecloud.Protocol.Model;
 using Xunit;
 
 namespace Firecloud.Tests.Backup;
@@ -15,6 +16,17 @@ public class JsonLinesTests
     {
         using var stream = new MemoryStream();
         FirecloudLines.Write(stream, new BackupRecord(Encoding.UTF8.GetBytes(key), Encoding.UTF8.GetBytes(value), default, 0));
+        Assert.Equal(line + "\n", Encoding.UTF8.GetString(stream.ToArray()));
+    }
+
+    [Theory]
+    [InlineData(0x31, """{"key":"k","type":"hash","fields":{"a":"1"},"version":"none"}""")]
+    [InlineData(0xFF, """{"key":"k","type":"hash","fieldsBase64":{"YQ==":"/w=="},"version":"none"}""")]
+    public void Write_emits_the_fields_of_a_hash(byte value, string line)
+    {
+        using var stream = new MemoryStream();
+        var hash = HashValue.Encode([([0x61], [value])]);
+        FirecloudLines.Write(stream, new BackupRecord([0x6B], hash, default, 0) { ValueKind = ValueKind.Hash });
         Assert.Equal(line + "\n", Encoding.UTF8.GetString(stream.ToArray()));
     }
 
@@ -40,6 +52,16 @@ public class JsonLinesTests
     [InlineData("""{"keyBase64":"aw==","valueBase64":""}""", null)]
     [InlineData("""{"key":"k","value":"v" """, "The line is not valid JSON")]
     [InlineData("""["k","v"]""", "not a JSON object")]
+    [InlineData("""{"key":"k","fields":{"a":"1"}}""", null)]
+    [InlineData("""{"key":"k","fields":{}}""", "at least one field")]
+    [InlineData("""{"key":"k","fields":["a"]}""", "valid text strings")]
+    [InlineData("""{"key":"k","fields":{"a":1}}""", "valid text strings")]
+    [InlineData("""{"key":"k","fields":{"a":null}}""", "valid text strings")]
+    [InlineData("""{"key":"k","fields":{"\ud800":"1"}}""", "valid text strings")]
+    [InlineData("""{"key":"k","fieldsBase64":{"!":""}}""", "valid Base64 strings")]
+    [InlineData("""{"key":"k","value":"v","fields":{"a":"1"}}""", "more than one value")]
+    [InlineData("""{"key":"k","type":"hash","value":"v"}""", "The type does not match")]
+    [InlineData("""{"key":"k","type":"set","value":"v"}""", "not a known type")]
     [InlineData("""{"key":"k"}""", "The line has no value")]
     [InlineData("""{"value":"k"}""", "The line has no key")]
     [InlineData("""{"key":"k","valeu":"v"}""", "\"valeu\" is not known")]

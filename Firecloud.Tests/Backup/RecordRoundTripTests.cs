@@ -33,6 +33,7 @@ public sealed class RecordRoundTripTests : IDisposable
         nameof(Record.PackedDedupList),
         nameof(Record.KeepsPrevious),
         nameof(Record.Previous),
+        nameof(Record.PreviousKind),
     ];
 
     // The properties of Record that must survive a restore. They are found by reflection, so a newly added property fails the
@@ -44,16 +45,22 @@ public sealed class RecordRoundTripTests : IDisposable
             .Where(p => p.CanWrite && !ClusterSpecificProperties.Contains(p.Name)),
     ];
 
+    private static readonly Gen<byte[]> Hashes = Gen.OneOf(Gen.Byte.Array[0, 8], Gen.String.AlphaNumeric.Select(Make.Bytes))
+        .Array[2]
+        .Select(field => HashValue.Encode([(field[0], field[1])]));
+
     private static readonly Gen<byte[]> Values = Gen.OneOf(
         Gen.Byte.Array[0, 40],
         Gen.String.AlphaNumeric.Select(Make.Bytes),
-        Gen.Select(Gen.Byte.Array[0, 8], Gen.Byte.Array[0, 8], (name, value) => HashValue.Encode([(name, value)]))
+        Hashes,
+        Hashes.Select(hash => (byte[])[.. LegacyHash.Marker, .. hash])
     );
 
     private static readonly Gen<long> Durations = Gen.Long[1, Operation.MaxLeaseMs];
 
     private static readonly Gen<Operation> Writes = Gen.OneOf(
         Values.Select(value => Operation.Put(value)),
+        Hashes.Select(hash => Operation.Put(hash) with { ValueKind = ValueKind.Hash }),
         Gen.Select(Values, Gen.Long[WrittenAtMs + 1, long.MaxValue], (value, at) => Operation.Put(value) with { ExpiresAt = at }),
         Gen.Select(Values, Durations, (value, ms) =>
             ClientOperations.CreatePut(value, Expiry.Sliding(TimeSpan.FromMilliseconds(ms)))

@@ -27,7 +27,7 @@ public sealed class ClientHashTests(SingleNodeFixture fixture)
         Assert.Equal("last", (await client.HashGetAllAsync(_key))["c"].Text);
         Assert.Equal("", (await client.HashGetAsync(_key, ""))?.Text);
         Assert.Null(await client.HashGetAsync(_key, "b"));
-        Assert.True((await client.GetAsync(_key))!.IsHash);
+        Assert.Equal(EntryType.Hash, (await client.GetAsync(_key))!.Type);
 
         Assert.False(await client.HashDeleteAsync(_key, "b"));
         foreach (var field in new[] { "a", "", "c" })
@@ -51,7 +51,7 @@ public sealed class ClientHashTests(SingleNodeFixture fixture)
             AssertRefusedAsync(RefusalReason.WrongType, call.Value(_client, _key, default))
         );
         var entry = await _client.GetAsync(_key);
-        Assert.Equal((version, false), (entry!.Version, entry.IsHash));
+        Assert.Equal((version, EntryType.String), (entry!.Version, entry.Type));
     }
 
     [Fact]
@@ -84,6 +84,46 @@ public sealed class ClientHashTests(SingleNodeFixture fixture)
         await _client.HashSetAsync($"{_key} client", [new("z", "1"), new("a", "2")]);
         var stored = await _client.GetManyAsync([$"{_key} redis", $"{_key} client"]);
         Assert.Equal(stored[0]!.Value.ToArray(), stored[1]!.Value.ToArray());
+    }
+
+    [Theory]
+    [InlineData("\0FCHASH\u0001\u0001\0\0\0a\u0001\0\0\01")]
+    [InlineData("\u0001\0\0\0a\u0001\0\0\01")]
+    public async Task String_remains_a_string_when_it_looks_like_an_encoded_hash(string value)
+    {
+        await using var redis = await fixture.Cluster.ConnectAsync();
+        Assert.Equal("+OK", await redis.ExecuteAsync("SET", _key, value));
+        Assert.StartsWith("\"", await redis.ExecuteAsync("GET", _key), StringComparison.Ordinal);
+        Assert.Equal("+string", await redis.ExecuteAsync("TYPE", _key));
+        Assert.StartsWith("-WRONGTYPE", await redis.ExecuteAsync("HGET", _key, "a"), StringComparison.Ordinal);
+        Assert.StartsWith("-WRONGTYPE", await redis.ExecuteAsync("HSET", _key, "a", "2"), StringComparison.Ordinal);
+        var entry = (await _client.GetAsync(_key))!;
+        Assert.Equal(value, entry.Text);
+        Assert.Throws<InvalidOperationException>(entry.GetFields);
+    }
+
+    [Fact]
+    public async Task Hash_is_returned_as_fields_by_reads_watches_and_replacements()
+    {
+        const string Json = """{"a":"1"}""";
+        await using var redis = await fixture.Cluster.ConnectAsync();
+        using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(30));
+        await using var watch = _client.WatchAsync(_key, cancellationToken: timeout.Token).GetAsyncEnumerator(timeout.Token);
+        Assert.True(await watch.MoveNextAsync());
+        await _client.HashSetAsync(_key, "a", "1");
+        Assert.True(await watch.MoveNextAsync());
+        var entry = (await _client.GetAsync(_key))!;
+        Assert.Equal(entry, watch.Current.Entry);
+        Assert.NotEqual(entry, entry with { Type = EntryType.String });
+        Assert.Equal((Json, "1"), ($"{entry}", entry.GetFields()["a"].Text));
+        await AssertRefusedAsync(RefusalReason.WrongType, _client.GetJsonAsync<int>(_key));
+        Assert.StartsWith("-WRONGTYPE", await redis.ExecuteAsync("FIRECLOUD.GET", _key), StringComparison.Ordinal);
+
+        Assert.Equal(":1", await redis.ExecuteAsync("COPY", _key, $"{_key} copy"));
+        Assert.Equal(":1", await redis.ExecuteAsync("COPY", $"{_key} copy", _key, "REPLACE"));
+        var replaced = await _client.GetAndPutAsync(_key, "text");
+        Assert.Equal((EntryType.Hash, Json), (replaced.PreviousType, replaced.PreviousValue?.Text));
+        Assert.Equal("+string", await redis.ExecuteAsync("TYPE", _key));
     }
 
     private static async Task AssertRefusedAsync(RefusalReason reason, Task operation) =>

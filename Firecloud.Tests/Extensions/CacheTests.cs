@@ -3,6 +3,7 @@ using System.Buffers;
 using System.Buffers.Binary;
 using System.Diagnostics;
 using Firecloud.Client;
+using Firecloud.Extensions;
 using Firecloud.Tests.Client;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.Hybrid;
@@ -42,6 +43,14 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     }
 
     public ValueTask DisposeAsync() => _services.DisposeAsync();
+
+    [Fact]
+    public async Task Cache_read_fails_when_the_key_holds_a_hash()
+    {
+        await _client.HashSetAsync($"foreign:{_key}", "a", "1");
+        var cache = new FirecloudCache(_client, "foreign:", TimeProvider.System);
+        await Assert.ThrowsAsync<InvalidDataException>(() => cache.GetAsync(_key));
+    }
 
     [Fact]
     public async Task Cache_returns_a_stored_value_until_the_entry_is_removed()

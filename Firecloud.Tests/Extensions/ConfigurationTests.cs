@@ -38,6 +38,17 @@ public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<Cl
     }
 
     [Fact]
+    public async Task Configuration_loads_a_hash_as_a_section()
+    {
+        await fixture.Remote.HashSetAsync("hashes:Mail", [new("Host", "smtp"), new("Port", "25")]);
+        var configuration = new ConfigurationBuilder()
+            .AddFirecloud(o => o.Nodes.Add(fixture.Cluster.GetEndpoint(0)), "hashes:", TimeSpan.FromSeconds(30))
+            .Build();
+        using var provider = (IDisposable)configuration;
+        Assert.Equal((null, "smtp", "25"), (configuration["Mail"], configuration["Mail:Host"], configuration["Mail:Port"]));
+    }
+
+    [Fact]
     public async Task Configuration_keeps_a_setting_when_a_key_that_differs_only_in_case_is_deleted()
     {
         var client = fixture.Remote;

@@ -18,18 +18,18 @@ public class HashTests
         Assert.Equal(expected, Format(Hash(input)));
 
     [Fact]
-    public void IsHash_returns_true_only_for_a_well_formed_encoding()
+    public void IsWellFormed_returns_true_only_for_a_well_formed_encoding()
     {
         var hash = Hash("a=1 b=2");
-        Assert.True(HashValue.IsHash(hash));
+        Assert.True(HashValue.IsWellFormed(hash));
         Assert.All(Enumerable.Range(0, hash.Length), length =>
-            Assert.Equal(length == Hash("a=1").Length, HashValue.IsHash(hash.AsSpan(0, length)))
+            Assert.Equal(length == Hash("a=1").Length, HashValue.IsWellFormed(hash.AsSpan(0, length)))
         );
-        byte[] withDuplicateField = [.. hash, .. Hash("a=1").AsSpan(HashValue.Marker.Length)];
-        Assert.False(HashValue.IsHash(withDuplicateField));
-        Assert.False(HashValue.IsHash([.. hash, .. hash.AsSpan(hash.Length - 10)]));
-        Assert.False(HashValue.IsHash([.. HashValue.Marker, 255, 255, 255, 255]));
-        Assert.False(HashValue.IsHash(Make.Bytes("text")));
+        byte[] withDuplicateField = [.. hash, .. Hash("a=1")];
+        Assert.False(HashValue.IsWellFormed(withDuplicateField));
+        Assert.False(HashValue.IsWellFormed([.. hash, .. hash.AsSpan(hash.Length - 10)]));
+        Assert.False(HashValue.IsWellFormed([255, 255, 255, 255]));
+        Assert.False(HashValue.IsWellFormed(Make.Bytes("text")));
     }
 
     [Theory]
@@ -72,6 +72,7 @@ public class HashTests
         {
             Version = Make.Version(1, 1),
             Value = Hash("a=1"),
+            ValueKind = ValueKind.Hash,
             ExpiresAt = 99,
         };
         Assert.True(
@@ -195,7 +196,14 @@ public class HashTests
         Operation.FromUpdate(new Update { Change = change }, Hash(fields));
 
     private static Record CreateRecord(string? fields) =>
-        fields is null ? Record.None : new Record { Version = Make.Version(1, 1), Value = Hash(fields) };
+        fields is null
+            ? Record.None
+            : new Record
+            {
+                Version = Make.Version(1, 1),
+                Value = Hash(fields),
+                ValueKind = ValueKind.Hash,
+            };
 
     private static byte[] Hash(string fields) =>
         HashValue.Encode(fields.Split(' ').Select(f => f.Split('=')).Select(f => (Make.Bytes(f[0]), Make.Bytes(f[1]))));

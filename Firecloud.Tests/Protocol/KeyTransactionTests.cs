@@ -14,7 +14,7 @@ public class KeyTransactionTests
 
     [Fact]
     public void Transaction_is_equivalent_to_running_its_operations_sequentially() =>
-        Gen.Select(Gen.Int[0, 3], Operations.Array[0, 8])
+        Gen.Select(Gen.Int[0, 4], Operations.Array[0, 8])
             .Sample(
                 (initialState, operations) =>
                 {
@@ -46,7 +46,7 @@ public class KeyTransactionTests
         var conflict = owner.Run(12, transaction.CommitOperation!);
         Assert.Equal((Outcome.NotMatched, "41"), (conflict.Outcome, Make.Text(conflict.Value)));
 
-        transaction = new KeyTransaction(ToResult(conflict));
+        transaction = new KeyTransaction(conflict.ToResult());
         Assert.Equal(42, transaction.Run(add, 100, Now).Number);
         Assert.Equal(Outcome.Applied, owner.Run(13, transaction.CommitOperation!).Outcome);
         Assert.Equal("42", Make.Text(Read(owner, 14).Value));
@@ -127,27 +127,18 @@ public class KeyTransactionTests
         owner.Proposer.Context.WallMs = Now;
         if (initialState > 0)
             owner.Run(1, Make.Put("5") with { ExpiresAt = initialState == 2 ? Now + 500 : 0 });
+        if (initialState == 4)
+            owner.Run(2, Operation.Put(HashValue.Encode([([1], [2])])) with { ValueKind = ValueKind.Hash });
         if (initialState == 3)
             owner.Run(2, Operation.FromUpdate(new Update { Change = UpdateChange.Delete }));
         return owner;
     }
 
     private static OperationResult Read(OwnerHarness owner, ulong number) =>
-        ToResult(owner.Run(number, Operation.Get with { ReturnsExpiry = true }));
+        owner.Run(number, Operation.Get with { ReturnsExpiry = true }).ToResult();
 
-    private static OperationResult ToResult(Reply reply) =>
-        new(ResultKind.Done)
-        {
-            Outcome = reply.Outcome,
-            Value = reply.Value,
-            ValueKnown = reply.ValueKnown,
-            Version = reply.VisibleVersion,
-            Number = reply.Number,
-            ExpiresAt = reply.ExpiresAt,
-        };
-
-    private static string Format(Reply reply) => Format(ToResult(reply));
+    private static string Format(Reply reply) => Format(reply.ToResult());
 
     private static string Format(OperationResult result) =>
-        $"{result.Outcome} {result.ValueKnown} {Make.Text(result.Value)} {result.Number} {result.ExpiresAt}";
+        $"{result.Outcome} {result.ValueKnown} {result.ValueKind} {Make.Text(result.Value)} {result.Number} {result.ExpiresAt}";
 }

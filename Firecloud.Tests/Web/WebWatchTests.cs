@@ -2,6 +2,7 @@ using System.Net;
 using System.Net.Http.Headers;
 using System.Text;
 using Firecloud.Actors.Settings;
+using Firecloud.Client;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -62,6 +63,17 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
             StringComparison.Ordinal
         );
         Assert.Contains("\"keysBase64\":[\"/w==\"]", await _browser.GetStringAsync("/api/v1/keys"), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Watch_and_read_return_a_hash_as_fields()
+    {
+        const string Fields = """{"key":"h","type":"hash","fields":{"a":"1"},"version":""";
+        await using var client = FirecloudClient.For(_cluster.System(0));
+        await client.HashSetAsync("h", "a", "1");
+        using var events = new StreamReader(await (await WatchAsync("ann")).Content.ReadAsStreamAsync());
+        Assert.Contains(Fields, await ReadEventAsync(events), StringComparison.Ordinal);
+        Assert.StartsWith(Fields, await _browser.GetStringAsync("/api/v1/keys/h"), StringComparison.Ordinal);
     }
 
     [Fact]

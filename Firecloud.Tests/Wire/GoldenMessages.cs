@@ -33,6 +33,16 @@ internal static class GoldenMessages
         Previous = [0xCC],
     };
 
+    private static readonly Record HashRecord = new()
+    {
+        Version = Version,
+        Value = [0xAA],
+        ValueKind = ValueKind.Hash,
+        KeepsPrevious = true,
+        Previous = [0xBB],
+        PreviousKind = ValueKind.Hash,
+    };
+
     public static readonly (string Name, object Message, string Hex)[] All =
     [
         (
@@ -81,7 +91,28 @@ internal static class GoldenMessages
                 new CrashVector([0, 0, 0, 0]),
                 [ReplicaResponseItem.WithRecord(2, new StoredRecord(Record, IsUnaccepted: true).WithoutValue(), default)]
             ),
-            "0102 0000000000000000 0301 0102030405060708 00000000010202E001AC0202 0102030405060708 0500"
+            "0102 0000000000000000 0301 0102030405060708 000000000102024101AC0202 0102030405060708 0500"
+        ),
+        (
+            "replica response: hash with a previous hash",
+            new ReplicaResponse(
+                3,
+                1,
+                Boot,
+                new CrashVector([0, 0, 0, 0]),
+                [ReplicaResponseItem.WithRecord(2, new StoredRecord(HashRecord, IsUnaccepted: false), default)]
+            ),
+            "0102 0000000000000000 0301 0102030405060708 00000000010202B901AC0202 0102030405060708 05 09 01AA 01BB 0000 00"
+        ),
+        (
+            "put of a hash",
+            new RequestBatch(
+                Boot,
+                77,
+                [Request(Operation.Put(HashValue.Encode([([0xAA], [0xBB])])) with { ValueKind = ValueKind.Hash })]
+            ),
+            "0103 0000000000000000 0102030405060708 4D01"
+                + "111213141516171809020901AC0202010203040506070801AC020201020304050607080502676F 22000B 01000000AA 01000000BB 00"
         ),
         (
             "every operation",
@@ -371,7 +402,7 @@ internal static class GoldenMessages
             "01030000000000000000030000000000000081848CA0D0C0C1830804"
                 + "111213141516171809020901AC0202010203040506070801AC020201020304050607080502676F07000008080102030405060708050100"
                 + "111213141516171809020901AC0202010203040506070801AC020201020304050607080502676F070002010107C8010100"
-                + "111213141516171809020901AC0202010203040506070801AC020201020304050607080502676F070013004643484153480101000000AA01"
+                + "111213141516171809020901AC0202010203040506070801AC020201020304050607080502676F07000B01000000AA01"
                 + "000000BB01080100"
                 + "111213141516171809020901AC0202010203040506070801AC020201020304050607080502676F072002CC01020100"
         ),

@@ -165,12 +165,17 @@ internal sealed class RandomMessages(Random random)
     private WatchToken Token() =>
         new([new LogPosition(0, NextUInt64(), random.NextInt64()), new LogPosition(1 + random.Next(2), NextUInt64(), 0)]);
 
+    private ValueKind Kind() => (ValueKind)random.Next(2);
+
     private WatchedState State()
     {
         var version = Version();
         var exists = !version.IsNone && NextBool();
         var value = exists && NextBool() ? Bytes(20) : null;
-        return new WatchedState(Key(), version, exists, value, exists ? random.NextInt64(2) * 77 : 0);
+        return new WatchedState(Key(), version, exists, value, exists ? random.NextInt64(2) * 77 : 0)
+        {
+            ValueKind = exists ? Kind() : ValueKind.String,
+        };
     }
 
     private ConfigurationRecord ConfigurationRecord()
@@ -268,6 +273,7 @@ internal sealed class RandomMessages(Random random)
         )
         {
             LeaseMs = expiry.LeaseMs,
+            ValueKind = Kind(),
         };
     }
 
@@ -311,6 +317,8 @@ internal sealed class RandomMessages(Random random)
             DedupWatermark = Version(),
             KeepsPrevious = NextBool(),
             Previous = NextBool() ? Bytes(50) : null,
+            ValueKind = Kind(),
+            PreviousKind = Kind(),
         };
 
     private Request Request() =>
@@ -320,9 +328,13 @@ internal sealed class RandomMessages(Random random)
         };
 
     private Operation Operation() =>
-        random.Next(10) switch
+        random.Next(11) switch
         {
             0 => Firecloud.Protocol.Model.Operation.Get with { ReturnsExpiry = NextBool() },
+            10 => Firecloud.Protocol.Model.Operation.Put(HashValue.Encode([(Bytes(20), Bytes(20))])) with
+            {
+                ValueKind = ValueKind.Hash,
+            },
             7 => UpdateOperation(),
             1 => Firecloud.Protocol.Model.Operation.Put(Bytes(200), NextBool()),
             2 => Firecloud.Protocol.Model.Operation.Put(Bytes(20)) with
@@ -419,6 +431,7 @@ internal sealed class RandomMessages(Random random)
             IsOutcomeRecorded = NextBool(),
             ExpiresAt = expiry.At,
             LeaseMs = expiry.LeaseMs,
+            ValueKind = Kind(),
         };
     }
 

@@ -92,11 +92,17 @@ internal sealed class FirecloudConfigurationSource(
             }
         }
 
+        // A hash is a section that has one setting for each field.
+        private static (string, string)[] ToSettings(string name, Entry entry) =>
+            entry.Type == EntryType.Hash
+                ? [.. entry.GetFields().Select(f => (name.Length == 0 ? f.Key.Text : $"{name}:{f.Key.Text}", f.Value.Text))]
+                : [(name, entry.Text)];
+
         private async Task WatchAsync(FirecloudClient client, CancellationToken stop)
         {
             // Firecloud keys are case-sensitive, but .NET configuration keys are not. Keep the keys in the order of arrival, so
             // that the key received last wins if several keys differ only in case.
-            var (data, isComplete) = (new OrderedDictionary<string, string?>(StringComparer.Ordinal), false);
+            var (data, isComplete) = (new OrderedDictionary<string, (string, string)[]>(StringComparer.Ordinal), false);
             try
             {
                 await foreach (var watchEvent in client.WatchAsync(prefix, cancellationToken: stop).ConfigureAwait(false))
@@ -106,7 +112,7 @@ internal sealed class FirecloudConfigurationSource(
                         case WatchEventKind.Set:
                             var name = watchEvent.Key.Text[prefix.Length..];
                             data.Remove(name);
-                            data.Add(name, watchEvent.Entry!.Text);
+                            data.Add(name, ToSettings(name, watchEvent.Entry!));
                             break;
                         case WatchEventKind.Deleted:
                             data.Remove(watchEvent.Key.Text[prefix.Length..]);
@@ -122,7 +128,7 @@ internal sealed class FirecloudConfigurationSource(
                     if (!isComplete)
                         continue; // Keep the previous settings until the listing of all keys is complete.
                     var settings = new Dictionary<string, string?>(data.Count, StringComparer.OrdinalIgnoreCase);
-                    foreach (var (key, value) in data)
+                    foreach (var (key, value) in data.Values.SelectMany(values => values))
                         settings[key] = value;
                     Data = settings;
                     _initialLoad.TrySetResult(true);

@@ -1,5 +1,6 @@
 // Each Redis command is defined as data. The same definition drives command dispatch, the output of COMMAND, and the generated
 // docs/reference/redis-commands.md.
+using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;
@@ -25,19 +26,6 @@ internal enum CommandFlags
 
     /// <summary>The cost of the command does not grow with the size of the store.</summary>
     Fast = 16,
-}
-
-/// <summary>The type of value that a command operates on.</summary>
-internal enum ValueKind
-{
-    /// <summary>The command accepts any type of value, or does not access a value.</summary>
-    Any,
-
-    /// <summary>A Redis string, which is a sequence of bytes.</summary>
-    String,
-
-    /// <summary>A Redis hash, which maps fields to values.</summary>
-    Hash,
 }
 
 /// <summary>
@@ -98,15 +86,15 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public required string Group { get; init; }
 
     /// <summary>
-    /// Gets the type of value that the command requires. On a key of another type, the command returns WRONGTYPE and changes
-    /// nothing.
+    /// Gets the type of value that the command requires, or null if it accepts any type. On a key of another type, the command
+    /// returns WRONGTYPE and changes nothing.
     /// </summary>
-    public ValueKind ValueKind =>
+    public ValueKind? RequiredKind =>
         Group switch
         {
             "string" => ValueKind.String,
             "hash" => ValueKind.Hash,
-            _ => ValueKind.Any,
+            _ => null,
         };
 
     /// <summary>The Redis version that introduced the command, or the Firecloud version for a Firecloud extension.</summary>

@@ -157,8 +157,8 @@ internal static class KeyCommands
                 writer.Error(error);
             else
                 writer.Simple(
-                    get.Result.Value is not { } value ? "none"
-                    : HashValue.IsHash(value) ? "hash"
+                    get.Result.Value is null ? "none"
+                    : get.Result.ValueKind == ValueKind.Hash ? "hash"
                     : "string"
                 );
         };
@@ -254,7 +254,7 @@ internal static class KeyCommands
             Expiry = source.ExpiresAt > 0 ? ExpiryRule.At : ExpiryRule.None,
         };
         var put = replace ? Operation.Put(value) : Operation.FromUpdate(ifAbsent, value);
-        return put.WithExpiryOf(source.ExpiresAt, source.LeaseMs);
+        return put.WithExpiryOf(source.ExpiresAt, source.LeaseMs) with { ValueKind = source.ValueKind };
     }
 
     private static ResponseWriter Fail(string error) => writer => writer.Error(error);

@@ -29,9 +29,9 @@ internal static class ObjectCommand
 
     private static ResponseWriter Inspect(CommandCall call)
     {
-        Action<RespWriter, byte[]>? writeResponse =
+        Action<RespWriter, OperationResult>? writeResponse =
             call.Count != 3 ? null
-            : call.Is(1, "ENCODING") ? (writer, value) => writer.Bulk(GetRedisEncoding(value))
+            : call.Is(1, "ENCODING") ? (writer, result) => writer.Bulk(GetRedisEncoding(result.Value!, result.ValueKind))
             : call.Is(1, "IDLETIME") ? (writer, _) => writer.Integer(0)
             : call.Is(1, "REFCOUNT") ? (writer, _) => writer.Integer(1)
             : call.Is(1, "FREQ")
@@ -44,16 +44,16 @@ internal static class ObjectCommand
         {
             if (get.Error is { } error)
                 writer.Error(error);
-            else if (get.Result.Value is { } value)
-                writeResponse(writer, value);
+            else if (get.Result.Value is not null)
+                writeResponse(writer, get.Result);
             else
                 writer.Null();
         };
     }
 
-    private static string GetRedisEncoding(byte[] value)
+    private static string GetRedisEncoding(byte[] value, ValueKind kind)
     {
-        if (!HashValue.IsHash(value))
+        if (kind == ValueKind.String)
             return RespNumber.TryParse(value, out _) ? "int"
                 : value.Length <= MaxEmbstrLength ? "embstr"
                 : "raw";

@@ -133,7 +133,7 @@ internal static class ScanCommands
         };
     }
 
-    // Filters keys by type. Each value must be read, because the type is encoded only in the value.
+    // Filters keys by type. Each key must be read, because the listing does not include the types.
     private static async Task<IReadOnlyList<Key>> FilterByTypeAsync(CommandCall call, IReadOnlyList<Key> keys, bool wantsHashes)
     {
         var found = new List<Key>();
@@ -143,7 +143,7 @@ internal static class ScanCommands
             {
                 if (result.Kind != ResultKind.Done)
                     throw new KeyScanException(result);
-                if (result.Value is { } value && HashValue.IsHash(value) == wantsHashes)
+                if (result.Value is not null && (result.ValueKind == ValueKind.Hash) == wantsHashes)
                     found.Add(key);
             }
         }

@@ -68,9 +68,9 @@ internal sealed class RespRequest : PendingRequest
     {
         get
         {
-            if (_spec.ValueKind == ValueKind.Any)
+            if (_spec.RequiredKind is not { } requiredKind)
                 return false;
-            var isOtherType = Result.Value is { } value && HashValue.IsHash(value) != (_spec.ValueKind == ValueKind.Hash);
+            var isOtherType = Result.Value is not null && Result.ValueKind != requiredKind;
             var addsNumber =
                 Operation.Kind == OperationKind.Increment
                 || Operation.Update?.Change is UpdateChange.AddDecimal or UpdateChange.HashAdd or UpdateChange.HashAddDecimal;

@@ -342,6 +342,17 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
             if (watchEvent.Key.Bytes is null)
                 return;
             writer.Bulk(watchEvent.Key.Bytes.AsSpan());
-            writer.Bulk(watchEvent.Entry?.Value.ToArray());
+            if (watchEvent.Entry is not { Type: EntryType.Hash } hash)
+            {
+                writer.Bulk(watchEvent.Entry?.Value.ToArray());
+                return;
+            }
+            var fields = hash.GetFields();
+            writer.Map(fields.Count);
+            foreach (var (name, value) in fields)
+            {
+                writer.Bulk(name.Bytes.AsSpan());
+                writer.Bulk(value.Bytes.AsSpan());
+            }
         };
 }

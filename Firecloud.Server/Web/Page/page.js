@@ -392,8 +392,11 @@ const showKeys = () => update($("key-list"), found.map(key =>
 function showKeyDetails() {
     const isOpen = loadedKey && loadedKey.key === $("key-name").value;
     $("key-delete").disabled = !$("key-name").value;
+    // Saving writes a string, so it would replace a hash with the JSON text of its fields.
+    $("key-value").readOnly = $("key-save").disabled = Boolean(isOpen && loadedKey.isHash);
     setDeletePending(false);
     update($("key-facts"), !isOpen ? "No key is loaded. Saving creates a new key." : `Version ${loadedKey.version}. `
+        + (loadedKey.isHash ? "This key is a hash, which cannot be edited here. " : "")
         + (loadedKey.expiresAtMs ? `Expires at ${formatTime(loadedKey.expiresAtMs - clockOffsetMs)}.` : "Never expires."));
 }
 function fillKeyEditor(entry, name, text, isBytes, expires) {
@@ -408,6 +411,11 @@ async function loadKey(key) {
     if (reply.status === 404) fillKeyEditor(null, key, $("key-value").value, $("key-bytes").checked, $("key-expires").value);
     if (!reply.ok) return showFailure("key-result", reply);
     const ttlSeconds = reply.expiresAtMs ? Math.max(1, Math.round((reply.expiresAtMs - serverNow()) / 1000)) : "";
+    if (reply.type === "hash") {
+        fillKeyEditor({ key, version: reply.version, expiresAtMs: reply.expiresAtMs, isHash: true },
+            key, JSON.stringify(reply.fields ?? reply.fieldsBase64, null, 2), !reply.fields, ttlSeconds);
+        return showResult("key-result", "good", "");
+    }
     fillKeyEditor({ key, version: reply.version, expiresAtMs: reply.expiresAtMs, ttlSeconds: String(ttlSeconds) },
         key, reply.text ?? "", false, ttlSeconds);
     // Show the value as Base64 if it is binary or if the text area normalized its line endings, so that saving does not alter it.
@@ -420,6 +428,7 @@ async function saveKey() {
     const key = $("key-name").value, seconds = $("key-expires").value;
     let value = new TextEncoder().encode($("key-value").value);
     if (!key) return showResult("key-result", "bad", "Enter a key.");
+    if (loadedKey?.key === key && loadedKey.isHash) return;
     if (!$("key-expires").checkValidity()) return showResult("key-result", "bad", "The time to live must be a positive number of seconds.");
     try {
         if ($("key-bytes").checked) value = Uint8Array.from(atob($("key-value").value), c => c.charCodeAt(0));

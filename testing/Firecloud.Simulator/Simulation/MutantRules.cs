@@ -226,6 +226,7 @@ internal static class MutantRules
                 Version = record.Version,
                 Modified = record.Modified,
                 Value = record.Value,
+                ValueKind = record.ValueKind,
                 ExpiresAt = record.ExpiresAt,
                 RecentRequests = record.RecentRequests,
             };

@@ -267,6 +267,7 @@ internal sealed class Script
         {
             Outcome = reply.Outcome,
             Value = reply.Value,
+            ValueKind = reply.ValueKind,
             ValueKnown = reply.ValueKnown,
             Version = reply.VisibleVersion,
             Number = reply.Number,

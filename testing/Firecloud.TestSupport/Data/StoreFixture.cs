@@ -128,6 +128,7 @@ internal sealed class StoreFixture : IDisposable
     {
         var value = random.Next(3) == 0 ? null : RandomBytes(random);
         var keepsPrevious = random.Next(2) == 0;
+        var previous = keepsPrevious && random.Next(2) == 0 ? RandomBytes(random) : null;
         var writers = Enumerable
             .Range(0, random.Next(Record.MaxRecentRequests + 1))
             .Select(i => new DedupEntry(
@@ -146,7 +147,9 @@ internal sealed class StoreFixture : IDisposable
                 RecentRequests = [.. writers],
                 DedupWatermark = random.Next(2) == 0 ? RecordVersion.None : Make.Version(1, 7),
                 KeepsPrevious = keepsPrevious,
-                Previous = keepsPrevious && random.Next(2) == 0 ? RandomBytes(random) : null,
+                Previous = previous,
+                ValueKind = value is null ? ValueKind.String : (ValueKind)random.Next(2),
+                PreviousKind = previous is null ? ValueKind.String : (ValueKind)random.Next(2),
             },
             random.Next(2) == 0
         );
@@ -189,6 +192,7 @@ internal sealed class StoreFixture : IDisposable
         Assert.Equal((e.DedupWatermark, e.KeepsPrevious), (a.DedupWatermark, a.KeepsPrevious));
         Assert.Equal(e.Value, a.Value);
         Assert.Equal(e.Previous, a.Previous);
+        Assert.Equal((e.ValueKind, e.PreviousKind), (a.ValueKind, a.PreviousKind));
         Assert.Equal(e.RecentRequests, a.RecentRequests);
     }
 

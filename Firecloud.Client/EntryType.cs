@@ -1,0 +1,14 @@
+using System.Diagnostics.CodeAnalysis;
+
+namespace Firecloud.Client;
+
+/// <summary>Specifies the data type of a stored value.</summary>
+[SuppressMessage("Naming", "CA1720", Justification = "The members have the names of the Redis data types.")]
+public enum EntryType
+{
+    /// <summary>The value is a sequence of arbitrary bytes.</summary>
+    String = 0,
+
+    /// <summary>The value is a map from field names to values.</summary>
+    Hash = 1,
+}

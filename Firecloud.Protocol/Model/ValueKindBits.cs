@@ -1,0 +1,29 @@
+namespace Firecloud.Protocol.Model;
+
+/// <summary>
+/// Stores a <see cref="ValueKind"/> in the three high bits of a byte that a message already has, so that the type adds no bytes.
+/// </summary>
+internal static class ValueKindBits
+{
+    /// <summary>The bits that hold the type.</summary>
+    public const byte Mask = 0b1110_0000;
+
+    private const int Shift = 5;
+
+    /// <summary>Returns the bits to combine with the other flags. They are 0 for a string.</summary>
+    public static int ToFlags(ValueKind kind) => (int)kind << Shift;
+
+    /// <summary>Extracts the type from a flags byte.</summary>
+    /// <exception cref="MalformedBytesException">The type is not known.</exception>
+    public static ValueKind FromFlags(int flags) => FromNumber(flags >> Shift);
+
+    /// <summary>Extracts the type from a flags byte, for a caller that reports an unknown type itself.</summary>
+    public static ValueKind FromFlagsUnchecked(int flags) => (ValueKind)(flags >> Shift);
+
+    /// <summary>Converts the number of a type to the type.</summary>
+    /// <exception cref="MalformedBytesException">The type is not known.</exception>
+    public static ValueKind FromNumber(int number) =>
+        number <= (int)ValueKind.Hash
+            ? (ValueKind)number
+            : throw new MalformedBytesException($"Value type {number} is above the highest known type, {(int)ValueKind.Hash}.");
+}

@@ -1,0 +1,44 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Storage;
+using Firecloud.TestSupport.Data;
+using Xunit;
+using Record = Firecloud.Protocol.Model.Record;
+
+namespace Firecloud.Tests.Storage;
+
+/// <summary>Pins the bytes that store the types of a record's values (see docs/internals/storage-format.md).</summary>
+public class RecordTypeEncodingTests
+{
+    private const string Version = "010100010000000000000001";
+
+    [Theory]
+    [InlineData(ValueKind.String, ValueKind.String, $"31{Version}01AA01BB0000")]
+    [InlineData(ValueKind.Hash, ValueKind.String, $"B1{Version}0101AA01BB0000")]
+    [InlineData(ValueKind.String, ValueKind.Hash, $"B1{Version}0801AA01BB0000")]
+    internal void Record_has_an_extension_byte_only_when_it_contains_a_hash(ValueKind kind, ValueKind previousKind, string hex)
+    {
+        var record = new Record
+        {
+            Version = Make.Version(1, 1),
+            Value = [0xAA],
+            ValueKind = kind,
+            Previous = [0xBB],
+            PreviousKind = previousKind,
+        };
+        var writer = new ByteWriter(4, 1);
+        RecordCodec.Write(writer, new StoredRecord(record, false));
+        Assert.Equal(hex, Convert.ToHexString(writer.ToArray()));
+    }
+
+    [Theory]
+    [InlineData("02")]
+    [InlineData("10")]
+    [InlineData("41")]
+    [InlineData("81")]
+    public void Record_is_rejected_when_it_has_an_unknown_type_or_a_reserved_flag(string extension) =>
+        Assert.Throws<MalformedBytesException>(() =>
+        {
+            var reader = new ByteReader(Convert.FromHexString($"B1{Version}{extension}01AA01BB0000"), 4, 1);
+            RecordCodec.Read(ref reader);
+        });
+}
