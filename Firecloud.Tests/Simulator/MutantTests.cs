@@ -24,6 +24,7 @@ public sealed class MutantTests(ITestOutputHelper output)
         ["StateTransferAcrossEpochs"] = 118,
         ["ResumeInDifferentChangeLog"] = 699,
         ["RejoinWithOldStore"] = 258,
+        ["RangeBeyondShortestPage"] = 704,
     };
 
     public static TheoryData<string> Scripted => [.. Scripts.ByName.Keys];

@@ -32,7 +32,7 @@ internal sealed class SimRangeScan(Simulation simulation, RangeWorkload workload
     /// <summary>Requests the next page from a node, or tries again later if no node is available.</summary>
     public void RequestPage()
     {
-        // After the cluster has healed, a refused page is retried at the same node, so that every healthy node must make progress.
+        // After the cluster has healed, a refused page is retried at the same node, so every healthy node must make progress.
         if (!simulation.IsHealed || _node is null || !IsUsable(_node))
         {
             SimNode[] candidates = [.. simulation.Nodes.Where(n => IsUsable(n) && n.PausedUntilMs <= simulation.NowMs)];
