@@ -9,10 +9,11 @@ usage() {
     cat <<'TEXT'
 usage: scripts/bench.sh --quick                     compare puts and gets with etcd and Redis in under five minutes, and update docs/benchmarks/results.md
        scripts/bench.sh peers [--seconds S] [--rounds N] [--only A,B] [--out FOLDER]    compare more workloads (mixed, compare-and-set, skewed, value sizes, fixed rates)
-       scripts/bench.sh versions COMMIT [--disk] [--starts N] [--rounds N]              compare this build with an older commit to detect regressions
+       scripts/bench.sh versions COMMIT [--disk] [--inserts] [--interleave] [--starts N]  compare this build with an older commit to detect regressions
        scripts/bench.sh telemetry [--disk] [--starts N] [--rounds N]                    measure the overhead of metrics, tracing and the status page
        scripts/bench.sh targets [--only ROW,ROW] [--rounds N] [--seconds S]             check the performance targets (--help lists the rows)
        scripts/bench.sh growth [--minutes M] [--out FOLDER]                             plot scaling by keys, clients and value size (M minutes to fill each store)
+       scripts/bench.sh ranges [--keys N,N] [--rounds N] [--seconds S]                  compare prefix reads, watch starts and ordered reads with etcd
        scripts/bench.sh replace [--keys N] [--memory]                                   measure the duration and client impact of replacing a dead node
        scripts/bench.sh clients [--callers N] [--rounds N]                              compare the client library with StackExchange.Redis on the same nodes
        scripts/bench.sh watch [--watchers N] [--rate N] [--keys N] [--clients N]        measure the CPU usage, memory usage and latency of watches
@@ -30,13 +31,13 @@ TEXT
 case "${1:-}" in
     -h|--help) usage; exit 0 ;;
     --quick) shift; set -- peers --quick "$@" ;;
-    transport|loss|overload|store|durable|watch|lane|peers|versions|telemetry|targets|growth|replace|clients) ;;
+    transport|loss|overload|store|durable|watch|lane|peers|versions|telemetry|targets|growth|ranges|replace|clients) ;;
     *) echo "'${1:-}' is not a known benchmark." >&2; usage >&2; exit 2 ;;
 esac
 
 require_sdk
 case "$1" in
-    peers|versions|telemetry|targets|growth|replace|clients|watch)
+    peers|versions|telemetry|targets|growth|ranges|replace|clients|watch)
         ensure_build
         export FIRECLOUD_DLL="$dll" ;;
 esac

@@ -2,6 +2,7 @@
 using System.CommandLine;
 using Firecloud.Bench.Cluster;
 using Firecloud.Bench.Peers;
+using Firecloud.Bench.Peers.Ranges;
 using Firecloud.Bench.Storage;
 using Firecloud.Bench.Targets;
 using Firecloud.Bench.Transport;
@@ -18,6 +19,7 @@ root.Subcommands.Add(VersionsBench.Command());
 root.Subcommands.Add(VersionsBench.TelemetryCommand());
 root.Subcommands.Add(TargetsBench.Command());
 root.Subcommands.Add(GrowthBench.Command());
+root.Subcommands.Add(RangesBench.Command());
 root.Subcommands.Add(ReplaceBench.Command());
 root.Subcommands.Add(ClientsBench.Command());
 root.Subcommands.Add(WatchBench.Command());

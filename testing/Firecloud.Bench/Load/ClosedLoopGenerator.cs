@@ -65,7 +65,7 @@ internal sealed class ClosedLoopGenerator : ILoadGenerator
                     _keys.NextBool(workload.ReadFraction) ? Kind.Get
                     : workload.UseCompareAndSet ? Kind.CompareAndSet
                     : Kind.Put;
-                call.Key = _keys.Next();
+                call.Key = workload.NextKey(_keys);
                 call.StartTimestamp = now;
             }
             // Prepare the whole batch before sending any call. A call can complete synchronously, and the last completion starts

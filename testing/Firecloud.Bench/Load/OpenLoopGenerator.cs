@@ -101,7 +101,7 @@ internal sealed class OpenLoopGenerator : ILoadGenerator, ICaller
             _keys.NextBool(_workload.ReadFraction) ? Kind.Get
             : _workload.UseCompareAndSet ? Kind.CompareAndSet
             : Kind.Put;
-        call.Key = _keys.Next();
+        call.Key = _workload.NextKey(_keys);
         call.StartTimestamp = due;
         return true;
     }

@@ -21,19 +21,24 @@ internal sealed class Preloader : ICaller
 
     private Preloader(int first, int count) => (_next, _end) = (first - 1, first + count);
 
+    /// <summary>Writes a range of keys of the default dataset for a value size in bytes.</summary>
+    /// <returns>The time from the first put to the last response, in seconds.</returns>
+    public static Task<double> FillAsync(IBenchmarkStore peer, int first, int count, int bytes, int? maxInFlight = null) =>
+        FillAsync(peer, first, count, new Dataset(bytes), maxInFlight);
+
     /// <summary>Writes a range of keys so that later gets and compare-and-set calls find them. Failed puts are retried.</summary>
     /// <param name="peer">The store to preload.</param>
     /// <param name="first">The index of the first key.</param>
     /// <param name="count">The number of keys to write.</param>
-    /// <param name="bytes">The value size, in bytes.</param>
+    /// <param name="data">The keys and values.</param>
     /// <param name="maxInFlight">The maximum number of puts in flight, or null to use the store's default.</param>
     /// <returns>The time from the first put to the last response, in seconds.</returns>
     /// <exception cref="SetupException">One hundred puts failed.</exception>
-    public static async Task<double> FillAsync(IBenchmarkStore peer, int first, int count, int bytes, int? maxInFlight = null)
+    public static async Task<double> FillAsync(IBenchmarkStore peer, int first, int count, Dataset data, int? maxInFlight = null)
     {
         var preloader = new Preloader(first, count);
-        var inFlight = (int)Math.Clamp(MaxBytesInFlight / bytes, 1, Math.Min(maxInFlight ?? peer.PreloadConcurrency, count));
-        var connections = await peer.ConnectAsync(Math.Min(MaxConnections, inFlight), new Dataset(bytes));
+        var inFlight = (int)Math.Clamp(MaxBytesInFlight / data.Bytes, 1, Math.Min(maxInFlight ?? peer.PreloadConcurrency, count));
+        var connections = await peer.ConnectAsync(Math.Min(MaxConnections, inFlight), data);
         for (var i = 0; i < inFlight; i++)
         {
             var call = new Call(preloader) { Kind = Kind.Put, Key = Interlocked.Increment(ref preloader._next) };

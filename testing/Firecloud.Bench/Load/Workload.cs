@@ -14,6 +14,9 @@ internal sealed record Workload
     /// <summary>Gets a value indicating whether writes use compare-and-set instead of put.</summary>
     public bool UseCompareAndSet { get; init; }
 
+    /// <summary>Gets a value indicating whether puts create new keys in random order instead of overwriting keys.</summary>
+    public bool InsertsNewKeys { get; init; }
+
     /// <summary>Gets the number of distinct keys.</summary>
     public int Keys { get; init; } = 10_000;
 
@@ -40,14 +43,22 @@ internal sealed record Workload
     /// </summary>
     public double Rate { get; init; }
 
-    /// <summary>Gets the label of the operation mix: put, get, 95/5, 50/50 or cas.</summary>
+    /// <summary>Gets the label of the operation mix: put, insert, get, 95/5, 50/50 or cas.</summary>
     public string Mix =>
         ReadFraction switch
         {
+            0 when InsertsNewKeys => "insert",
             0 => UseCompareAndSet ? "cas" : "put",
             1 => "get",
             _ => FormattableString.Invariant($"{100 * ReadFraction:f0}/{100 * (1 - ReadFraction):f0}"),
         };
+
+    /// <summary>Returns the index of the key for the next operation.</summary>
+    /// <remarks>
+    /// A new key is one of two billion, so only one insert in 200 finds an existing key after ten million inserts. The choice is
+    /// not seeded, because runs with the same seed would write the same keys.
+    /// </remarks>
+    public int NextKey(KeyChooser existing) => InsertsNewKeys ? Random.Shared.Next(Keys, int.MaxValue) : existing.Next();
 }
 
 /// <summary>
@@ -77,6 +88,9 @@ internal sealed class Dataset
     /// <summary>Gets the value size, in bytes.</summary>
     public int Bytes { get; }
 
+    /// <summary>Gets the function that maps a key index to the number in the key, or null to use the index itself.</summary>
+    public Func<int, int>? Numbering { get; init; }
+
     /// <summary>Returns the fixed value of a key, which is one of at most 251 random byte arrays.</summary>
     public byte[] Value(int key) => _values[key % _values.Length];
 
@@ -92,11 +106,12 @@ internal sealed class Dataset
     public string KeyText(int key) => Encoding.ASCII.GetString(Key(key));
 
     /// <summary>
-    /// Writes a key, which consists of the value size as six hexadecimal digits and the key index as ten decimal digits.
+    /// Writes a key, which consists of the value size as six hexadecimal digits and the key number as ten decimal digits.
     /// </summary>
     public void WriteKey(int key, Span<byte> destination)
     {
+        var number = Numbering?.Invoke(key) ?? key;
         _keyPrefix.CopyTo(destination);
-        Utf8Formatter.TryFormat(key, destination[_keyPrefix.Length..], out _, new StandardFormat('D', 10));
+        Utf8Formatter.TryFormat(number, destination[_keyPrefix.Length..], out _, new StandardFormat('D', 10));
     }
 }

@@ -64,13 +64,42 @@ internal static class ComparisonRunner
                     if (!runs.TryGetValue((workload, contender), out var list))
                         runs.Add((workload, contender), list = []);
                     list.Add(measured);
-                    PrintLine(
-                        $"{round + 1}/{plan.Rounds} {workload.Mix, 5} x{workload.Depth, -2} {workload.Clients, 3} clients {contender.Title, -28} {measured.PerSecond, 9:n0}/s  p50 {measured.P50 / 1000, 7:f2}  p99 {measured.P99 / 1000, 7:f2} ms  CPU {measured.Cpu, 6:f0} + {measured.ClientCpu, 3:f0} us{(measured.FailedCount > 0 ? $"  {measured.FailedCount} FAILED" : "")}"
-                    );
+                    PrintRun(round, plan, workload, contender, measured);
                 }
             }
         }
         return [.. cases.SelectMany(e => e.Contenders.Select(c => new Result(e.Workload, c, [.. runs[(e.Workload, c)]])))];
+    }
+
+    /// <summary>
+    /// Runs all rounds of one workload before the next workload, so that the runs that are compared follow each other directly.
+    /// The stores are preloaded only once, so <see cref="StoreManager.PausesIdleStores"/> must be false.
+    /// </summary>
+    public static async Task<List<Result>> RunInterleavedAsync(
+        StoreManager stores,
+        IReadOnlyList<BenchmarkCase> cases,
+        Plan plan,
+        CancellationToken stop
+    )
+    {
+        await PrepareAsync(stores, cases, plan.WarmUp);
+        var results = new List<Result>();
+        foreach (var (workload, contenders) in cases)
+        {
+            var runs = contenders.ToDictionary(c => c, _ => new List<Measurement>());
+            for (var round = 0; round < plan.Rounds; round++)
+            {
+                stop.ThrowIfCancellationRequested();
+                for (var i = 0; i < contenders.Length; i++)
+                {
+                    var contender = contenders[(round + i) % contenders.Length];
+                    runs[contender].Add(await RunAsync(stores, contender, workload, plan.Time, round));
+                    PrintRun(round, plan, workload, contender, runs[contender][^1]);
+                }
+            }
+            results.AddRange(contenders.Select(c => new Result(workload, c, [.. runs[c]])));
+        }
+        return results;
     }
 
     private static async Task<Measurement> RunAsync(
@@ -115,6 +144,11 @@ internal static class ComparisonRunner
         foreach (var size in cases.Where(e => e.Contenders.Contains(contender)).GroupBy(e => e.Workload.Bytes))
             await Preloader.FillAsync(peer, 0, size.Max(e => e.Workload.Keys), size.Key);
     }
+
+    private static void PrintRun(int round, Plan plan, Workload workload, Contender contender, Measurement measured) =>
+        PrintLine(
+            $"{round + 1}/{plan.Rounds} {workload.Mix, 6} x{workload.Depth, -2} {workload.Clients, 3} clients {contender.Title, -28} {measured.PerSecond, 9:n0}/s  p50 {measured.P50 / 1000, 7:f2}  p99 {measured.P99 / 1000, 7:f2} ms  CPU {measured.Cpu, 6:f0} + {measured.ClientCpu, 3:f0} us{(measured.FailedCount > 0 ? $"  {measured.FailedCount} FAILED" : "")}"
+        );
 
     private static void PrintLine(FormattableString line) => Console.Error.WriteLine(line.ToString(CultureInfo.InvariantCulture));
 }

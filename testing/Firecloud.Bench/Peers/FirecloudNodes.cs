@@ -1,4 +1,5 @@
 using Firecloud.Bench.Load;
+using Firecloud.Bench.Peers.Ranges;
 using Firecloud.Bench.Peers.Resp;
 using Firecloud.Client;
 using Firecloud.TestSupport.Clients;
@@ -122,7 +123,7 @@ internal sealed class FirecloudNodes : IAsyncDisposable
 /// <summary>
 /// Accesses Firecloud through the .NET client library. All callers share at most four clients, each with its own socket.
 /// </summary>
-internal sealed class FirecloudLibrary(FirecloudNodes nodes) : IBenchmarkStore
+internal sealed class FirecloudLibrary(FirecloudNodes nodes) : IRangeStore
 {
     private const int MaxClients = 4;
 
@@ -142,6 +143,12 @@ internal sealed class FirecloudLibrary(FirecloudNodes nodes) : IBenchmarkStore
             _clients.Add(await FirecloudClient.ConnectAsync(nodes.Addresses, options));
         }
         return [.. Enumerable.Range(0, connections).Select(i => new Connection(_clients[i % _clients.Count], data))];
+    }
+
+    public async Task<IRangeClient> ConnectRangesAsync()
+    {
+        await ConnectAsync(1, KeyRange.Data);
+        return new FirecloudRangeClient(this, _clients[0]);
     }
 
     public async ValueTask DisposeAsync()

@@ -135,6 +135,12 @@ internal sealed class StoreManager : IAsyncDisposable
     private readonly Dictionary<Contender, IBenchmarkStore> _stores = [];
     private IReadOnlyList<ServerProcess>? _serving;
 
+    /// <summary>
+    /// Gets a value indicating whether the other stores are paused while one store is measured. Without pauses, switching
+    /// between stores takes no time, but the background work of each store slows the others.
+    /// </summary>
+    public bool PausesIdleStores { get; init; } = true;
+
     /// <summary>Starts or resumes a store, pauses all other stores, and waits until the store is serving.</summary>
     public async Task<IBenchmarkStore> ActivateAsync(Contender contender)
     {
@@ -143,6 +149,8 @@ internal sealed class StoreManager : IAsyncDisposable
             await PauseAsync([]);
             _stores.Add(contender, peer = await StartAsync(contender));
         }
+        else if (!PausesIdleStores)
+            return peer;
         if (_serving is not null && ReferenceEquals(_serving, peer.Servers))
             return peer;
         await PauseAsync(peer.Servers);
@@ -214,7 +222,7 @@ internal sealed class StoreManager : IAsyncDisposable
     {
         _serving = null;
         ServerProcess[] others = [.. _stores.Values.SelectMany(p => p.Servers).Distinct().Except(except)];
-        return ServerProcess.PauseAsync(others, pause: true);
+        return PausesIdleStores ? ServerProcess.PauseAsync(others, pause: true) : Task.CompletedTask;
     }
 
     private static string GetClusterName(Contender contender) =>

@@ -58,41 +58,62 @@ internal static class VersionsBench
             DefaultValueFactory = _ => defaults.Rounds,
         };
         var disk = new Option<bool>("--disk") { Description = "Use disk storage instead of in-memory storage." };
+        var inserts = new Option<bool>("--inserts") { Description = "Also measure puts of new keys in random order." };
+        var interleave = new Option<bool>("--interleave")
+        {
+            Description = "Keep both clusters running, and switch between them after every run.",
+        };
+        var callers = new Option<int?>("--clients") { Description = "Measure only this number of clients (1 to 1024)." };
+        callers.RequireRange(1, 1024);
         seconds.RequireRange(0.2, 60);
         warm.RequireRange(0, 600);
         starts.RequireRange(1, 99);
         rounds.RequireRange(1, 99);
-        var command = new Command(name, description) { seconds, warm, starts, rounds, disk };
+        var command = new Command(name, description) { seconds, warm, starts, rounds, disk, inserts, interleave, callers };
         command.SetAction(
             (parsed, stop) =>
                 SetupErrorHandler.RunAsync(() =>
                 {
                     var pair = parsed.GetValue(disk) ? onDisk : inMemory;
+                    Workload[] mixes = [new(), new() { ReadFraction = 1 }, new() { InsertsNewKeys = true }];
+                    int[] counts = parsed.GetValue(callers) is { } only ? [only] : clients;
                     BenchmarkCase[] events =
                     [
-                        .. from gets in (double[])[0, 1]
-                        from count in clients
-                        select new BenchmarkCase(new Workload { ReadFraction = gets, Clients = count }, [pair.Now, pair.Before]),
+                        .. from mix in mixes
+                        where !mix.InsertsNewKeys || parsed.GetValue(inserts)
+                        from count in counts
+                        select new BenchmarkCase(mix with { Clients = count }, [pair.Now, pair.Before]),
                     ];
                     var plan = new Plan(
                         parsed.GetValue(rounds),
                         TimeSpan.FromSeconds(parsed.GetValue(seconds)),
                         TimeSpan.FromSeconds(parsed.GetValue(warm))
                     );
-                    return RunAsync(plan, parsed.GetValue(starts), events, pair, stop);
+                    return RunAsync(plan, parsed.GetValue(starts), events, pair, parsed.GetValue(interleave), stop);
                 })
         );
         return command;
     }
 
-    private static async Task<int> RunAsync(Plan plan, int starts, BenchmarkCase[] events, Pair pair, CancellationToken stop)
+    private static async Task<int> RunAsync(
+        Plan plan,
+        int starts,
+        BenchmarkCase[] events,
+        Pair pair,
+        bool interleave,
+        CancellationToken stop
+    )
     {
         var (other, now, before) = pair;
         var all = new List<Result>();
         for (var start = 0; start < starts && !stop.IsCancellationRequested; start++)
         {
-            await using var arena = new StoreManager();
-            all.AddRange(await ComparisonRunner.RunAsync(arena, events, plan, stop));
+            await using var arena = new StoreManager { PausesIdleStores = !interleave };
+            all.AddRange(
+                interleave
+                    ? await ComparisonRunner.RunInterleavedAsync(arena, events, plan, stop)
+                    : await ComparisonRunner.RunAsync(arena, events, plan, stop)
+            );
         }
         var table = new Table(
             "",
@@ -132,7 +153,7 @@ internal static class VersionsBench
         Console.WriteLine(
             string.Create(
                 CultureInfo.InvariantCulture,
-                $"medians of {starts} starts with {plan.Rounds} runs of {plan.Time.TotalSeconds:0.#} s each; {ReportDirectory.Machine}"
+                $"medians of {starts} starts with {plan.Rounds} runs of {plan.Time.TotalSeconds:0.##} s each; {ReportDirectory.Machine}"
             )
         );
         return 0;

@@ -1,6 +1,8 @@
 using System.Globalization;
 using dotnet_etcd;
+using Etcdserverpb;
 using Firecloud.Bench.Load;
+using Firecloud.Bench.Peers.Ranges;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Grpc.Net.Client;
@@ -8,7 +10,7 @@ using Grpc.Net.Client;
 namespace Firecloud.Bench.Peers.Etcd;
 
 /// <summary>Runs a three-member etcd cluster with default settings and accesses it over gRPC.</summary>
-internal sealed class EtcdServers : IBenchmarkStore
+internal sealed class EtcdServers : IRangeStore
 {
     private const int Members = 3;
     private const int MaxChannels = 12;
@@ -65,6 +67,19 @@ internal sealed class EtcdServers : IBenchmarkStore
                 .Range(0, connections)
                 .Select(i => new EtcdConnection(_channels[i % _channels.Count].CreateCallInvoker(), data)),
         ]);
+    }
+
+    /// <summary>Connects to the current leader, which serves linearizable reads with the fewest messages.</summary>
+    public async Task<IRangeClient> ConnectRangesAsync()
+    {
+        await ConnectAsync(Members, KeyRange.Data);
+        foreach (var channel in _channels.Take(Members))
+        {
+            var status = await new Maintenance.MaintenanceClient(channel).StatusAsync(new StatusRequest());
+            if (status.Leader == status.Header.MemberId)
+                return new EtcdRangeClient(channel.CreateCallInvoker());
+        }
+        throw new SetupException("etcd has no leader. Run the benchmark again on an idle machine.");
     }
 
     public async ValueTask DisposeAsync()
