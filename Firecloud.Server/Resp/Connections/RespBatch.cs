@@ -19,8 +19,6 @@ using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Wire;
 
-using ValueKind = Firecloud.Server.Resp.Commands.ValueKind;
-
 namespace Firecloud.Server.Resp.Connections;
 
 /// <summary>A single store operation that is issued on behalf of a Redis command.</summary>
@@ -70,9 +68,9 @@ internal sealed class RespRequest : PendingRequest
     {
         get
         {
-            if (_spec.ValueKind == ValueKind.Any)
+            if (_spec.RequiredKind is not { } requiredKind)
                 return false;
-            var isOtherType = Result.Value is { } value && HashValue.IsHash(value) != (_spec.ValueKind == ValueKind.Hash);
+            var isOtherType = Result.Value is not null && Result.ValueKind != requiredKind;
             var addsNumber =
                 Operation.Kind == OperationKind.Increment
                 || Operation.Update?.Change is UpdateChange.AddDecimal or UpdateChange.HashAdd or UpdateChange.HashAddDecimal;
