@@ -366,6 +366,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _publish(
             Membership.From(contacts.Select(m => members[m]), _sizeLimits) with
             {
+                ClusterId = _seeds.ClusterId,
                 IsAnyNodeReachable = !reachable.IsEmpty,
                 Unreachable = Membership.From(unreachable).Nodes,
                 Unverified = Membership.From(members.Where((_, m) => !_usable.Contains(m))).Nodes,

@@ -34,19 +34,14 @@ public sealed class FirecloudClient : IFirecloudClient
         Log = new ClientLog(options.LoggerFactory);
         _calls = new CallDispatcher(connection, Log);
         Nodes = new NodeCalls(connection, options);
-        Watches = new SharedWatches(Nodes);
+        (Watches, Ranges) = (new SharedWatches(Nodes), new RangeCalls(connection, options, Log));
     }
 
     private FirecloudClient(FirecloudClient owner, TimeSpan timeout)
     {
-        (_connection, _options, _calls, OperationTimeout, _isView) = (
-            owner._connection,
-            owner._options,
-            owner._calls,
-            timeout,
-            true
-        );
-        (Log, Nodes, Watches, Time) = (owner.Log, owner.Nodes, owner.Watches, owner.Time);
+        (_connection, _options, _calls, _isView) = (owner._connection, owner._options, owner._calls, true);
+        (Log, Nodes, Watches, Ranges) = (owner.Log, owner.Nodes, owner.Watches, owner.Ranges);
+        (Time, OperationTimeout) = (owner.Time, timeout);
     }
 
     /// <summary>
@@ -66,6 +61,8 @@ public sealed class FirecloudClient : IFirecloudClient
     internal TimeProvider Time { get; set; } = TimeProvider.System;
 
     internal SharedWatches Watches { get; }
+
+    internal RangeCalls Ranges { get; }
 
     internal ClientLog Log { get; }
 
@@ -90,10 +87,7 @@ public sealed class FirecloudClient : IFirecloudClient
         return Create(parsed.Nodes, parsed.Options);
     }
 
-    /// <summary>
-    /// Creates a client that connects in the background. The nodes do not need to be running yet, because operations wait
-    /// for the connection. See <see cref="FirecloudClientOptions.ConnectTimeout"/> for the limit.
-    /// </summary>
+    /// <inheritdoc cref="Create(string, FirecloudClientOptions)" path="/summary"/>
     /// <param name="nodes">
     /// The addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically.
     /// </param>
@@ -104,10 +98,7 @@ public sealed class FirecloudClient : IFirecloudClient
     {
         ArgumentNullException.ThrowIfNull(nodes);
         options ??= new FirecloudClientOptions();
-        return new FirecloudClient(
-            new DeferredConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System),
-            options
-        );
+        return new(new DeferredConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System), options);
     }
 
     /// <summary>Creates a client and waits until a node has responded.</summary>
@@ -366,21 +357,33 @@ public sealed class FirecloudClient : IFirecloudClient
     ) => CallAsync(key, Hashes.CreateIncrement(field, delta), r => r.Number, cancellationToken);
 
     /// <inheritdoc/>
-    public IAsyncEnumerable<StoreKey> KeysAsync(string prefix = "", CancellationToken cancellationToken = default) =>
-        FirecloudScans.KeysAsync(this, CheckPrefix(prefix), cancellationToken);
+    public IAsyncEnumerable<StoreKey> KeysAsync(KeyRange range, int? limit = null, CancellationToken cancellationToken = default) =>
+        FirecloudScans.KeysAsync(this, range, limit, cancellationToken);
 
     /// <inheritdoc/>
     public IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> EntriesAsync(
-        string prefix = "",
+        KeyRange range,
+        int? limit = null,
         CancellationToken cancellationToken = default
-    ) => FirecloudScans.EntriesAsync(this, CheckPrefix(prefix), cancellationToken);
+    ) => FirecloudScans.EntriesAsync(this, range, limit, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<EntryPage> GetPageAsync(KeyRange range, int limit, CancellationToken cancellationToken = default) =>
+        FirecloudScans.GetPageAsync(this, range, limit, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<long> DeletePrefixAsync(
+        StoreKey prefix,
+        IProgress<long>? progress = null,
+        CancellationToken cancellationToken = default
+    ) => PrefixDeletion.RunAsync(this, prefix, progress, cancellationToken);
 
     /// <inheritdoc/>
     public IAsyncEnumerable<WatchEvent> WatchAsync(
         string prefix = "",
         WatchOptions? options = null,
         CancellationToken cancellationToken = default
-    ) => FirecloudWatches.RunAsync(this, new WatchRequest(CheckPrefix(prefix), 0, 0, null), options, cancellationToken);
+    ) => FirecloudWatches.WatchPrefixAsync(this, prefix, options, cancellationToken);
 
     /// <inheritdoc/>
     public IAsyncEnumerable<WatchEvent> WatchKeyAsync(
@@ -424,6 +427,7 @@ public sealed class FirecloudClient : IFirecloudClient
         if (_isView)
             return;
         _calls.Close();
+        Ranges.Close();
         try
         {
             await _connection.DisposeAsync().ConfigureAwait(false);
@@ -479,17 +483,11 @@ public sealed class FirecloudClient : IFirecloudClient
     private Task<CompareAndSetResult> CompareAsync(StoreKey key, Operation operation, CancellationToken cancellationToken) =>
         CallAsync(key, operation, ResultConverter.ToCompareAndSetResult, cancellationToken);
 
-    private byte[] CheckPrefix(string prefix)
-    {
-        ArgumentNullException.ThrowIfNull(prefix);
-        ObjectDisposedException.ThrowIf(!IsOpen, this);
-        return StoreKey.FromString(prefix).Bytes;
-    }
-
     // Closes the client after the application's actor system has terminated.
     private async Task OnSystemTerminatedAsync()
     {
         _calls.AbortAll();
+        Ranges.Close();
         if (_connection is DeferredConnection)
             await _connection.DisposeAsync().ConfigureAwait(false);
     }

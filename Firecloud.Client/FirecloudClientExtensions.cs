@@ -32,4 +32,31 @@ public static class FirecloudClientExtensions
         CancellationToken cancellationToken = default
     ) =>
         (await client.CompareAndSetAsync(key, EntryVersion.None, value, expiry, cancellationToken).ConfigureAwait(false)).Swapped;
+
+    /// <summary>Lists the keys that start with a prefix, in byte order.</summary>
+    /// <param name="client">The client that executes the operation.</param>
+    /// <param name="prefix">The key prefix, or an empty string to list all keys.</param>
+    /// <param name="cancellationToken">A token that cancels the scan.</param>
+    /// <inheritdoc cref="IFirecloudClient.KeysAsync" path="/remarks|/exception"/>
+    public static IAsyncEnumerable<StoreKey> KeysAsync(
+        this IFirecloudClient client,
+        string prefix = "",
+        CancellationToken cancellationToken = default
+    ) => client.KeysAsync(KeyRange.Prefix(prefix), null, cancellationToken);
+
+    /// <summary>Lists the keys that start with a prefix together with their values, in byte order.</summary>
+    /// <inheritdoc cref="KeysAsync" path="/remarks|/param|/exception"/>
+    public static IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> EntriesAsync(
+        this IFirecloudClient client,
+        string prefix = "",
+        CancellationToken cancellationToken = default
+    ) => client.EntriesAsync(KeyRange.Prefix(prefix), null, cancellationToken);
+
+    /// <summary>Counts the keys of a range by listing them without their values.</summary>
+    /// <param name="client">The client that executes the operation.</param>
+    /// <param name="range">The keys to count.</param>
+    /// <param name="cancellationToken">A token that cancels the scan.</param>
+    /// <inheritdoc cref="IFirecloudClient.KeysAsync" path="/remarks|/exception"/>
+    public static Task<long> CountAsync(this IFirecloudClient client, KeyRange range, CancellationToken cancellationToken = default) =>
+        client.KeysAsync(range, null, cancellationToken).LongCountAsync(cancellationToken).AsTask();
 }

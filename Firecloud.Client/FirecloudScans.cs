@@ -4,59 +4,123 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 
-/// <summary>Lists keys page by page. <see cref="IFirecloudClient.KeysAsync"/> describes the guarantees.</summary>
+/// <summary>Reads ranges of keys page by page. <see cref="IFirecloudClient.KeysAsync"/> describes the guarantees.</summary>
 internal static class FirecloudScans
 {
-    private const int PageSize = 256;
-    private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(5);
-    private static readonly TimeSpan RetryTimeout = TimeSpan.FromSeconds(30);
-
-    public static async IAsyncEnumerable<StoreKey> KeysAsync(
+    public static IAsyncEnumerable<StoreKey> KeysAsync(
         FirecloudClient client,
-        byte[] prefix,
-        [EnumeratorCancellation] CancellationToken cancellationToken
-    )
+        KeyRange range,
+        int? limit,
+        CancellationToken cancellationToken
+    ) => FlattenAsync(ReadPagesAsync(client, range, limit, withValues: false), e => new StoreKey(e.Key.Bytes), cancellationToken);
+
+    public static IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> EntriesAsync(
+        FirecloudClient client,
+        KeyRange range,
+        int? limit,
+        CancellationToken cancellationToken
+    ) => FlattenAsync(ReadPagesAsync(client, range, limit, withValues: true), ToEntry, cancellationToken);
+
+    public static Task<EntryPage> GetPageAsync(FirecloudClient client, KeyRange range, int limit, CancellationToken stop)
     {
-        var (remaining, nodes) = ((KeyInterval?)KeyInterval.ForPrefix(prefix), new NodeFailover(client, AttemptTimeout));
-        do
+        Validate(client, range, limit);
+        return ReadAsync();
+
+        // A response is empty if the node found only tombstones within its work limit, so several requests may be needed.
+        async Task<EntryPage> ReadAsync()
         {
-            var request = new RangeRequest(remaining!, PageSize, 2000);
-            var page = await nodes.RequestAsync<RangeResponse>(request, RetryTimeout, cancellationToken).ConfigureAwait(false);
-            foreach (var entry in page.Entries)
-                yield return entry.Key.Bytes;
-            remaining = page.Remaining;
-        } while (remaining is not null);
+            var request = CreateRequest(client, range, limit, withValues: true);
+            var deadlineMs = RangeCalls.NowMs + request.TimeoutMs;
+            for (var hasAdvanced = false; ; hasAdvanced = true)
+            {
+                var response = await client.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
+                if (hasAdvanced && response.Refusal is { Reason: RefusalCode.TimedOut })
+                    return new EntryPage([], range.FormatCursor(request.Interval));
+                ThrowIfFailed(client, range, response, stop);
+                var remainingMs = deadlineMs - RangeCalls.NowMs;
+                if (response is not { Entries.Count: 0, Remaining: { } remaining } || remainingMs <= 0)
+                    return new EntryPage([.. response.Entries.Select(ToEntry)], range.FormatCursor(response.Remaining));
+                request = request with { Interval = remaining, TimeoutMs = (int)remainingMs };
+            }
+        }
     }
 
-    public static async IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> EntriesAsync(
-        FirecloudClient client,
-        byte[] prefix,
+    /// <summary>Validates the arguments immediately, and returns the nodes' responses, which may be empty.</summary>
+    /// <param name="client">The client that reads the range.</param>
+    /// <param name="range">The keys to read.</param>
+    /// <param name="limit">The maximum number of keys in all responses together, or null to read the whole range.</param>
+    /// <param name="withValues">True to include the values.</param>
+    public static IAsyncEnumerable<RangeResponse> ReadPagesAsync(FirecloudClient client, KeyRange range, int? limit, bool withValues)
+    {
+        Validate(client, range, limit);
+        return ReadAsync(limit, CancellationToken.None);
+
+        async IAsyncEnumerable<RangeResponse> ReadAsync(int? wanted, [EnumeratorCancellation] CancellationToken stop)
+        {
+            var request = CreateRequest(client, range, wanted ?? int.MaxValue, withValues);
+            for (var next = client.Ranges.ReadAsync(request, stop); next is not null; )
+            {
+                var response = await next.ConfigureAwait(false);
+                ThrowIfFailed(client, range, response, stop);
+                wanted -= response.Entries.Count;
+                // The next page is read while the caller consumes this one. If the caller stops early, that read ends by itself.
+                next =
+                    response.Remaining is { } remaining && wanted is not <= 0
+                        ? client.Ranges.ReadAsync(request with { Interval = remaining, Limit = wanted ?? int.MaxValue }, stop)
+                        : null;
+                yield return response;
+            }
+        }
+    }
+
+    private static async IAsyncEnumerable<T> FlattenAsync<T>(
+        IAsyncEnumerable<RangeResponse> pages,
+        Func<RangeEntry, T> convert,
         [EnumeratorCancellation] CancellationToken cancellationToken
     )
     {
-        var keys = new List<StoreKey>();
-        await foreach (var key in KeysAsync(client, prefix, cancellationToken).ConfigureAwait(false))
+        await foreach (var page in pages.WithCancellation(cancellationToken).ConfigureAwait(false))
         {
-            keys.Add(key);
-            if (keys.Count < PageSize)
-                continue;
-            foreach (var entry in await ReadAsync().ConfigureAwait(false))
-                yield return entry;
-        }
-        foreach (var entry in await ReadAsync().ConfigureAwait(false))
-            yield return entry;
-
-        async Task<List<KeyValuePair<StoreKey, Entry>>> ReadAsync()
-        {
-            var results = await client.GetManyAsync(keys, cancellationToken).ConfigureAwait(false);
-            var found = new List<KeyValuePair<StoreKey, Entry>>();
-            for (var i = 0; i < keys.Count; i++)
+            foreach (var entry in page.Entries)
             {
-                if (results[i] is { } entry)
-                    found.Add(new(keys[i], entry));
+                cancellationToken.ThrowIfCancellationRequested();
+                yield return convert(entry);
             }
-            keys.Clear();
-            return found;
         }
+    }
+
+    private static RangeRequest CreateRequest(FirecloudClient client, KeyRange range, int limit, bool withValues) =>
+        new(range.Remaining, limit, (int)client.OperationTimeout.TotalMilliseconds)
+        {
+            IsReverse = range.IsReverse,
+            WithValues = withValues,
+        };
+
+    private static KeyValuePair<StoreKey, Entry> ToEntry(RangeEntry entry) =>
+        new(entry.Key.Bytes, ResultConverter.ToEntry(entry.ToResult())!);
+
+    private static void Validate(FirecloudClient client, KeyRange range, int? limit)
+    {
+        ArgumentNullException.ThrowIfNull(range);
+        ArgumentOutOfRangeException.ThrowIfLessThan(limit ?? 1, 1, nameof(limit));
+        ObjectDisposedException.ThrowIf(!client.IsOpen, client);
+        ValidateBounds(client, range);
+    }
+
+    private static void ThrowIfFailed(FirecloudClient client, KeyRange range, RangeResponse response, CancellationToken stop)
+    {
+        // The bounds are checked again, because the client learns the key size limit only when it connects.
+        ValidateBounds(client, range);
+        if (response.Refusal is { } refusal)
+            throw ResultConverter.GetException(refusal, stop)!;
+    }
+
+    private static void ValidateBounds(FirecloudClient client, KeyRange range)
+    {
+        var length = Math.Max(range.Bounds.Start.Length, range.Bounds.End?.Length ?? 0);
+        if (client.Nodes.Membership.Limits is { MaxKeyBytes: var max } && length > max)
+            throw new ArgumentException(
+                $"A prefix or bound of the range has {length} bytes, but keys have at most {max} (firecloud.limits.key). Shorten it."
+            );
     }
 }

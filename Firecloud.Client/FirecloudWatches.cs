@@ -86,6 +86,18 @@ internal static class FirecloudWatches
     // event, so a caller that was interrupted during the listing cannot silently miss keys.
     private static readonly string GapToken = WatchTokens.Format(new WatchToken([]));
 
+    public static IAsyncEnumerable<WatchEvent> WatchPrefixAsync(
+        FirecloudClient client,
+        string prefix,
+        WatchOptions? options,
+        CancellationToken cancellationToken
+    )
+    {
+        ArgumentNullException.ThrowIfNull(prefix);
+        ObjectDisposedException.ThrowIf(!client.IsOpen, client);
+        return RunAsync(client, new WatchRequest(StoreKey.FromString(prefix).Bytes, 0, 0, null), options, cancellationToken);
+    }
+
     public static IAsyncEnumerable<WatchEvent> WatchKeyAsync(
         FirecloudClient client,
         StoreKey key,
@@ -133,7 +145,8 @@ internal static class FirecloudWatches
         var reader = new WatchReader(watchRequest with { Token = WatchTokens.Parse(options.ResumeAfter) });
         for (var isFirst = options.ResumeAfter is null; ; isFirst = false)
         {
-            var response = await RequestAsync<WatchResponse>(nodes, monitor, reader.NextRequest, cancellationToken)
+            var response = await monitor
+                .WaitAsync(nodes.RequestAsync(reader.NextRequest, cancellationToken), () => nodes.LastError)
                 .ConfigureAwait(false);
             var (changes, keysToRead) = reader.ProcessResponse(response, client.Time.MonotonicMs());
             var isHeartbeat = response is { IsNewChannel: false, States.Count: 0 };
@@ -146,7 +159,7 @@ internal static class FirecloudWatches
                 {
                     var listing = watchRequest.IsExactKey
                         ? ReadAsync(client, monitor, [new Key(watchRequest.Prefix)], cancellationToken)
-                        : ListAsync(client, nodes, monitor, reader, cancellationToken);
+                        : ListAsync(client, monitor, watchRequest.Prefix, cancellationToken);
                     await foreach (var (key, result) in listing.ConfigureAwait(false))
                     {
                         if (result.Value is not null)
@@ -172,9 +185,6 @@ internal static class FirecloudWatches
         }
     }
 
-    private static Task<T> RequestAsync<T>(NodeFailover nodes, StallMonitor monitor, object request, CancellationToken stop) =>
-        monitor.WaitAsync(nodes.RequestAsync<T>(request, TimeSpan.MaxValue, stop), () => nodes.LastError);
-
     private static WatchEvent CreateEvent(WatchedState state) =>
         CreateEvent(
             state.Key,
@@ -191,21 +201,37 @@ internal static class FirecloudWatches
             ? new WatchEvent(WatchEventKind.Set, key.Bytes, entry)
             : new WatchEvent(WatchEventKind.Deleted, key.Bytes, null);
 
+    // Lists the keys and values of a prefix, and retries a failed page indefinitely.
     private static async IAsyncEnumerable<(Key Key, OperationResult Result)> ListAsync(
         FirecloudClient client,
-        NodeFailover nodes,
         StallMonitor monitor,
-        WatchReader reader,
+        byte[] prefix,
         [EnumeratorCancellation] CancellationToken stop
     )
     {
-        for (var remaining = KeyInterval.ForPrefix(reader.NextRequest.Prefix); remaining is not null; )
+        var lastError = "";
+        var timeoutMs = (int)Math.Max(AttemptTimeout.TotalMilliseconds, client.OperationTimeout.TotalMilliseconds);
+        for (var remaining = KeyInterval.ForPrefix(prefix); remaining is not null; )
         {
-            var request = new RangeRequest(remaining, int.MaxValue, 2000) { WithValues = true };
-            var page = await RequestAsync<RangeResponse>(nodes, monitor, request, stop).ConfigureAwait(false);
+            var request = new RangeRequest(remaining, int.MaxValue, timeoutMs) { WithValues = true };
+            var page = await monitor.WaitAsync(ReadPageAsync(request), () => lastError).ConfigureAwait(false);
             foreach (var entry in page.Entries)
                 yield return (entry.Key, entry.ToResult());
             remaining = page.Remaining;
+        }
+
+        async Task<RangeResponse> ReadPageAsync(RangeRequest request)
+        {
+            while (true)
+            {
+                var page = await client.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
+                if (page.Refusal is not { } refusal)
+                    return page;
+                if (!client.IsOpen || refusal.Reason is RefusalCode.BadRequest or RefusalCode.Cancelled)
+                    throw ResultConverter.GetException(refusal, stop)!;
+                lastError = $"The keys cannot be listed. {refusal.Message}";
+                await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+            }
         }
     }
 

@@ -291,25 +291,60 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <inheritdoc cref="HashSetAsync(StoreKey, StoreKey, StoreValue, CancellationToken)" path="/exception"/>
     Task<long> HashIncrementAsync(StoreKey key, StoreKey field, long delta = 1, CancellationToken cancellationToken = default);
 
-    /// <summary>Lists the keys that start with a prefix, in no particular order.</summary>
+    /// <summary>Lists the keys of a range in byte order. The cost depends on the range, not on the size of the store.</summary>
     /// <remarks>
-    /// A key that exists for the entire scan is returned exactly once, and a key that does not exist at any time during the scan
-    /// is never returned. The result is not a snapshot. The scan examines every key in the cluster, regardless of the prefix.
+    /// Each key is read linearizably, but a scan is not a snapshot. A key that exists for the entire scan is returned exactly
+    /// once, and a key that does not exist at any time during the scan is never returned. A key that is created or deleted during
+    /// the scan may or may not be returned. The keys are read in pages, and the operation timeout applies to each page.
     /// </remarks>
-    /// <param name="prefix">The key prefix, or an empty string to list all keys.</param>
+    /// <param name="range">The keys to read, and the direction.</param>
+    /// <param name="limit">The maximum number of keys to return, or null to return all keys of the range.</param>
     /// <param name="cancellationToken">A token that cancels the scan.</param>
-    /// <exception cref="ArgumentNullException">The prefix is null.</exception>
-    /// <exception cref="FirecloudRefusedException">No node could serve the scan for 30 seconds.</exception>
+    /// <exception cref="ArgumentException">
+    /// The range or prefix is null or exceeds the cluster's key size limit, or the limit is less than 1.
+    /// </exception>
+    /// <exception cref="FirecloudRefusedException">A page could not be read, for example because the quorum is lost.</exception>
     /// <exception cref="OperationCanceledException">The scan was cancelled.</exception>
-    /// <example><code>await foreach (var key in store.KeysAsync("user:")) Console.WriteLine(key);</code></example>
-    IAsyncEnumerable<StoreKey> KeysAsync(string prefix = "", CancellationToken cancellationToken = default);
+    /// <example>
+    /// <code>await foreach (var key in store.KeysAsync(KeyRange.Prefix("event:").Reverse(), 10)) Console.WriteLine(key);</code>
+    /// </example>
+    IAsyncEnumerable<StoreKey> KeysAsync(KeyRange range, int? limit = null, CancellationToken cancellationToken = default);
 
-    /// <summary>Lists the keys that start with a prefix together with their values, in no particular order.</summary>
+    /// <summary>Lists the keys of a range together with their values, in byte order.</summary>
     /// <inheritdoc cref="KeysAsync" path="/remarks|/param|/exception"/>
     IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> EntriesAsync(
-        string prefix = "",
+        KeyRange range,
+        int? limit = null,
         CancellationToken cancellationToken = default
     );
+
+    /// <summary>Reads the first keys and values of a range, and returns a cursor with which any client can continue.</summary>
+    /// <param name="range">The keys to read, and the direction. Use <see cref="KeyRange.After"/> to pass a cursor.</param>
+    /// <param name="limit">The maximum number of keys to return.</param>
+    /// <param name="cancellationToken">A token that cancels the operation.</param>
+    /// <returns>
+    /// The page. Only a null cursor marks the end, because a page also ends at about 256 KiB. A page is empty only at the end of
+    /// the range, or if the timeout expired while deleted keys were being skipped.
+    /// </returns>
+    /// <inheritdoc cref="KeysAsync" path="/remarks|/exception"/>
+    Task<EntryPage> GetPageAsync(KeyRange range, int limit, CancellationToken cancellationToken = default);
+
+    /// <summary>Deletes the keys that start with a prefix, in ascending batches. The deletion is not atomic.</summary>
+    /// <remarks>
+    /// Every key that exists when the call starts is deleted. A key that is written during the call may or may not be deleted.
+    /// After a failure, call the method again to delete the remaining keys. The operation timeout applies to each batch.
+    /// </remarks>
+    /// <param name="prefix">The prefix, which must not be empty.</param>
+    /// <param name="progress">An optional receiver of the number of keys deleted so far, which is reported after each batch.</param>
+    /// <param name="cancellationToken">A token that cancels the deletes that have not completed.</param>
+    /// <returns>The number of deleted keys, which can include keys that another client deleted at the same time.</returns>
+    /// <exception cref="ArgumentException">The prefix is null or empty, or exceeds the cluster's key size limit.</exception>
+    /// <exception cref="FirecloudRefusedException">No key was deleted.</exception>
+    /// <exception cref="FirecloudOutcomeUnknownException">
+    /// The deletion failed or was cancelled after some keys were or may have been deleted. The message states how many.
+    /// </exception>
+    /// <exception cref="OperationCanceledException">The operation was cancelled, and no key was deleted.</exception>
+    Task<long> DeletePrefixAsync(StoreKey prefix, IProgress<long>? progress = null, CancellationToken cancellationToken = default);
 
     /// <summary>
     /// Watches the keys that start with a prefix. The watch first lists the existing keys and then delivers changes. The watch

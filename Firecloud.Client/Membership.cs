@@ -28,6 +28,9 @@ internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limit
     /// <summary>Gets a value indicating whether a remote client can reach at least one member.</summary>
     public bool IsAnyNodeReachable { get; init; }
 
+    /// <summary>Gets the ID of the cluster that a remote client has chosen, or 0 if requests need no cluster ID.</summary>
+    public ulong ClusterId { get; init; }
+
     /// <summary>Creates a snapshot from member slots, skipping the vacant slots.</summary>
     public static Membership From(IEnumerable<Member> members, SizeLimits? limits = null) =>
         new([.. members.Where(m => m != Member.Vacant).Select(m => m.ToString()).Distinct()], limits);

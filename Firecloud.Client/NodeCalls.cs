@@ -16,7 +16,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
 
     // This codec works with any cluster, because it validates member and shard indexes against the largest possible
     // configuration.
-    private static readonly Codec AnyClusterCodec = new(Votes.MaxMembers, 65536);
+    internal static readonly Codec AnyClusterCodec = new(Votes.MaxMembers, 65536);
 
     /// <summary>
     /// Gets the addresses (host:port) of the current members, with healthy members first. Until a node has responded, the list

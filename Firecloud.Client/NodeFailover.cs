@@ -1,13 +1,9 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client;
 
-/// <summary>
-/// Sends requests that any node can serve, such as key listings and watch polls. Requests go to the same node until that node
-/// fails, and then fail over to another node.
-/// </summary>
+/// <summary>Sends the requests of a watch to the same node until that node fails, and then fails over to another node.</summary>
 /// <param name="client">The client that sends the requests.</param>
 /// <param name="attemptTimeout">The time to wait for one node before trying the next node.</param>
 internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeout)
@@ -21,24 +17,19 @@ internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeo
     /// <summary>The reason why the last attempt failed, or an empty string after a success.</summary>
     public string LastError { get; private set; } = "";
 
-    /// <summary>Sends a request, and retries at other nodes until a node returns a response of the expected type.</summary>
+    /// <summary>Sends a request, and retries at other nodes until a node serves it.</summary>
     /// <param name="request">The request to send.</param>
-    /// <param name="timeout">The total time after which no further attempt is started.</param>
     /// <param name="stop">A token that cancels the request.</param>
-    /// <exception cref="FirecloudException">No node served the request in time, or the client was closed.</exception>
-    public async Task<T> RequestAsync<T>(object request, TimeSpan timeout, CancellationToken stop)
+    /// <exception cref="FirecloudException">The client was closed.</exception>
+    public async Task<WatchResponse> RequestAsync(WatchRequest request, CancellationToken stop)
     {
-        var clock = System.Diagnostics.Stopwatch.StartNew();
         while (client.IsOpen)
         {
             try
             {
                 _node ??= await SelectNodeAsync(request, stop).ConfigureAwait(false);
-                var responseTask = request is WatchRequest watch
-                    ? client.Watches.RequestAsync(_node, watch, attemptTimeout, stop)
-                    : client.Nodes.RequestAsync(_node, ActorNames.Clients, request, attemptTimeout, stop);
-                var response = await responseTask.ConfigureAwait(false);
-                if (response is T expected and not RangeResponse { Refusal: not null })
+                var response = await client.Watches.RequestAsync(_node, request, attemptTimeout, stop).ConfigureAwait(false);
+                if (response is WatchResponse expected)
                 {
                     (LastError, client.Nodes.PreferredNode) = ("", _node);
                     _failedNodes.Clear();
@@ -50,8 +41,6 @@ internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeo
             {
                 LastError = e.Message;
             }
-            if (clock.Elapsed > timeout)
-                throw new FirecloudRefusedException($"No node could serve the request. {LastError}");
             await SkipNodeAsync(stop).ConfigureAwait(false);
         }
         throw new FirecloudRefusedException("The client was closed.");
@@ -59,10 +48,10 @@ internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeo
 
     // Selects the node for the next attempt. The member list is read again each time, so that a long-running watch follows
     // membership changes.
-    private async Task<string> SelectNodeAsync(object request, CancellationToken stop)
+    private async Task<string> SelectNodeAsync(WatchRequest request, CancellationToken stop)
     {
         var (nodes, limits) = await client.Nodes.GetMembershipAsync(attemptTimeout, stop).ConfigureAwait(false);
-        var length = request is WatchRequest watch ? LockNames.TrimPrefix(watch.Prefix).Length : 0;
+        var length = LockNames.TrimPrefix(request.Prefix).Length;
         if (limits is { MaxKeyBytes: var max } && length > max)
             throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {max}.");
         var preferred = client.Nodes.PreferredNode;

@@ -62,6 +62,7 @@ internal static class ClientCalls
         new([.. SingleWrites, .. Updates, .. Reads])
         {
             ["GetAndRenewAsync"] = (c, k, t) => c.GetAndRenewAsync(k, t),
+            ["DeletePrefixAsync"] = (c, k, t) => c.DeletePrefixAsync(k, null, t),
             ["WatchKeyAsync"] = (c, k, t) => StartAsync(c.WatchKeyAsync(k, null, t)),
             ["LockAsync"] = (c, k, t) => c.LockAsync(k, null, t),
             ["TryLockAsync"] = (c, k, t) => c.TryLockAsync(k, null, t),
@@ -73,6 +74,10 @@ internal static class ClientCalls
         {
             ["KeysAsync"] = (c, k, t) => StartAsync(c.KeysAsync(k.Text, t)),
             ["EntriesAsync"] = (c, k, t) => StartAsync(c.EntriesAsync(k.Text, t)),
+            ["KeysAsync of a range"] = (c, k, t) => StartAsync(c.KeysAsync(KeyRange.From(k), 1, t)),
+            ["EntriesAsync of a range"] = (c, k, t) => StartAsync(c.EntriesAsync(KeyRange.From(k), 1, t)),
+            ["GetPageAsync"] = (c, k, t) => c.GetPageAsync(KeyRange.Prefix(k), 1, t),
+            ["CountAsync"] = (c, k, t) => c.CountAsync(KeyRange.Prefix(k), t),
             ["WatchAsync"] = (c, k, t) => StartAsync(c.WatchAsync(k.Text, null, t)),
         };
 
