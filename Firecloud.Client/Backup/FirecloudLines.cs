@@ -40,17 +40,56 @@ public static class FirecloudLines
     {
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         var scan = new ScanReader(client, cluster, withValues: true);
+        return await WriteAllAsync(scan.ReadAsync(cancellationToken), () => scan.Fraction, output, progress, cancellationToken)
+            .ConfigureAwait(false);
+    }
+
+    /// <summary>
+    /// Exports the keys of a range in the direction of the range, in the same format as an export of all keys. The client secret
+    /// is sufficient. The export is not a snapshot.
+    /// </summary>
+    /// <param name="client">A client that is connected to the cluster.</param>
+    /// <param name="range">The keys to export.</param>
+    /// <param name="output">The stream to which the lines are written. The stream is left open.</param>
+    /// <param name="progress">An optional receiver of progress updates. The fraction is 0 until the export is complete.</param>
+    /// <param name="cancellationToken">A token that cancels the export.</param>
+    /// <returns>The number of keys that were exported.</returns>
+    /// <exception cref="ArgumentException">The range is null or exceeds the cluster's key size limit.</exception>
+    /// <exception cref="FirecloudException">A page of keys could not be read.</exception>
+    /// <exception cref="IOException">Writing to the output stream failed.</exception>
+    public static Task<long> ExportAsync(
+        FirecloudClient client,
+        KeyRange range,
+        Stream output,
+        IProgress<BackupProgress>? progress = null,
+        CancellationToken cancellationToken = default
+    )
+    {
+        var records = FirecloudScans
+            .ReadPagesAsync(client, range, null, withValues: true)
+            .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry.Key, entry.ToResult())));
+        return WriteAllAsync(records, () => 0, output, progress, cancellationToken);
+    }
+
+    private static async Task<long> WriteAllAsync(
+        IAsyncEnumerable<BackupRecord> source,
+        Func<double> getFraction,
+        Stream output,
+        IProgress<BackupProgress>? progress,
+        CancellationToken cancellationToken
+    )
+    {
         var reporter = new ProgressThrottle(progress);
         var (records, bytes) = (0L, 0L);
         using var line = new MemoryStream();
-        await foreach (var record in scan.ReadAsync(cancellationToken).ConfigureAwait(false))
+        await foreach (var record in source.WithCancellation(cancellationToken).ConfigureAwait(false))
         {
             line.SetLength(0);
             Write(line, record);
             await output.WriteAsync(line.GetBuffer().AsMemory(0, (int)line.Length), cancellationToken).ConfigureAwait(false);
             records++;
             bytes += record.Key.Length + record.Value.Length;
-            reporter.Report("export", scan.Fraction, records, bytes);
+            reporter.Report("export", getFraction(), records, bytes);
         }
         await output.FlushAsync(cancellationToken).ConfigureAwait(false);
         reporter.ReportCompleted("export", records, bytes);

@@ -94,13 +94,15 @@ internal static class BackupCommands
     private static Command CreateExportCommand(Option<string[]> nodes, Option<bool> json)
     {
         var file = new Argument<string>("FILE") { Description = "The file to create, or - for standard output." };
-        var command = CreateCommand("export", "Export all keys in the JSON Lines format.", nodes, json, file);
+        var command = CreateCommand("export", "Export keys in the JSON Lines format.", nodes, json, file);
+        var prefix = new Option<string?>("--prefix") { Description = "Export only the keys that have this prefix, in byte order." };
+        command.Options.Add(prefix);
         command.SetAction(
             (parseResult, cancellationToken) =>
                 RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
                 {
                     var name = parseResult.GetValue(file)!;
-                    var keys = await ExportAsync(client, name, progress, cancellationToken);
+                    var keys = await ExportAsync(client, name, parseResult.GetValue(prefix), progress, cancellationToken);
                     // Print no summary when exporting to standard output, because the summary would be mixed with the exported
                     // data.
                     return () =>
@@ -120,6 +122,7 @@ internal static class BackupCommands
     private static async Task<long> ExportAsync(
         FirecloudClient client,
         string name,
+        string? prefix,
         IProgress<BackupProgress>? progress,
         CancellationToken cancellationToken
     )
@@ -128,7 +131,7 @@ internal static class BackupCommands
         {
             try
             {
-                return await FirecloudLines.ExportAsync(client, StandardOutput.Stream, progress, cancellationToken);
+                return await WriteAsync(StandardOutput.Stream);
             }
             catch (IOException e)
             {
@@ -140,9 +143,14 @@ internal static class BackupCommands
             throw PartialFile.AlreadyExistsError(path);
         // Write to a temporary file first, because a truncated export cannot be distinguished from a complete export.
         using var file = new PartialFile(Path.GetDirectoryName(path)!);
-        var keys = await FirecloudLines.ExportAsync(client, file.Stream, progress, cancellationToken);
+        var keys = await WriteAsync(file.Stream);
         file.Complete(path);
         return keys;
+
+        Task<long> WriteAsync(Stream output) =>
+            prefix is null
+                ? FirecloudLines.ExportAsync(client, output, progress, cancellationToken)
+                : FirecloudLines.ExportAsync(client, KeyRange.Prefix(prefix), output, progress, cancellationToken);
     }
 
     private static Command CreateImportCommand(Option<string[]> nodes, Option<bool> json)
@@ -242,7 +250,7 @@ internal static class BackupCommands
             isConnected = true;
             print = await ProgressBar.RunAsync(parseResult.GetValue(json), progress => run(client, progress));
         }
-        catch (BackupFileException e)
+        catch (Exception e) when (e is BackupFileException || (e is ArgumentException && !modifiesCluster))
         {
             return PrintFailure("refused", e.Message, ExitCodes.BadInput);
         }

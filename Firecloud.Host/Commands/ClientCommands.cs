@@ -42,6 +42,7 @@ internal static class ClientCommands
             CreateIncrementCommand(),
             CreateTimeToLiveCommand(),
             ScanCommand.Create(JsonOption),
+            DeletePrefixCommand.Create(JsonOption),
             WatchCommand.Create(JsonOption),
             LockCommand.Create(),
             .. LockAdminCommands.CreateAll(JsonOption),
@@ -261,7 +262,7 @@ internal static class ClientCommands
             );
             return await run(client, timeout);
         }
-        catch (BadInputException e)
+        catch (Exception e) when (e is BadInputException or ArgumentException)
         {
             return Printer.PrintFailure("refused", e.Message, parseResult.GetValue(JsonOption), ExitCodes.BadInput);
         }

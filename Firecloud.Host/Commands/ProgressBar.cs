@@ -5,8 +5,8 @@ using Spectre.Console;
 namespace Firecloud.Host.Commands;
 
 /// <summary>
-/// Shows the progress of a backup, restore, export or import. The bar is drawn on standard error, because standard output may
-/// carry data.
+/// Shows the progress of a backup, restore, export, import or deletion. The bar is drawn on standard error, because standard
+/// output may carry data.
 /// </summary>
 internal static class ProgressBar
 {
@@ -38,10 +38,8 @@ internal static class ProgressBar
                 _currentStep = current = (value.Step, context.AddTask(value.Step, maxValue: 1));
             }
             current.Task.Value = value.Fraction;
-            current.Task.Description = string.Create(
-                CultureInfo.InvariantCulture,
-                $"{value.Step}: {value.Records:N0} keys, {value.Bytes / 1e6:N1} MB"
-            );
+            var size = value.Bytes == 0 ? "" : string.Create(CultureInfo.InvariantCulture, $", {value.Bytes / 1e6:N1} MB");
+            current.Task.Description = string.Create(CultureInfo.InvariantCulture, $"{value.Step}: {value.Records:N0} keys{size}");
         }
     }
 }

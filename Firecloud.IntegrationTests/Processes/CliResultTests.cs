@@ -76,6 +76,27 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
     }
 
     [Fact]
+    public async Task Range_commands_page_count_export_and_delete_only_the_selected_keys()
+    {
+        await node.Client.PutManyAsync([new("r:1", "a"), new("r:2", "b"), new("r:3", "c"), new("r;", "d")]);
+        var first = await node.RunAsync("scan", "r:", "--reverse", "--limit", "2");
+        Assert.Equal("r:3\nr:2\n", first.Output);
+        var cursor = first.Errors.Trim()["cursor: ".Length..];
+        var runs = await Task.WhenAll(
+            node.RunAsync("scan", "r:", "--reverse", "--values", "--cursor", cursor),
+            node.RunAsync("scan", "r:", "--cursor", cursor),
+            node.RunAsync("scan", "--from", "r:2", "--to", "r;", "--count"),
+            node.RunAsync("export", "-", "--prefix", "r:")
+        );
+        Assert.Equal(("r:1\ta\n", ""), (runs[0].Output, runs[0].Errors));
+        Assert.Equal((2, ""), (runs[1].ExitCode, runs[1].Output));
+        Assert.Equal("2\n", runs[2].Output);
+        Assert.Matches("""^(\{"key":"r:\d","value":"[abc]",.*\n){3}$""", runs[3].Output);
+        Assert.Equal("Deleted 3 keys\n", (await node.RunAsync("delete-prefix", "r:")).Output);
+        Assert.Equal([null, "d"], (await node.Client.GetManyAsync(["r:3", "r;"])).Select(entry => entry?.Text));
+    }
+
+    [Fact]
     public async Task Load_prints_throughput_and_latency_and_rejects_a_zero_duration()
     {
         var run = await node.RunAsync("load", "--seconds", "1", "--callers", "4");

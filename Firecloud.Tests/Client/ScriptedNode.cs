@@ -43,7 +43,7 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
 
     public int QueuedRequestCount => _requests.Reader.Count;
 
-    public Member Address { get; } = new("127.0.0.1", 1);
+    public Member Address { get; init; } = new("127.0.0.1", 1);
 
     public Configuration Configuration => new([Address], new Votes([1]), shards: 1);
 

@@ -44,6 +44,16 @@ public sealed class ClientGuideTests(ClientFixture fixture) : IClassFixture<Clie
     }
 
     [Fact]
+    public async Task Scan_samples_count_a_range_and_continue_after_a_cursor()
+    {
+        await _client.PutManyAsync([new("event:2026-02-28", "a"), new("event:2026-03-01", "b"), new("event:2026-04-01", "c")]);
+        Assert.Equal(1, await ClientGuide.ScanAsync(_client));
+        var (count, cursor) = await ClientGuide.ReadPageAsync(_client, null);
+        Assert.Equal(2, count);
+        Assert.Equal((1, null), await ClientGuide.ReadPageAsync(_client, cursor));
+    }
+
+    [Fact]
     public async Task Expiration_sample_leaves_both_keys_with_an_expiration()
     {
         Assert.True(await ClientGuide.ExpireAsync(_client) is { Text: "ada", ExpiresAt: not null });

@@ -113,7 +113,10 @@ public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : ICla
             await AssertNoQuorumAsync(client.GetAsync("quorum"));
             await AssertNoQuorumAsync(client.TryLockAsync("quorum"));
         }
+        await AssertNoQuorumAsync(_application.CountAsync(KeyRange.All));
+        await AssertNoQuorumAsync(_application.DeletePrefixAsync("quorum"));
         await _cluster.HealAsync();
+        Assert.Equal(1, await _application.CountAsync(KeyRange.Prefix("quorum")));
         Assert.Equal("before", (await _application.GetAsync("quorum"))?.Text);
     }
 

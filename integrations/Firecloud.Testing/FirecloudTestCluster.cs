@@ -28,7 +28,7 @@ public sealed class FirecloudTestCluster : IAsyncDisposable
     private FirecloudTestCluster(int nodeCount)
     {
         string[] members = [.. PortAllocator.Allocate(nodeCount, SocketType.Dgram).Select(port => $"127.0.0.1:{port}")];
-        _nodes = [.. members.Select((_, index) => new TestNode(index, members, Clock, new NodeTestHooks(_failures)))];
+        _nodes = [.. members.Select((_, i) => new TestNode(i, members, Clock, new NodeTestHooks(_failures, members.Length)))];
         ConnectionString = $"{string.Join(',', members)},quorumGrace=0s";
     }
 
@@ -82,7 +82,7 @@ public sealed class FirecloudTestCluster : IAsyncDisposable
     /// Makes the nodes respond to reads and writes as if they had no quorum, until <see cref="HealAsync"/> is called. In every
     /// client, those operations throw <see cref="FirecloudRefusedException"/> with <see cref="RefusalReason.NoQuorum"/>.
     /// </summary>
-    /// <remarks>The nodes remain connected to each other, so key listings and status requests still succeed.</remarks>
+    /// <remarks>Scans are also refused. The nodes remain connected to each other, so status requests still succeed.</remarks>
     public void LoseQuorum() => _failures.LoseQuorum();
 
     /// <summary>

@@ -15,6 +15,15 @@ internal sealed class InjectedFailures
     private bool _appliesWrites;
     private bool _isQuorumLost;
 
+    public bool IsQuorumLost
+    {
+        get
+        {
+            lock (_gate)
+                return _isQuorumLost;
+        }
+    }
+
     public void LoseQuorum()
     {
         lock (_gate)

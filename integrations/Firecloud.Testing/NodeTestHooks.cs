@@ -8,7 +8,8 @@ namespace Firecloud.Testing;
 
 /// <summary>Connects one node to the test's clock and failures, and keeps the node's data while the node is stopped.</summary>
 /// <param name="failures">The injected failures, which all nodes of the cluster share.</param>
-internal sealed class NodeTestHooks(InjectedFailures failures) : INodeTestHooks
+/// <param name="nodeCount">The number of nodes in the cluster, each of which has one vote.</param>
+internal sealed class NodeTestHooks(InjectedFailures failures, int nodeCount) : INodeTestHooks
 {
     private IOpenStore? _store;
 
@@ -38,7 +39,13 @@ internal sealed class NodeTestHooks(InjectedFailures failures) : INodeTestHooks
         return batch with { Requests = admitted };
     }
 
-    public OperationResult? FilterRangeRequest() => null; // TODO
+    public OperationResult? FilterRangeRequest() =>
+        failures.IsQuorumLost
+            ? OperationResult.Refused(RefusalCode.NoQuorum, "No quorum: the test has called LoseQuorum. It is safe to retry.") with
+            {
+                VotesNeeded = nodeCount / 2 + 1,
+            }
+            : null;
 
     public ReplyBatch FilterReplies(ReplyBatch batch) => batch with { Replies = [.. batch.Replies.Select(HideOutcome)] };
 
