@@ -118,6 +118,7 @@ internal static class ScanServer
         )
         {
             LeaseMs = record.LeaseMs,
+            ValueKind = record.ValueKind,
         };
     }
 
