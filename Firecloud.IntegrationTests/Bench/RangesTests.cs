@@ -11,14 +11,14 @@ public sealed class RangesTests
     [Theory]
     [InlineData(1003)]
     [InlineData(250_000)]
-    public void KeyRange_prefix_matches_exactly_its_keys_when_the_keys_ascend(int count)
+    public void PrefixedKeys_prefix_matches_exactly_its_keys_when_the_keys_ascend(int count)
     {
-        string[] keys = [.. Enumerable.Range(0, count).Select(KeyRange.Data.KeyText)];
+        string[] keys = [.. Enumerable.Range(0, count).Select(PrefixedKeys.Data.KeyText)];
         Assert.True(keys.Zip(keys.Skip(1)).All(pair => string.CompareOrdinal(pair.First, pair.Second) < 0));
         var random = new Random(1);
         for (var i = 0; i < 10; i++)
         {
-            var range = i % 2 == 0 ? KeyRange.RandomGroup(count, random) : KeyRange.RandomBlock(count, random);
+            var range = i % 2 == 0 ? PrefixedKeys.RandomGroup(count, random) : PrefixedKeys.RandomBlock(count, random);
             var matches = keys.Where(k => k.StartsWith(range.Prefix, StringComparison.Ordinal));
             Assert.True(matches.SequenceEqual(keys.Skip(range.First).Take(range.Count)), range.ToString());
         }
@@ -36,9 +36,9 @@ public sealed class RangesTests
 
         static void Verify(string digits)
         {
-            var verifier = new RangeVerifier("store", KeyRange.RandomGroup(KeyRange.GroupSize, new Random(1)));
+            var verifier = new RangeVerifier("store", PrefixedKeys.RandomGroup(PrefixedKeys.GroupSize, new Random(1)));
             foreach (var digit in digits)
-                verifier.Add(KeyRange.Data.Key(digit - '0'), KeyRange.Data.Value(digit - '0'));
+                verifier.Add(PrefixedKeys.Data.Key(digit - '0'), PrefixedKeys.Data.Value(digit - '0'));
             verifier.Complete();
         }
     }

@@ -147,7 +147,7 @@ internal sealed class FirecloudLibrary(FirecloudNodes nodes) : IRangeStore
 
     public async Task<IRangeClient> ConnectRangesAsync()
     {
-        await ConnectAsync(1, KeyRange.Data);
+        await ConnectAsync(1, PrefixedKeys.Data);
         return new FirecloudRangeClient(this, _clients[0]);
     }
 

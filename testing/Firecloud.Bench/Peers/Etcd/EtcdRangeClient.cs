@@ -74,8 +74,8 @@ internal sealed class EtcdRangeClient(CallInvoker invoker) : IRangeClient
         {
             RequestPut = new PutRequest
             {
-                Key = UnsafeByteOperations.UnsafeWrap(KeyRange.Data.Key(index)),
-                Value = UnsafeByteOperations.UnsafeWrap(KeyRange.Data.Value(index)),
+                Key = UnsafeByteOperations.UnsafeWrap(PrefixedKeys.Data.Key(index)),
+                Value = UnsafeByteOperations.UnsafeWrap(PrefixedKeys.Data.Value(index)),
             },
         };
 }

@@ -72,7 +72,7 @@ internal sealed class EtcdServers : IRangeStore
     /// <summary>Connects to the current leader, which serves linearizable reads with the fewest messages.</summary>
     public async Task<IRangeClient> ConnectRangesAsync()
     {
-        await ConnectAsync(Members, KeyRange.Data);
+        await ConnectAsync(Members, PrefixedKeys.Data);
         foreach (var channel in _channels.Take(Members))
         {
             var status = await new Maintenance.MaintenanceClient(channel).StatusAsync(new StatusRequest());

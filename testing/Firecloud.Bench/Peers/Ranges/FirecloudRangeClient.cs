@@ -10,7 +10,7 @@ internal sealed class FirecloudRangeClient(IBenchmarkStore store, FirecloudClien
     public IReadOnlyList<int> PageSizes { get; } = [IRangeClient.NoLimit];
 
     public Task LoadAsync(int first, int count, CancellationToken stop) =>
-        Preloader.FillAsync(store, first, count, KeyRange.Data).WaitAsync(stop);
+        Preloader.FillAsync(store, first, count, PrefixedKeys.Data).WaitAsync(stop);
 
     public async Task ReadAsync(string prefix, int pageSize, RangeVerifier verifier, CancellationToken stop)
     {

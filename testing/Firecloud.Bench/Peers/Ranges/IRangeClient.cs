@@ -9,7 +9,7 @@ internal interface IRangeClient
     /// <summary>Gets the numbers of keys per request to try for a long read. The best result is reported.</summary>
     IReadOnlyList<int> PageSizes { get; }
 
-    /// <summary>Writes consecutive entries of <see cref="KeyRange.Data"/>.</summary>
+    /// <summary>Writes consecutive entries of <see cref="PrefixedKeys.Data"/>.</summary>
     Task LoadAsync(int first, int count, CancellationToken stop);
 
     /// <summary>Reads the keys and values under a prefix, and passes them to the verifier.</summary>

@@ -55,7 +55,8 @@ internal static class RangeReport
             Add("watch caught up, p50, ms", Watches(50));
             Add("watch caught up, slowest, ms", Watches(100));
             var paging = RangeRound.DescribePaging(BestPageSize(result.Theirs));
-            Add(Invariant($"{Math.Min(result.Keys, KeyRange.BlockSize):n0} keys in order, keys/s (etcd: {paging})"), Rates);
+            var count = Math.Min(result.Keys, PrefixedKeys.BlockSize);
+            Add(Invariant($"{count:n0} keys in order, keys/s (etcd: {paging})"), Rates);
 
             void Add(string title, Func<List<RangeRound>, IEnumerable<double>> metric) =>
                 table.Add(
@@ -78,7 +79,7 @@ internal static class RangeReport
             var watch = RangeRound.Percentile(result.Ours.SelectMany(r => r.Watches), 99);
             targets.Add(new($"{size}: p50 of a 5-key prefix read relative to etcd", Ratio(result, Reads(50)).Median, 1));
             targets.Add(new($"{size}: p99 of the time until a watch is caught up, ms", watch, 100));
-            if (result.Keys >= KeyRange.BlockSize)
+            if (result.Keys >= PrefixedKeys.BlockSize)
                 targets.Add(new($"{size}: ordered read rate relative to etcd", Ratio(result, Rates).Median, 0.5, false));
         }
         var growth = MedianRead(LargeStore) / MedianRead(SmallStore);

@@ -114,8 +114,8 @@ internal static class RangesBench
     )
     {
         var random = new Random(seed);
-        var block = KeyRange.RandomBlock(keys, random);
-        KeyRange[] watched = [.. Enumerable.Range(0, WatchesPerRound).Select(_ => KeyRange.RandomGroup(keys, random))];
+        var block = PrefixedKeys.RandomBlock(keys, random);
+        var watched = Enumerable.Range(0, WatchesPerRound).Select(_ => PrefixedKeys.RandomGroup(keys, random)).ToList();
         await ReadGroupsAsync(time / 4); // These reads are not measured, because the store has just been resumed.
         var reads = await ReadGroupsAsync(time);
         var watches = new List<double>();
@@ -134,11 +134,11 @@ internal static class RangesBench
         {
             var times = new List<double>();
             for (var clock = Stopwatch.StartNew(); times.Count == 0 || clock.Elapsed < duration; )
-                times.Add((await ReadAsync(KeyRange.RandomGroup(keys, random), IRangeClient.NoLimit)).TotalMilliseconds);
+                times.Add((await ReadAsync(PrefixedKeys.RandomGroup(keys, random), IRangeClient.NoLimit)).TotalMilliseconds);
             return times;
         }
 
-        async Task<TimeSpan> ReadAsync(KeyRange range, int pageSize)
+        async Task<TimeSpan> ReadAsync(PrefixedKeys range, int pageSize)
         {
             var (verifier, start) = (new RangeVerifier(name, range), Stopwatch.GetTimestamp());
             await client.ReadAsync(range.Prefix, pageSize, verifier, stop);

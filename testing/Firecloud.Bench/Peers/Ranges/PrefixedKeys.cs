@@ -7,7 +7,7 @@ namespace Firecloud.Bench.Peers.Ranges;
 /// <param name="Prefix">The prefix, which no other key has.</param>
 /// <param name="First">The index of the first key in <see cref="Data"/>.</param>
 /// <param name="Count">The number of keys.</param>
-internal sealed record KeyRange(string Prefix, int First, int Count)
+internal sealed record PrefixedKeys(string Prefix, int First, int Count)
 {
     public const int GroupSize = 5;
     public const int BlockSize = 100_000;
@@ -22,22 +22,22 @@ internal sealed record KeyRange(string Prefix, int First, int Count)
     };
 
     /// <summary>Returns a random group of five keys in a store with the given number of keys.</summary>
-    public static KeyRange RandomGroup(int keys, Random random)
+    public static PrefixedKeys RandomGroup(int keys, Random random)
     {
         var first = random.Next(keys / GroupSize) * GroupSize;
-        return new KeyRange(Data.KeyText(first)[..^1], first, GroupSize);
+        return new PrefixedKeys(Data.KeyText(first)[..^1], first, GroupSize);
     }
 
     /// <summary>Returns a random block of 100,000 keys, or all keys if the store has fewer.</summary>
-    public static KeyRange RandomBlock(int keys, Random random)
+    public static PrefixedKeys RandomBlock(int keys, Random random)
     {
         var first = random.Next(keys / BlockSize) * BlockSize;
-        return new KeyRange(Data.KeyText(first)[..^6], first, Math.Min(keys, BlockSize));
+        return new PrefixedKeys(Data.KeyText(first)[..^6], first, Math.Min(keys, BlockSize));
     }
 }
 
 /// <summary>Verifies that a store returns exactly the entries of a range, in ascending order.</summary>
-internal sealed class RangeVerifier(string storeName, KeyRange range)
+internal sealed class RangeVerifier(string storeName, PrefixedKeys range)
 {
     private int _count;
 
@@ -46,11 +46,11 @@ internal sealed class RangeVerifier(string storeName, KeyRange range)
     {
         var index = range.First + _count++;
         Span<byte> expected = stackalloc byte[Dataset.KeyLength];
-        KeyRange.Data.WriteKey(index, expected);
-        if (!key.SequenceEqual(expected) || !value.SequenceEqual(KeyRange.Data.Value(index)))
+        PrefixedKeys.Data.WriteKey(index, expected);
+        if (!key.SequenceEqual(expected) || !value.SequenceEqual(PrefixedKeys.Data.Value(index)))
             throw new SetupException(
                 $"{storeName} returned a wrong key or value as entry {_count} of the prefix '{range.Prefix}'. "
-                    + $"The expected key is '{KeyRange.Data.KeyText(index)}'."
+                    + $"The expected key is '{PrefixedKeys.Data.KeyText(index)}'."
             );
     }
 
