@@ -357,8 +357,11 @@ public sealed class FirecloudClient : IFirecloudClient
     ) => CallAsync(key, Hashes.CreateIncrement(field, delta), r => r.Number, cancellationToken);
 
     /// <inheritdoc/>
-    public IAsyncEnumerable<StoreKey> KeysAsync(KeyRange range, int? limit = null, CancellationToken cancellationToken = default) =>
-        FirecloudScans.KeysAsync(this, range, limit, cancellationToken);
+    public IAsyncEnumerable<StoreKey> KeysAsync(
+        KeyRange range,
+        int? limit = null,
+        CancellationToken cancellationToken = default
+    ) => FirecloudScans.KeysAsync(this, range, limit, cancellationToken);
 
     /// <inheritdoc/>
     public IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> EntriesAsync(

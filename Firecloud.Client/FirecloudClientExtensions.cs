@@ -57,6 +57,9 @@ public static class FirecloudClientExtensions
     /// <param name="range">The keys to count.</param>
     /// <param name="cancellationToken">A token that cancels the scan.</param>
     /// <inheritdoc cref="IFirecloudClient.KeysAsync" path="/remarks|/exception"/>
-    public static Task<long> CountAsync(this IFirecloudClient client, KeyRange range, CancellationToken cancellationToken = default) =>
-        client.KeysAsync(range, null, cancellationToken).LongCountAsync(cancellationToken).AsTask();
+    public static Task<long> CountAsync(
+        this IFirecloudClient client,
+        KeyRange range,
+        CancellationToken cancellationToken = default
+    ) => client.KeysAsync(range, null, cancellationToken).LongCountAsync(cancellationToken).AsTask();
 }

@@ -50,7 +50,12 @@ internal static class FirecloudScans
     /// <param name="range">The keys to read.</param>
     /// <param name="limit">The maximum number of keys in all responses together, or null to read the whole range.</param>
     /// <param name="withValues">True to include the values.</param>
-    public static IAsyncEnumerable<RangeResponse> ReadPagesAsync(FirecloudClient client, KeyRange range, int? limit, bool withValues)
+    public static IAsyncEnumerable<RangeResponse> ReadPagesAsync(
+        FirecloudClient client,
+        KeyRange range,
+        int? limit,
+        bool withValues
+    )
     {
         Validate(client, range, limit);
         return ReadAsync(limit, CancellationToken.None);

@@ -335,7 +335,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// After a failure, call the method again to delete the remaining keys. The operation timeout applies to each batch.
     /// </remarks>
     /// <param name="prefix">The prefix, which must not be empty.</param>
-    /// <param name="progress">An optional receiver of the number of keys deleted so far, which is reported after each batch.</param>
+    /// <param name="progress">An optional receiver of the number of keys deleted so far, called after each batch.</param>
     /// <param name="cancellationToken">A token that cancels the deletes that have not completed.</param>
     /// <returns>The number of deleted keys, which can include keys that another client deleted at the same time.</returns>
     /// <exception cref="ArgumentException">The prefix is null or empty, or exceeds the cluster's key size limit.</exception>
@@ -344,7 +344,11 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// The deletion failed or was cancelled after some keys were or may have been deleted. The message states how many.
     /// </exception>
     /// <exception cref="OperationCanceledException">The operation was cancelled, and no key was deleted.</exception>
-    Task<long> DeletePrefixAsync(StoreKey prefix, IProgress<long>? progress = null, CancellationToken cancellationToken = default);
+    Task<long> DeletePrefixAsync(
+        StoreKey prefix,
+        IProgress<long>? progress = null,
+        CancellationToken cancellationToken = default
+    );
 
     /// <summary>
     /// Watches the keys that start with a prefix. The watch first lists the existing keys and then delivers changes. The watch

@@ -29,7 +29,7 @@ public sealed class KeyRange
     /// <exception cref="ArgumentNullException">The prefix is null.</exception>
     public static KeyRange Prefix(StoreKey prefix) => new(KeyInterval.ForPrefix(Copy(prefix)));
 
-    /// <summary>Returns the range of the keys that are at least <paramref name="start"/> and less than <paramref name="end"/>.</summary>
+    /// <summary>Returns the range of the keys from a start up to, but not including, an end.</summary>
     /// <param name="start">The inclusive lower bound, in both directions.</param>
     /// <param name="end">The exclusive upper bound, in both directions.</param>
     /// <exception cref="ArgumentException">A bound is null, or the end precedes the start.</exception>

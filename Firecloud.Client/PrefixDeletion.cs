@@ -13,7 +13,12 @@ internal static class PrefixDeletion
     // A blind write is the cheapest way to delete, and the listing has already shown that the key exists.
     private static readonly Operation BlindDelete = Operation.Delete();
 
-    public static Task<long> RunAsync(FirecloudClient client, StoreKey prefix, IProgress<long>? progress, CancellationToken stop) =>
+    public static Task<long> RunAsync(
+        FirecloudClient client,
+        StoreKey prefix,
+        IProgress<long>? progress,
+        CancellationToken stop
+    ) =>
         prefix.Bytes is not { Length: > 0 }
             ? throw new ArgumentException(EmptyPrefixError, nameof(prefix))
             : DeleteAsync(client, FirecloudScans.ReadPagesAsync(client, KeyRange.Prefix(prefix), null, false), progress, stop);

@@ -95,7 +95,7 @@ internal static class BackupCommands
     {
         var file = new Argument<string>("FILE") { Description = "The file to create, or - for standard output." };
         var command = CreateCommand("export", "Export keys in the JSON Lines format.", nodes, json, file);
-        var prefix = new Option<string?>("--prefix") { Description = "Export only the keys that have this prefix, in byte order." };
+        var prefix = new Option<string?>("--prefix") { Description = "Export only the keys that have this prefix." };
         command.Options.Add(prefix);
         command.SetAction(
             (parseResult, cancellationToken) =>

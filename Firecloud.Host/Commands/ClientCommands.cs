@@ -262,7 +262,7 @@ internal static class ClientCommands
             );
             return await run(client, timeout);
         }
-        catch (Exception e) when (e is BadInputException or ArgumentException)
+        catch (BadInputException e)
         {
             return Printer.PrintFailure("refused", e.Message, parseResult.GetValue(JsonOption), ExitCodes.BadInput);
         }
@@ -271,6 +271,21 @@ internal static class ClientCommands
             return Printer.PrintFailure(e, parseResult.GetValue(JsonOption));
         }
     }
+
+    /// <summary>Runs a command on a range of keys. The client rejects an invalid range before it changes anything.</summary>
+    /// <inheritdoc cref="RunAsync" path="/returns"/>
+    public static Task<int> RunOnRangeAsync(ParseResult parseResult, Func<FirecloudClient, Task<int>> run) =>
+        RunAsync(parseResult, async (client, _) =>
+        {
+            try
+            {
+                return await run(client);
+            }
+            catch (ArgumentException e)
+            {
+                throw new BadInputException(e.Message);
+            }
+        });
 
     /// <summary>
     /// Validates a list of node addresses. Reports a parse error for an empty list and for each entry that is not a valid

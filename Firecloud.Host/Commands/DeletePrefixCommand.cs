@@ -10,7 +10,7 @@ internal static class DeletePrefixCommand
 {
     public static Command Create(Option<bool> json)
     {
-        var prefix = new Argument<string>("PREFIX") { Description = "The prefix of the keys to delete, which must not be empty." };
+        var prefix = new Argument<string>("PREFIX") { Description = "The prefix of the keys to delete. It must not be empty." };
         prefix.Validators.Add(result =>
         {
             if (result.Tokens is [{ Value: "" }])
@@ -21,7 +21,7 @@ internal static class DeletePrefixCommand
         );
         command.Arguments.Add(prefix);
         command.Options.Add(json);
-        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
+        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunOnRangeAsync(parseResult, async client =>
                 {
                     var isJson = parseResult.GetValue(json);
                     var keys = await ProgressBar.RunAsync(
@@ -48,6 +48,7 @@ internal static class DeletePrefixCommand
 
     private sealed class DeletionProgress(IProgress<BackupProgress> bar, long total) : IProgress<long>
     {
-        public void Report(long value) => bar.Report(new BackupProgress("delete", (double)value / Math.Max(value, total), value, 0));
+        public void Report(long value) =>
+            bar.Report(new BackupProgress("delete", (double)value / Math.Max(value, total), value, 0));
     }
 }

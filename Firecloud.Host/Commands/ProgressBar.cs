@@ -39,7 +39,8 @@ internal static class ProgressBar
             }
             current.Task.Value = value.Fraction;
             var size = value.Bytes == 0 ? "" : string.Create(CultureInfo.InvariantCulture, $", {value.Bytes / 1e6:N1} MB");
-            current.Task.Description = string.Create(CultureInfo.InvariantCulture, $"{value.Step}: {value.Records:N0} keys{size}");
+            var keys = value.Records.ToString("N0", CultureInfo.InvariantCulture);
+            current.Task.Description = $"{value.Step}: {keys} keys{size}";
         }
     }
 }

@@ -55,9 +55,9 @@ internal static class ScanCommand
         });
         command.SetAction(
             (parseResult, cancellationToken) =>
-                ClientCommands.RunAsync(
+                ClientCommands.RunOnRangeAsync(
                     parseResult,
-                    (client, _) => ScanAsync(client, parseResult, parseResult.GetValue(json), cancellationToken)
+                    client => ScanAsync(client, parseResult, parseResult.GetValue(json), cancellationToken)
                 )
         );
         return command;

@@ -28,7 +28,7 @@ internal static class WatchCommand
         command.Arguments.Add(prefix);
         command.Options.Add(changes);
         command.Options.Add(json);
-        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
+        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunOnRangeAsync(parseResult, async client =>
                 {
                     var options = new WatchOptions { OnlyChanges = parseResult.GetValue(changes) };
                     var closed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -42,14 +42,7 @@ internal static class WatchCommand
 
     private static async Task PrintAsync(IAsyncEnumerable<WatchEvent> events, bool json)
     {
-        try
-        {
-            await foreach (var change in events)
-                Printer.PrintRow(json, change.Kind.ToString().ToLowerInvariant(), change.Key.Bytes, change.Entry);
-        }
-        catch (ArgumentException e)
-        {
-            throw new BadInputException(e.Message);
-        }
+        await foreach (var change in events)
+            Printer.PrintRow(json, change.Kind.ToString().ToLowerInvariant(), change.Key.Bytes, change.Entry);
     }
 }

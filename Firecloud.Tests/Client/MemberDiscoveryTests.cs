@@ -112,7 +112,7 @@ public sealed class MemberDiscoveryTests
         return (report.Status, report.Entries["firecloud"].Description!);
     }
 
-    private static async Task WaitUntilAsync(Func<Task<bool>> condition)
+    internal static async Task WaitUntilAsync(Func<Task<bool>> condition)
     {
         for (var stopwatch = Stopwatch.StartNew(); !await condition(); await Task.Delay(20))
             Assert.True(stopwatch.Elapsed < Timeout, "The condition was not met in time.");

@@ -7,6 +7,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Remoting;
 using Xunit;
 
@@ -15,7 +16,7 @@ namespace Firecloud.Tests.Client;
 /// <summary>Tests how scans handle refusals, lost responses and failed nodes.</summary>
 public sealed class RangeFailureTests
 {
-    private static readonly RangeResponse OneKey = new([new(new Key([1]), default, default, [2], 0, 0)], null);
+    private static readonly RangeResponse OneKey = new([new(new Key([1]), Make.Version(1, 1), default, [2], 0, 0)], null);
     private static readonly RangeResponse OnlyTombstones = new([], new KeyInterval([1], null));
 
     [Fact]
@@ -24,7 +25,7 @@ public sealed class RangeFailureTests
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync($"{cluster.GetEndpoint(0)},quorumGrace=10ms");
         await client.WithTimeout(TimeSpan.FromSeconds(20)).PutAsync("k", "v");
-        await Polling.WaitUntilAsync(() => Task.FromResult(client.Nodes.Membership.Unreachable.Count == 0));
+        await MemberDiscoveryTests.WaitUntilAsync(() => Task.FromResult(client.Nodes.Membership.Unreachable.Count == 0));
         Assert.Equal(1, await client.CountAsync(KeyRange.All));
 
         await cluster.CrashAsync(cluster.RunningNodes.Single(n => cluster.GetEndpoint(n) == client.Nodes.Contacts[0]));
@@ -41,7 +42,7 @@ public sealed class RangeFailureTests
     {
         await using var client = FirecloudClient.Create("127.0.0.1:1,operationTimeout=50ms,connectTimeout=10ms");
         Assert.Equal(RefusalReason.TimedOut, await GetReasonAsync(client));
-        await Polling.WaitUntilAsync(async () => await GetReasonAsync(client) == RefusalReason.Unavailable);
+        await MemberDiscoveryTests.WaitUntilAsync(async () => await GetReasonAsync(client) == RefusalReason.Unavailable);
     }
 
     [Fact]
@@ -79,9 +80,9 @@ public sealed class RangeFailureTests
 
         var next = node.Client.CountAsync(KeyRange.All);
         var current = await node.NextUnansweredAsync();
-        abandoned.Tell(Encode(OneKey), node.Actor);
-        current.Tell(Encode(OneKey), ActorRefs.NoSender);
-        current.Tell(Encode(new RangeResponse([], null)), node.Actor);
+        abandoned.Tell(Encode(OneKey), node.Sender);
+        current.Tell(Encode(OneKey), node.Gateway.System.DeadLetters); // The sender belongs to another actor system.
+        current.Tell(Encode(new RangeResponse([], null)), node.Sender);
         Assert.Equal(0, await next);
 
         var closed = GetReasonAsync(node.Client);
@@ -117,13 +118,13 @@ public sealed class RangeFailureTests
         private readonly ConcurrentQueue<RangeResponse> _script = [];
         private readonly ConcurrentQueue<IActorRef> _unanswered = [];
         private readonly ManualResetEventSlim _started = new();
-        private readonly UdpSystem _udp = new();
+        private readonly UdpSystem _udp = UdpSystem.Start();
 
         public RangeNode()
         {
             Gateway = new ScriptedNode { Address = new Member(_udp.Address.Host!, _udp.Address.Port!.Value) };
             LocalGateways.Add(_udp.System, Gateway);
-            Actor = _udp.System.ActorOf(Props.Create(() => new Responder(this)), ActorNames.Node);
+            _udp.System.ActorOf(Props.Create(() => new Responder(this)), ActorNames.Node);
             Assert.True(_started.Wait(ScriptedNode.Timeout));
             Client = FirecloudClient.For(_udp.System);
         }
@@ -132,14 +133,14 @@ public sealed class RangeFailureTests
 
         public FirecloudClient Client { get; }
 
-        public IActorRef Actor { get; }
+        public IActorRef Sender => _udp.System.DeadLetters;
 
         public void Script(params RangeResponse[] responses) => Array.ForEach(responses, _script.Enqueue);
 
         public async Task<IActorRef> NextUnansweredAsync()
         {
             IActorRef? sender = null;
-            await Polling.WaitUntilAsync(() => Task.FromResult(_unanswered.TryDequeue(out sender)));
+            await MemberDiscoveryTests.WaitUntilAsync(() => Task.FromResult(_unanswered.TryDequeue(out sender)));
             return sender!;
         }
 

@@ -36,25 +36,6 @@ internal static class ClientGuide
         // End of the code sample in client.md.
     }
 
-    public static async Task<long> ScanAsync(IFirecloudClient client)
-    {
-        // Start of the code sample in client.md.
-        await foreach (var (key, entry) in client.EntriesAsync(KeyRange.Prefix("event:").Reverse(), limit: 10))
-            Console.WriteLine($"{key}: {entry.Text}"); // The ten highest keys, in descending order.
-
-        var inMarch = await client.CountAsync(KeyRange.Between("event:2026-03", "event:2026-04"));
-        // End of the code sample in client.md.
-        return inMarch;
-    }
-
-    public static async Task<(int Count, string? Cursor)> ReadPageAsync(IFirecloudClient client, string? cursor)
-    {
-        // Start of the code sample in client.md.
-        var page = await client.GetPageAsync(KeyRange.Prefix("event:").After(cursor), limit: 2); // The first cursor is null.
-        return (page.Entries.Count, page.Cursor); // The cursor of the last page is null.
-        // End of the code sample in client.md.
-    }
-
     public static async Task<string> SaveAsync(IFirecloudClient client, string key)
     {
         // Start of the code sample in client.md.
@@ -179,6 +160,25 @@ internal static class ClientGuide
         var deleted = await client.DeleteManyAsync(["a", "b", "c"]); // Returns 2, the number of keys that existed.
         // End of the code sample in client.md.
         return (entries, deleted);
+    }
+
+    public static async Task<long> ScanAsync(IFirecloudClient client)
+    {
+        // Start of the code sample in client.md.
+        await foreach (var (key, entry) in client.EntriesAsync(KeyRange.Prefix("event:").Reverse(), limit: 10))
+            Console.WriteLine($"{key}: {entry.Text}"); // The ten highest keys, in descending order.
+
+        var inMarch = await client.CountAsync(KeyRange.Between("event:2026-03", "event:2026-04"));
+        // End of the code sample in client.md.
+        return inMarch;
+    }
+
+    public static async Task<(int Count, string? Cursor)> ReadPageAsync(IFirecloudClient client, string? cursor)
+    {
+        // Start of the code sample in client.md.
+        var page = await client.GetPageAsync(KeyRange.Prefix("event:").After(cursor), limit: 2); // The first cursor is null.
+        return (page.Entries.Count, page.Cursor); // The cursor of the last page is null.
+        // End of the code sample in client.md.
     }
 
     internal sealed record Order(string State, int Items);

@@ -41,7 +41,7 @@ internal sealed class NodeTestHooks(InjectedFailures failures, int nodeCount) : 
 
     public OperationResult? FilterRangeRequest() =>
         failures.IsQuorumLost
-            ? OperationResult.Refused(RefusalCode.NoQuorum, "No quorum: the test has called LoseQuorum. It is safe to retry.") with
+            ? OperationResult.Refused(RefusalCode.NoQuorum, "No quorum: the test has called LoseQuorum.") with
             {
                 VotesNeeded = nodeCount / 2 + 1,
             }
