@@ -17,7 +17,13 @@ internal sealed class RocksExpiryIndex
     }
 
     /// <inheritdoc cref="Protocol.Replicas.IRecordStore.GetExpiredKeys" path="/summary"/>
-    public List<Key> GetExpiredKeys(RocksDirectory directory, RocksChanges syncing, RocksChanges pending, long untilMs, int maxCount)
+    public List<Key> GetExpiredKeys(
+        RocksDirectory directory,
+        RocksChanges syncing,
+        RocksChanges pending,
+        long untilMs,
+        int maxCount
+    )
     {
         var (keys, earliestExpiry) = (new List<Key>(), untilMs == long.MaxValue ? untilMs : untilMs + 1);
         foreach (var (key, entry) in pending.Records.Concat(syncing.Records.Where(w => !pending.Records.ContainsKey(w.Key))))

@@ -3,7 +3,8 @@
 //
 // Each step resumes where the previous step ended and uses a new iterator, because a long-lived iterator would prevent RocksDB
 // from deleting compacted files. RocksDB verifies the block checksums, and this class verifies the checksum of each value and
-// that the records and the key index contain the same keys. The scrub does not cover cached blocks, obsolete entries or the write-ahead log.
+// that the records and the key index contain the same keys. The scrub does not cover cached blocks, obsolete entries or the
+// write-ahead log.
 namespace Firecloud.Storage;
 
 /// <summary>

@@ -1,4 +1,3 @@
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;

@@ -86,7 +86,7 @@ internal enum RangePageContent : byte
     /// <summary>The page contains the values.</summary>
     Values = 2,
 
-    /// <summary>The page contains no values, but ends at the same key as a page with values, which another member sends.</summary>
+    /// <summary>The page contains no values, but ends at the same key as a page with values.</summary>
     KeysOfValuePage = 3,
 }
 

@@ -53,7 +53,8 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     public RangePageRequest CreatePageRequest(int self, ulong nonce)
     {
         // A small limit needs only a small page. The pages grow if tombstones have prevented earlier rounds from filling it.
-        var maxRecords = (int)Math.Min((long)(request.Limit - _entries.Count) << (3 * Math.Min(_rounds, 4)), ScanServer.MaxEntries);
+        var wanted = (long)(request.Limit - _entries.Count) << (3 * Math.Min(_rounds, 4));
+        var maxRecords = (int)Math.Min(wanted, ScanServer.MaxEntries);
         var content = request.WithValues ? RangePageContent.Values : RangePageContent.Keys;
         return new(self, nonce, scope.GetFirstPart(_remaining, request.IsReverse)!, request.IsReverse, maxRecords, content);
     }
@@ -78,7 +79,7 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
             if (rules.Ranges.IsUndecided(found) || rules.Ranges.MayHaveExpired(found, wallMs) || isValueMissing)
                 gets.Add((i, found.Key));
             else
-                _merged[i] = new RangeEntry(found.Key, found.Version, found.ValueKind, found.Value, found.ExpiresAt, found.LeaseMs);
+                _merged[i] = new(found.Key, found.Version, found.ValueKind, found.Value, found.ExpiresAt, found.LeaseMs);
         }
         PendingGets = gets.Count;
         return gets;
@@ -100,14 +101,14 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
         {
             if (slot is not { } entry)
                 continue;
-            // The limit is checked for each key, because a get can return a much larger value than the pages contained.
-            if (_bytes >= 2 * MaxResponseBytes)
+            // A very large value is sent in a response of its own, so that a response fits into a frame whenever the value does.
+            _bytes += EntryOverheadBytes + entry.Key.Length + (entry.Value?.Length ?? 0);
+            if (_bytes > 2 * MaxResponseBytes && _entries.Count > 0)
             {
                 remaining = _remaining!.After(_entries[^1].Key.Span, request.IsReverse);
                 break;
             }
             _entries.Add(entry);
-            _bytes += EntryOverheadBytes + entry.Key.Length + (entry.Value?.Length ?? 0);
         }
         _remaining = scope.GetFirstPart(remaining, request.IsReverse) is null ? null : remaining;
         _merged = [];

@@ -61,7 +61,7 @@ internal sealed class RangeReader(
     /// <summary>Gets the requests that the host must send to the members' replicas. The host clears the list.</summary>
     public List<(int Member, RangePageRequest Request)> PageRequests { get; } = [];
 
-    /// <summary>Gets the gets that the host must execute and pass to <see cref="OnGetCompleted"/>. The host clears the list.</summary>
+    /// <summary>Gets the gets that the host must execute. The host clears the list.</summary>
     public List<RangeGet> Gets { get; } = [];
 
     /// <summary>Gets the responses that the host must send. The host clears the list.</summary>
@@ -282,8 +282,7 @@ internal sealed class RangeReader(
     private OperationResult CreateNoQuorum()
     {
         var (reachable, needed) = (_configuration.Votes.CountVotes(_usable), _configuration.Votes.Quorum);
-        var message =
-            $"No quorum: {_configuration.Members[self]} can reach only {reachable} of the {needed} required votes. It is safe to retry.";
+        var message = $"No quorum: the node can reach only {reachable} of the {needed} required votes. It is safe to retry.";
         return OperationResult.Refused(RefusalCode.NoQuorum, message) with { VotesReachable = reachable, VotesNeeded = needed };
     }
 

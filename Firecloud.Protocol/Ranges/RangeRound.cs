@@ -41,7 +41,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     }
 
     /// <summary>Merges the pages, and omits the keys that are known to be deleted. The pages must form a quorum.</summary>
-    /// <returns>The keys in read order, and the last key that all pages cover, or null if they cover the whole interval.</returns>
+    /// <returns>The keys in read order, and the last key that all pages cover, or null if no page is incomplete.</returns>
     public (List<ScannedKey> Keys, Key? Last) Merge()
     {
         var members = rules.Quorums.GetUsableResponders(Counted, _tally.Responded);

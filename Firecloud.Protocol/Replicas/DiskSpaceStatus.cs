@@ -14,7 +14,7 @@ internal readonly record struct DiskSpaceStatus(bool IsFull, bool IsExhausted, l
     public static DiskSpaceStatus NoDisk { get; } = new(false, false, -1);
 
     /// <summary>
-    /// Filters a request while the disk is nearly full. Writes of values are dropped if the members with free space form a quorum.
+    /// Filters a request while the disk is nearly full. Values are dropped if the members with free space form a quorum.
     /// Otherwise they are kept, because shard owners then refuse new values and only rewrite existing ones. If the disk is
     /// completely full, everything except reads is dropped.
     /// </summary>
@@ -27,7 +27,8 @@ internal readonly record struct DiskSpaceStatus(bool IsFull, bool IsExhausted, l
 
         bool HasSpaceFor(ReplicaItem item)
         {
-            var writesValue = item.Operation is ReplicaOperation.Accept or ReplicaOperation.Repair && item.Record?.Value is not null;
+            var writesValue =
+                item.Operation is ReplicaOperation.Accept or ReplicaOperation.Repair && item.Record?.Value is not null;
             return item.Operation == ReplicaOperation.Read || !(isExhausted || (othersFormQuorum && writesValue));
         }
     }

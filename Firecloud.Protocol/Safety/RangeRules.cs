@@ -1,4 +1,4 @@
-using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Safety;
 

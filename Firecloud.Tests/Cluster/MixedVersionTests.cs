@@ -74,20 +74,20 @@ public sealed class MixedVersionTests
         const int Rejected = 3;
         var (clusterLog, rejectedLog) = (new CapturedLog(), new CapturedLog());
         await using var cluster = await InProcessCluster.StartAsync(
-            settings: clusterLog.Config + "akka.loglevel = WARNING\n" + Advertise(4, 5)
+            settings: clusterLog.Config + "akka.loglevel = WARNING\n" + Advertise(5, 6)
         );
 
         await cluster.CrashAsync(Rejected);
-        cluster.StartNode(Rejected, rejectedLog.Config + Advertise(6, 7));
+        cluster.StartNode(Rejected, rejectedLog.Config + Advertise(7, 8));
 
         await AwaitLogAsync(
             clusterLog,
-            $"F111 Cannot establish a session with {cluster.GetEndpoint(Rejected)}: the peer supports protocol versions 6 to 7, "
-                + "but this process supports versions 4 to 5. Upgrade this process so that the ranges overlap"
+            $"F111 Cannot establish a session with {cluster.GetEndpoint(Rejected)}: the peer supports protocol versions 7 to 8, "
+                + "but this process supports versions 5 to 6. Upgrade this process so that the ranges overlap"
         );
         await AwaitLogAsync(
             rejectedLog,
-            "the peer supports protocol versions 4 to 5, but this process supports versions 6 to 7. Upgrade the peer"
+            "the peer supports protocol versions 5 to 6, but this process supports versions 7 to 8. Upgrade the peer"
         );
         for (var node = 0; node < Rejected; node++)
         {
@@ -100,8 +100,8 @@ public sealed class MixedVersionTests
 
         // Restart the rejected node with a version range that overlaps the cluster's range. The node can then join.
         await cluster.CrashAsync(Rejected);
-        cluster.StartNode(Rejected, Advertise(5, 7));
-        await cluster.UntilAsync(Rejected, s => AllVote(s) && Negotiated(cluster, Rejected, 0) == 5);
+        cluster.StartNode(Rejected, Advertise(6, 8));
+        await cluster.UntilAsync(Rejected, s => AllVote(s) && Negotiated(cluster, Rejected, 0) == 6);
         await AssertValueAsync(cluster, Rejected, "value 2");
     }
 

@@ -58,6 +58,22 @@ public class ReplicaTests
         Assert.Equal([3ul], CallIds(_replica.Flush().AfterSync));
     }
 
+    [Fact]
+    public void Range_page_waits_for_a_pending_sync_only_if_one_of_its_records_is_unsynced()
+    {
+        Send(0, ReplicaOperation.Accept);
+        _replica.Flush();
+        Assert.True(_replica.TryHandle(PageRequest(1, KeyInterval.ForPrefix(Make.Bytes("other")))));
+        Assert.True(_replica.TryHandle(PageRequest(2, KeyInterval.All)));
+        var output = _replica.Flush();
+        Assert.Equal(1ul, Assert.IsType<RangePage>(Assert.Single(output.Immediate).Message).Nonce);
+        Assert.Empty(output.AfterSync);
+        Sync();
+        var sent = Assert.Single(_replica.Flush().AfterSync);
+        Assert.Equal((ReplicaReceiver.RangeReader, 1), (sent.To, sent.Member));
+        Assert.Equal(Make.Key, Assert.Single(Assert.IsType<RangePage>(sent.Message).Entries).Key);
+    }
+
     // A response that depends on a promise must not be sent before the promise is durable. Mutation tests cover this rule with
     // the mutant ConfirmUnsyncedPromise.
     [Fact]
@@ -141,6 +157,7 @@ public class ReplicaTests
         replica.OnSynced();
         replica.OnRequest(new ReplicaRequest(0, 1, Boot, [new(ReplicaOperation.Read, 1, 0, Ballot.None, Make.Key, null)]));
         Assert.True(replica.TryHandle(new StateTransferRequest(1, 1, 0, 0)));
+        Assert.True(replica.TryHandle(PageRequest(1, KeyInterval.All)));
         Assert.False(replica.HasOutput);
         Assert.True(store.Identity.IsRecovering);
     }
@@ -169,6 +186,9 @@ public class ReplicaTests
             new ReplicaLimits(1000, new AntiEntropyLimits(100, 10, 1000)),
             new Random(7)
         );
+
+    private static RangePageRequest PageRequest(ulong nonce, KeyInterval interval) =>
+        new(1, nonce, interval, false, 9, RangePageContent.Values);
 
     private static IEnumerable<ulong> CallIds(IEnumerable<ReplicaMessage> messages) =>
         messages.SelectMany(m => ((ReplicaResponse)m.Message).Items).Select(i => i.CallId);

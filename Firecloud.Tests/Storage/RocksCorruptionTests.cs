@@ -210,6 +210,7 @@ public sealed class RocksCorruptionTests : IDisposable
             try
             {
                 Assert.Equal(KeyCount, Enumerable.Range(0, StoreFixture.Shards).Sum(s => store.GetKeys(s).Count));
+                Assert.Equal(KeyCount, store.GetRange(KeyInterval.All, isReverse: false, int.MaxValue).Count());
             }
             catch (StoreCorruptedException)
             {

@@ -64,10 +64,13 @@ public sealed class RocksModelTests
                     _version++;
                     break;
                 case 7:
-                    ApplyToModelAndStore(s => s.SetPromised(0, Make.Ballot(++_version)));
+                    ApplyToModelAndStore(s => s.SetPromised(0, Make.Ballot(9 + ++_version)));
                     break;
                 case 8:
                     ApplyToModelAndStore(s => s.RaisePurgeWatermark(3, Make.Version(++_version, 1)));
+                    break;
+                case 9 or 10 when _sync is not null:
+                    StoreFixture.AssertSame(_model, _store);
                     break;
                 case < 14:
                     Remove();

@@ -84,9 +84,9 @@ public sealed class RocksRefusalTests : IDisposable
         var doctorError = Assert.Throws<StoreRefusedException>(() => RocksDirectory.Inspect(_fixture.Options));
 
         Assert.Equal(
-            $"The data directory {_fixture.DataDirectory} has storage format {format}, but this program supports only format 5. "
-                + "Run the version of Firecloud that wrote the directory. Alternatively, move the directory aside so that the "
-                + "node recovers from the other members, or restore a backup into a new cluster.",
+            $"The data directory {_fixture.DataDirectory} has storage format {format}, but this program supports only format 6. "
+                + "Nothing was changed. To keep the data, start the version of Firecloud that wrote the directory, run "
+                + "'firecloud backup', and run 'firecloud restore' against a new cluster with empty data directories.",
             error.Message
         );
         Assert.Equal(error.Message, doctorError.Message);

@@ -1,5 +1,6 @@
 // Verifies that the background scrub detects corruption in data that no client reads, and that the scrub respects its rate limit.
 using System.Diagnostics;
+using Firecloud.Protocol.Model;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -48,6 +49,41 @@ public sealed class RocksScrubTests : IDisposable
         );
     }
 
+    [Theory, InlineData("key-7", "has a record but no index row"), InlineData("orphan", "has an index row but no record")]
+    public async Task Scrub_detects_a_missing_or_orphaned_index_row(string key, string expected)
+    {
+        await FillAsync(keyCount: 10);
+        var row = RocksLayout.IndexKey(Make.Bytes(key));
+        _fixture.ModifyDatabase(db =>
+        {
+            if (db.HasKey(row))
+                db.Remove(row);
+            else
+                db.Put(row, RocksLayout.AddChecksum(row, RocksLayout.EmptyPayload()));
+        });
+        await AssertScrubDetectsCorruptionAsync(
+            _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30 }),
+            $"\"{key}\" ({Convert.ToHexString(Make.Bytes(key))}) {expected}"
+        );
+    }
+
+    [Fact]
+    public async Task Scrub_reports_no_error_while_keys_are_created_and_purged()
+    {
+        var store = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 40 });
+        var failure = new TaskCompletionSource<Exception>();
+        var scrub = store.StartScrub(failure.SetResult, TimeSpan.Zero)!;
+        Key[] keys = [.. Enumerable.Range(0, 100).Select(StoreFixture.KeyOf)];
+        for (var round = 1UL; (round < 50 || scrub.CompletedPasses < 50) && !failure.Task.IsCompleted; round++)
+        {
+            Array.ForEach(keys, key => StoreFixture.Put(store, key, StoreFixture.Value(round, null)));
+            await store.SyncAsync();
+            Array.ForEach(keys, key => store.RemoveTombstone(StoreFixture.ShardOf(key), key));
+            await store.SyncAsync();
+        }
+        Assert.Null(failure.Task.IsCompleted ? await failure.Task : null);
+    }
+
     [Fact]
     public async Task Scrub_detects_a_flipped_byte_in_an_SST_file()
     {
@@ -66,7 +102,7 @@ public sealed class RocksScrubTests : IDisposable
     [Fact]
     public async Task Scrub_does_not_exceed_its_rate_limit()
     {
-        await FillAsync();
+        await FillAsync(keyCount: 100, valueBytes: 15_000);
         var store = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1 << 20 });
         var stopwatch = Stopwatch.StartNew();
         var scrub = store.StartScrub(e => Assert.Fail(e.ToString()), passInterval: null)!;
@@ -101,15 +137,15 @@ public sealed class RocksScrubTests : IDisposable
         Assert.Contains(expectedFragment, corruption.Message, StringComparison.Ordinal);
     }
 
-    private async Task FillAsync()
+    private async Task FillAsync(int keyCount = KeyCount, int valueBytes = 500)
     {
         using var store = _fixture.Open();
-        for (var i = 0; i < KeyCount; i++)
+        for (var i = 0; i < keyCount; i++)
         {
             StoreFixture.Put(
                 store,
                 StoreFixture.KeyOf(i),
-                StoreFixture.Value((ulong)i + 1, i % 100 == 0 ? null : new string((char)('a' + i % 26), 500))
+                StoreFixture.Value((ulong)i + 1, i % 100 == 0 ? null : new string((char)('a' + i % 26), valueBytes))
             );
         }
         store.SetPromised(0, Make.Ballot(1));

@@ -59,6 +59,7 @@ public sealed class RocksSyncTests(ITestOutputHelper output) : IDisposable
             () => store.RaisePurgeWatermark(0, Make.Version(1, 1)),
             () => store.GetKeys(0),
             () => store.GetKeys(0, 0),
+            () => _ = store.GetRange(KeyInterval.All, false, 1).ToList(),
             () => store.GetLeafHash(0, 0),
             () => store.GetTombstones(1),
             () => store.CrashVector = new(4),

@@ -64,6 +64,28 @@ public sealed class StoreConformanceTests : IDisposable
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
+    public async Task GetRange_returns_the_keys_of_an_interval_in_byte_order_before_and_after_a_sync(string kind)
+    {
+        var store = _fixture.Open(kind);
+        byte[][] keys = [[0], [0, 0], [0, 0xFF], [1], [0x7F], [0x80], [0xFF], [0xFF, 0], [0xFF, 0xFF]];
+        foreach (var key in keys)
+            StoreFixture.Put(store, new Key(key), StoreFixture.Value(1, key.Length == 1 ? "a" : null));
+        byte[]?[] bounds = [[], [0, 1], [0xFF, 0xFF, 0], .. keys, null];
+        var intervals = bounds.OfType<byte[]>().SelectMany(start => bounds.Select(end => new KeyInterval(start, end)));
+        for (var syncs = 0; syncs < 3; syncs++)
+        {
+            foreach (var interval in intervals)
+            {
+                var inside = keys.Where(key => interval.Contains(key));
+                Assert.Equal(inside, store.GetRange(interval, false, 99).Select(r => r.Key.Bytes));
+                Assert.Equal(inside.Reverse().Take(2), store.GetRange(interval, true, 2).Select(r => r.Key.Bytes));
+            }
+            store.SetPromised(0, Make.Ballot(9 + (ulong)syncs)); // A second batch makes the store read the keys from the disk.
+            await store.SyncAsync();
+        }
+    }
+
+    [Theory, InlineData("memory"), InlineData("rocks")]
     public async Task DiscardRecord_removes_both_the_value_and_the_expiration_of_a_key(string kind)
     {
         var store = _fixture.Open(kind);
@@ -82,6 +104,7 @@ public sealed class StoreConformanceTests : IDisposable
         store.DiscardRecord(shard, TestKey);
         await store.SyncAsync();
         Assert.Empty(store.GetExpiredKeys(10, 9));
+        Assert.Empty(store.GetRange(KeyInterval.All, false, 9));
         Assert.Equal(
             (0L, false, 0ul),
             (store.Count, store.Get(shard, TestKey).Record.Exists, store.GetLeafHash(shard, TestKey.Leaf))

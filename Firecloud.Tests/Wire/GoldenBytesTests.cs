@@ -19,7 +19,7 @@ public class GoldenBytesTests
             actualHex == hex.Replace(" ", "", StringComparison.Ordinal),
             $"The encoding of '{name}' has changed to {actualHex}."
         );
-        Assert.Equal(RandomMessages.Text(message), RandomMessages.Text(RandomMessages.Codec.Decode(bytes)));
+        Assert.Equal(MessageText.Format(message), MessageText.Format(RandomMessages.Codec.Decode(bytes)));
     }
 
     [Fact]

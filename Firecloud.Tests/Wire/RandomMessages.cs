@@ -1,7 +1,4 @@
-// Generates valid random messages of every kind from a seed, and formats messages as text so that tests can compare them.
-using System.Collections;
-using System.Reflection;
-using System.Text;
+// Generates valid random messages of every kind from a seed.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
@@ -104,6 +101,24 @@ internal sealed class RandomMessages(Random random)
                 Ballot(),
                 RandomArray(ScanEntry)
             ),
+            MessageKind.RangeRequest => new RangeRequest(Interval(), random.Next(), random.Next())
+            {
+                IsReverse = NextBool(),
+                WithValues = NextBool(),
+            },
+            MessageKind.RangeResponse => NextBool()
+                ? new RangeResponse(RandomArray(() => RangeEntry(ScanEntry())), NextBool() ? Interval() : null)
+                : RangeResponse.Refused(Refusal() with { VotesReachable = Member(), VotesNeeded = Member() }),
+            MessageKind.RangePageRequest => new RangePageRequest(
+                Member(),
+                NextUInt64(),
+                Interval(),
+                NextBool(),
+                random.Next(),
+                (RangePageContent)random.Next(1, 4)
+            ),
+            MessageKind.RangePage =>
+                new RangePage(Member(), Epoch(), NextUInt64(), CrashVector(), RandomArray(ScanEntry), NextBool()),
             MessageKind.ChangesRequest => new ChangesRequest(
                 Member(),
                 Epoch(),
@@ -160,6 +175,12 @@ internal sealed class RandomMessages(Random random)
             ),
         };
 
+    private static RangeEntry RangeEntry(ScanEntry e) => new(e.Key, e.Version, e.ValueKind, e.Value, e.ExpiresAt, e.LeaseMs);
+
+    private KeyInterval Interval() => new(Bytes(9), NextBool() ? Bytes(9) : null);
+
+    private OperationResult Refusal() => OperationResult.Refused((RefusalCode)random.Next(1, 8), $"reason {NextUInt64()}");
+
     private WatchToken Token() =>
         new([new LogPosition(0, NextUInt64(), random.NextInt64()), new LogPosition(1 + random.Next(2), NextUInt64(), 0)]);
 
@@ -204,31 +225,6 @@ internal sealed class RandomMessages(Random random)
         {
             ReplacesLostStore = NextBool(),
         };
-
-    /// <summary>
-    /// Formats all fields of a message, including private fields, so that a comparison reveals any field that the codec omits.
-    /// </summary>
-    public static string Text(object? value) =>
-        value switch
-        {
-            null => "null",
-            byte[] bytes => Convert.ToHexString(bytes),
-            Key key => "key " + Convert.ToHexString(key.Span),
-            string or Enum or bool => $"{value}",
-            IFormattable number => number.ToString(null, null),
-            IEnumerable list => $"[{string.Join("; ", list.Cast<object>().Select(Text))}]",
-            _ => Fields(value),
-        };
-
-    private static string Fields(object value)
-    {
-        var text = new StringBuilder(value.GetType().Name);
-        foreach (var field in value.GetType().GetFields(BindingFlags.Instance | BindingFlags.NonPublic | BindingFlags.Public))
-        {
-            text.Append($" {field.Name}={Text(field.GetValue(value))}");
-        }
-        return $"({text})";
-    }
 
     private ReplicaRequest ReplicaRequest()
     {

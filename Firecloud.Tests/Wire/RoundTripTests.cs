@@ -30,7 +30,7 @@ public class RoundTripTests(ITestOutputHelper output)
                 var message = new RandomMessages(new Random(seed)).Next((MessageKind)kind);
                 var frame = RandomMessages.Codec.Encode(message, (uint)seed);
                 Assert.Equal((Codec.Format, (byte)kind, (uint)seed), (frame[0], frame[1], Codec.PeekClusterId(frame)));
-                Assert.Equal(RandomMessages.Text(message), RandomMessages.Text(RandomMessages.Codec.Decode(frame)));
+                Assert.Equal(MessageText.Format(message), MessageText.Format(RandomMessages.Codec.Decode(frame)));
             },
             iter: 1000
         );
@@ -153,6 +153,10 @@ public class RoundTripTests(ITestOutputHelper output)
                 [1, 26, .. noClusterId, 1, .. count],
                 [1, 27, .. noClusterId, 1, .. eightBytes, 0, 0, .. count],
                 [1, 28, .. noClusterId, 0, 1, .. eightBytes, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, .. count],
+                [1, 35, .. noClusterId, .. count],
+                [1, 36, .. noClusterId, 0, .. count],
+                [1, 43, .. noClusterId, 0, .. eightBytes, 0, .. count],
+                [1, 44, .. noClusterId, 0, 1, .. eightBytes, 0, 0, 0, 0, .. count],
             ];
             foreach (var frame in frames)
             {

@@ -119,7 +119,7 @@ public class DatagramLayoutTests
         var key = Enumerable.Range(0x40, 32).Select(i => (byte)i).ToArray();
         var hello = new Hello(1, 2, 3, 4, 5, "a:b")
         {
-            Versions = new VersionRange(3, 4),
+            Versions = new VersionRange(3, 5),
             Session = 6,
             Key = Bytes32.From(key),
         };
@@ -132,7 +132,7 @@ public class DatagramLayoutTests
                 + "0400000000000000"
                 + "0500000000000000"
                 + "0300613A62"
-                + "04"
+                + "05"
                 + "03"
                 + "2C00"
                 + "0600000000000000"
@@ -141,18 +141,18 @@ public class DatagramLayoutTests
         );
         // A Hello from a newer, compatible protocol version is parsed even though it has additional trailing bytes.
         byte[] later = [.. bytes[..length], 7, 7, 7];
-        (later[45], later[47]) = (5, 47);
+        (later[45], later[47]) = (6, 47);
         Assert.True(Hello.TryRead(later, out var read));
-        Assert.Equal((new VersionRange(3, 5), 6UL), (read.Versions, read.Session));
+        Assert.Equal((new VersionRange(3, 6), 6UL), (read.Versions, read.Session));
         Assert.Equal(ComputeDigest(later[..16], later[32..49], later[57..]), read.Digest);
         Assert.Equal(ComputeDigest(bytes[..16], bytes[32..49], bytes[57..length]), hello.WithDigest().Digest);
         // For a Hello from an incompatible version, only the version range is parsed, because the remaining layout is unknown.
-        (later[46], later[47]) = (5, 0);
+        (later[45], later[46], later[47]) = (200, 200, 0);
         Assert.True(Hello.TryRead(later, out read));
-        Assert.Equal(new VersionRange(5, 5), read.Versions);
+        Assert.Equal(new VersionRange(200, 200), read.Versions);
         // Each case corrupts one byte. The first makes the length too small, the second makes it too large, and the third makes
         // the minimum version exceed the maximum version.
-        foreach (var (offset, value) in new[] { (47, 43), (47, 250), (46, 5) })
+        foreach (var (offset, value) in new[] { (47, 43), (47, 250), (46, 6) })
         {
             var bad = bytes[..length];
             bad[offset] = (byte)value;

@@ -172,6 +172,7 @@ internal sealed class StoreFixture : IDisposable
             foreach (var key in expected.GetKeys(shard))
                 AssertSame(expected.Get(shard, key), actual.Get(shard, key));
         }
+        AssertSameRanges(expected, actual);
         Assert.Equal(expected.GetTombstones(int.MaxValue).ToHashSet(), actual.GetTombstones(int.MaxValue).ToHashSet());
         foreach (var until in new[] { long.MaxValue / 3, long.MaxValue / 2, long.MaxValue })
         {
@@ -194,6 +195,23 @@ internal sealed class StoreFixture : IDisposable
         Assert.Equal(e.Previous, a.Previous);
         Assert.Equal((e.ValueKind, e.PreviousKind), (a.ValueKind, a.PreviousKind));
         Assert.Equal(e.RecentRequests, a.RecentRequests);
+    }
+
+    // The expected keys come from the Merkle tree leaves, so the comparison does not depend on either store's key index.
+    private static void AssertSameRanges(IRecordStore expected, IOpenStore actual)
+    {
+        var keys = Enumerable.Range(0, Shards).SelectMany(shard => expected.GetKeys(shard)).Order(Key.ByBytes).ToArray();
+        KeyInterval[] intervals = [KeyInterval.All, KeyInterval.ForPrefix(KeyOf(1).Bytes), new(KeyOf(2).Bytes, KeyOf(5).Bytes)];
+        foreach (var interval in intervals)
+        {
+            var inside = keys.Where(key => interval.Contains(key.Span));
+            foreach (var (isReverse, maxCount) in new[] { (false, 3), (true, 3), (false, int.MaxValue), (true, int.MaxValue) })
+            {
+                var range = actual.GetRange(interval, isReverse, maxCount).ToArray();
+                Assert.Equal((isReverse ? inside.Reverse() : inside).Take(maxCount), range.Select(r => r.Key));
+                Assert.All(range, r => AssertSame(expected.Get(ShardOf(r.Key), r.Key), r.Stored));
+            }
+        }
     }
 
     private static byte[] RandomBytes(Random random)

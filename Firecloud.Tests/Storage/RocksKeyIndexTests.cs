@@ -1,0 +1,81 @@
+// Tests that the key index of the RocksDB store follows the records through pending, syncing and synced batches.
+using Firecloud.Protocol.Model;
+using Firecloud.Storage;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Storage;
+
+public sealed class RocksKeyIndexTests : IDisposable
+{
+    private const int Batches = 3;
+    private readonly StoreFixture _fixture = new();
+
+    public void Dispose() => _fixture.Dispose();
+
+    // Each key is created and removed alternately, 0 to 3 times per batch. The 64 keys cover every combination.
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task GetRange_is_correct_for_every_sequence_of_creations_and_removals_in_three_batches(bool discards)
+    {
+        var (store, model) = (_fixture.Open(), new MemoryRecordStore(StoreFixture.Shards, StoreFixture.Members));
+        using var disk = new SemaphoreSlim(0);
+        store.BeforeWrite = () => disk.Wait(TimeSpan.FromMinutes(1));
+        var (sync, version) = (Task.CompletedTask, 0UL);
+        for (var batch = 0; batch < Batches; batch++)
+        {
+            for (var number = 0; number < 1 << (2 * Batches); number++)
+            {
+                for (var changes = number >> (2 * batch) & 3; changes > 0; changes--)
+                {
+                    Toggle(model, StoreFixture.KeyOf(number), ++version, discards);
+                    Toggle(store, StoreFixture.KeyOf(number), version, discards);
+                }
+            }
+            StoreFixture.AssertSame(model, store); // The previous batch is still being synced.
+            if (batch > 0)
+                disk.Release();
+            await sync;
+            StoreFixture.AssertSame(model, store);
+            sync = store.SyncAsync().AsTask();
+        }
+        disk.Release();
+        await sync;
+        _fixture.Crash();
+        StoreFixture.AssertSame(model, _fixture.Open());
+    }
+
+    [Fact]
+    public void GetRange_throws_StoreCorruptedException_when_an_index_row_has_no_record()
+    {
+        _fixture.Open().Dispose();
+        var row = RocksLayout.IndexKey("orphan"u8);
+        _fixture.ModifyDatabase(db => db.Put(row, RocksLayout.AddChecksum(row, RocksLayout.EmptyPayload())));
+        var error = Assert.Throws<StoreCorruptedException>(() => _fixture.Open().GetRange(KeyInterval.All, false, 9).ToList());
+        Assert.Contains("has an index row but no record", error.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task GetRange_reads_only_the_records_that_it_returns()
+    {
+        using (var store = _fixture.Open())
+        {
+            for (var i = 0; i < 1000; i++)
+                StoreFixture.Put(store, StoreFixture.KeyOf(i), StoreFixture.Value(1, "v"));
+            await store.SyncAsync();
+        }
+        var reopened = _fixture.Open();
+        Assert.Equal(11, reopened.GetRange(KeyInterval.ForPrefix(Make.Bytes("key-55")), false, 99).Count());
+        Assert.Equal(11, reopened.RecordsRead);
+    }
+
+    private static void Toggle(IOpenStore store, Key key, ulong version, bool discards)
+    {
+        var shard = StoreFixture.ShardOf(key);
+        if (!store.Get(shard, key).Record.Exists)
+            StoreFixture.Put(store, key, StoreFixture.Value(version, discards ? "v" : null));
+        else if (discards)
+            store.DiscardRecord(shard, key);
+        else
+            store.RemoveTombstone(shard, key);
+    }
+}

@@ -1,0 +1,46 @@
+// The expected encodings of the messages of range reads. The rules in the header of GoldenMessages.cs apply.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Tests.Wire;
+
+internal static class GoldenRangeMessages
+{
+    private const string Version = "01AC0202010203040506070805";
+
+    public static (string Name, object Message, string Hex)[] Create(Key key, RecordVersion version) =>
+        [
+            ("range request", new RangeRequest(KeyInterval.All, 5, 300), "0123 0000000000000000 0000 05 AC02 00"),
+            (
+                "range request: reverse, with values",
+                new RangeRequest(new([0x61], [0x62]), 5, 300) { IsReverse = true, WithValues = true },
+                "0123 0000000000000000 0161 0262 05 AC02 03"
+            ),
+            (
+                "range response",
+                new RangeResponse(
+                    [new(key, version, ValueKind.String, [0xAA], 9, 0), new(key, version, ValueKind.Hash, null, 0, 0)],
+                    new([0x68], null)
+                ),
+                $"0124 0000000000000000 01 016800 02 02676F11{Version}1201AA 02676F20{Version}"
+            ),
+            ("range response: complete", new RangeResponse([], null), "0124 0000000000000000 00 00"),
+            (
+                "range response: refused",
+                RangeResponse.Refused(
+                    OperationResult.Refused(RefusalCode.NoQuorum, "no") with { VotesReachable = 2, VotesNeeded = 3 }
+                ),
+                "0124 0000000000000000 02 01 026E6F 0203"
+            ),
+            (
+                "range page request",
+                new RangePageRequest(2, 7, new([0x61], [0x62]), true, 256, RangePageContent.KeysOfValuePage),
+                "012B 0000000000000000 02 0700000000000000 0161 0262 01 8002 03"
+            ),
+            (
+                "range page",
+                new RangePage(2, 1, 7, new CrashVector([0, 1, 0, 0]), [new(key, version, version, true, true, 0, null)], true),
+                $"012C 0000000000000000 02 01 0700000000000000 00010000 01 02676F06{Version} 01"
+            ),
+        ];
+}
