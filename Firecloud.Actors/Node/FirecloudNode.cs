@@ -78,6 +78,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         set => _context.IsWarmingUp = value;
     }
 
+    /// <summary>Gets the node's wall-clock time, in Unix milliseconds.</summary>
+    internal long UnixMs => _context.Time.UnixMs();
+
     /// <summary>Gets the diagnostic counters of the node.</summary>
     internal NodeCounters Counters => _context.Counters;
 

@@ -10,6 +10,7 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Actors.Node;
 
@@ -31,6 +32,9 @@ internal sealed class KeyScan(FirecloudNode node)
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(2);
 
     private ulong _nonce;
+
+    /// <summary>Gets a predicate that selects the data types of the keys to return. By default, all types are returned.</summary>
+    public Predicate<ValueKind> KindFilter { get; init; } = _ => true;
 
     /// <summary>
     /// Returns the total number of Merkle tree leaves in all shards, which is the exclusive upper bound for cursors.
@@ -78,7 +82,10 @@ internal sealed class KeyScan(FirecloudNode node)
                 (lastLeafIndex, examinedCount) = (leafIndex, examinedCount + 1);
                 if (ReservedKeys.Contains(key.Key) || !filter(key.Key))
                     continue;
-                (key.IsDecided ? found : undecided).Add(key.Key);
+                if (!key.IsDecided || Rules.Protocol.Ranges.MayHaveExpired(key, node.UnixMs))
+                    undecided.Add(key.Key);
+                else if (KindFilter(key.ValueKind))
+                    found.Add(key.Key);
             }
             if (scan.IsDone)
                 return await GetPageAsync(found, undecided, 0, cancellationToken).ConfigureAwait(false);
@@ -93,7 +100,8 @@ internal sealed class KeyScan(FirecloudNode node)
         }
     }
 
-    private static long GetLeafIndex(Key key, int shards) => ((long)key.Shard(shards) * MerkleTree.LeafCount) + key.Leaf;
+    /// <summary>Returns the cursor at which a scan reads the leaf that contains a key.</summary>
+    public static long GetLeafIndex(Key key, int shards) => ((long)key.Shard(shards) * MerkleTree.LeafCount) + key.Leaf;
 
     private long GetLeafIndex(Key key) => GetLeafIndex(key, node.Configuration.Shards);
 
@@ -164,7 +172,7 @@ internal sealed class KeyScan(FirecloudNode node)
         }
     }
 
-    // Builds the result page. If the members disagree about a key, a regular Get determines whether the key exists.
+    // Builds the result page. A regular Get determines whether an undecided or possibly expired key exists.
     private async Task<KeyPage> GetPageAsync(
         List<Key> found,
         List<Key> undecided,
@@ -183,7 +191,7 @@ internal sealed class KeyScan(FirecloudNode node)
                 var result = await get.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
                 if (result.Kind != ResultKind.Done)
                     throw new KeyScanException(result);
-                if (result.Value is not null)
+                if (result.Value is not null && KindFilter(result.ValueKind))
                     found.Add(get.Key);
             }
         }

@@ -1,12 +1,11 @@
-using System.Diagnostics;
 using System.Globalization;
 using System.Net;
 using System.Text;
+using System.Text.Json;
 using System.Text.Unicode;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
-using Firecloud.Protocol.Model;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
@@ -14,83 +13,29 @@ using Microsoft.AspNetCore.Http.Features;
 namespace Firecloud.Server.Web;
 
 /// <summary>
-/// Maps the HTTP endpoints with which operators list, read, write and delete keys. The key is part of the URL path and is
+/// Maps the HTTP endpoints with which operators read, write and delete keys. The key is part of the URL path and is
 /// percent-encoded.
 /// </summary>
 internal sealed class KeyEndpoints
 {
     private const string PathPrefix = "/api/v1/keys/";
-    private const int MaxKeysPerPage = 1000;
-    private const int MaxScanRounds = 4;
-    private static readonly TimeSpan ScanTimeLimit = TimeSpan.FromSeconds(1);
-
     private const int MaxConcurrentRequests = 16; // Limits memory use, because each request may hold several copies of a value.
 
     private readonly SemaphoreSlim _requestSlots = new(MaxConcurrentRequests);
-    private readonly FirecloudNode _node;
     private readonly FirecloudClient _client;
 
-    private KeyEndpoints(FirecloudNode node, FirecloudClient client) => (_node, _client) = (node, client);
+    private KeyEndpoints(FirecloudClient client) => _client = client;
 
     public static void Map(WebApplication app, FirecloudNode node, FirecloudClient client)
     {
-        var keys = new KeyEndpoints(node, client);
-        app.MapGet("/api/v1/keys", (RequestDelegate)keys.ListAsync);
+        var keys = new KeyEndpoints(client);
+        RangeEndpoints.Map(app, node, keys._requestSlots);
         app.MapGet(PathPrefix + "{**key}", (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: false, keys.GetAsync)));
         app.MapPut(PathPrefix + "{**key}", (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.PutAsync)));
         app.MapDelete(
             PathPrefix + "{**key}",
             (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.DeleteAsync))
         );
-    }
-
-    private async Task ListAsync(HttpContext context)
-    {
-        var query = context.Request.Query;
-        var (prefix, user) = (Encoding.UTF8.GetBytes(query["prefix"].ToString()), WebAccess.GetUser(context));
-        var maxKeys = int.TryParse(query["count"], CultureInfo.InvariantCulture, out var count)
-            ? Math.Clamp(count, 1, MaxKeysPerPage)
-            : 100;
-        _ = long.TryParse(query["after"], CultureInfo.InvariantCulture, out var cursor);
-        try
-        {
-            // Limit the scan time, because a prefix that matches few keys can require a long scan. The client can continue from
-            // the returned cursor.
-            var (found, stopwatch) = (new List<Key>(), Stopwatch.StartNew());
-            do
-            {
-                var page = await new KeyScan(_node).ReadAsync(
-                    cursor,
-                    prefix.Length == 0 ? maxKeys : MaxKeysPerPage,
-                    MaxScanRounds,
-                    key => key.Span.StartsWith(prefix) && user.CanSeeKey(key.Bytes),
-                    context.RequestAborted
-                );
-                found.AddRange(page.Keys);
-                cursor = page.Cursor;
-            } while (cursor != 0 && found.Count < maxKeys && stopwatch.Elapsed < ScanTimeLimit);
-            await JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json =>
-            {
-                json.WriteStartArray("keys");
-                foreach (var key in found)
-                    json.WriteStringValue(Encoding.UTF8.GetString(key.Span));
-                json.WriteEndArray();
-                // Also return the keys as base64, because a key that is not valid UTF-8 cannot be represented exactly as a JSON
-                // string.
-                json.WriteStartArray("keysBase64");
-                foreach (var key in found)
-                    json.WriteBase64StringValue(key.Span);
-                json.WriteEndArray();
-                if (cursor == 0)
-                    json.WriteNull("next");
-                else
-                    json.WriteString("next", cursor.ToString(CultureInfo.InvariantCulture));
-            });
-        }
-        catch (KeyScanException e)
-        {
-            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, e.Message);
-        }
     }
 
     private async Task HandleKeyRequestAsync(HttpContext context, bool isWrite, Func<HttpContext, byte[], Task> run)

@@ -1,8 +1,10 @@
 using System.Text;
 using System.Text.Json;
 using System.Text.Unicode;
+using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Watch;
 using Firecloud.Server.Shared;
 using Firecloud.Transport.Timing;
@@ -49,6 +51,7 @@ internal sealed class WatchEndpoint
             OnlyChanges = query.ContainsKey("changes"),
             ResumeAfter = token.Length > 0 ? token : null,
             OnStall = WatchOptions.FailOnStall,
+            Scope = new RangeScope(user.Prefixes),
             // Send a periodic keep-alive comment in the event stream, so that the client can distinguish an idle stream from a
             // dead connection.
             OnProgress = () =>
@@ -64,6 +67,7 @@ internal sealed class WatchEndpoint
             );
             return;
         }
+        prefix = NarrowPrefix(user, prefix);
         if (ReserveQuota(requester, prefix) is { } rejection)
         {
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, rejection);
@@ -107,6 +111,23 @@ internal sealed class WatchEndpoint
             keepAliveAtMs = _client.Time.MonotonicMs() + KeepAliveMs;
             await context.Response.BodyWriter.WriteAsync(message, cancellation.Token);
         }
+    }
+
+    /// <summary>
+    /// Returns the longest prefix that covers all keys that a user may read under the requested prefix. The node reads every
+    /// changed key under a watched prefix, so a wider prefix would make it read the values of other users.
+    /// </summary>
+    /// <param name="user">A user who may read at least one key with the prefix.</param>
+    /// <param name="prefix">The requested prefix.</param>
+    internal static string NarrowPrefix(Principal user, string prefix)
+    {
+        if (user.CanSeeKey(Encoding.UTF8.GetBytes(prefix)))
+            return prefix;
+        var common = user
+            .Prefixes.Select(Encoding.UTF8.GetString)
+            .Where(allowed => allowed.StartsWith(prefix, StringComparison.Ordinal))
+            .Aggregate((left, right) => left[..left.AsSpan().CommonPrefixLength(right)]);
+        return common is [.., var last] && char.IsHighSurrogate(last) ? common[..^1] : common;
     }
 
     // Reserves quota for a new watch. Returns null on success, or an error message if a limit has been reached.

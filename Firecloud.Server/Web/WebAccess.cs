@@ -106,11 +106,13 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
                 // For a write to a key, log the raw path. ASP.NET Core removes "." and ".." segments from Request.Path, although
                 // they may be part of the key.
                 var keyPath = required == AccessLevel.Write ? KeyEndpoints.GetRawPath(context) : null;
+                // The deletion of a range is audited like an admin command, because it can delete as much as FLUSHALL.
+                var isRangeDeletion = RangeEndpoints.IsDeletion(request);
                 audit.Log(
                     user,
                     context.Connection.RemoteIpAddress,
-                    $"{request.Method} {keyPath ?? request.Path.ToString()}",
-                    isAdmin: required == AccessLevel.Admin,
+                    $"{request.Method} {keyPath ?? request.Path.ToString()}{(isRangeDeletion ? request.QueryString : default)}",
+                    isAdmin: required == AccessLevel.Admin || isRangeDeletion,
                     status
                 );
             }

@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Shared;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;
@@ -22,6 +23,7 @@ public sealed class FlushErrorTests
         var results = kinds
             .Split(' ')
             .Select(kind => new OperationResult(Enum.Parse<ResultKind>(kind, ignoreCase: true)) { Reason = RefusalCode.Busy });
-        Assert.Equal(expected, ScanCommands.FlushError("FLUSHALL", deleted, [.. results])?.Split(' ')[0]);
+        var deletion = new RangeDeletion(deleted, null, RangeDeletion.SelectFailure([.. results]));
+        Assert.Equal(expected, RangeCommands.GetDeletionError("FLUSHALL", deletion)?.Split(' ')[0]);
     }
 }

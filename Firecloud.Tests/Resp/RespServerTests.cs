@@ -99,6 +99,9 @@ public sealed class RespServerTests(ITestOutputHelper output)
                 "KEYS *",
                 "RANDOMKEY",
                 "FLUSHALL",
+                "SCAN 0 MATCH k*",
+                "FIRECLOUD.RANGE",
+                "FIRECLOUD.DELPREFIX k",
             }
         )
         {

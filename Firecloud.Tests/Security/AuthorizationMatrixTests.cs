@@ -35,6 +35,8 @@ public sealed class AuthorizationMatrixTests
         ("read", "CLIENT TRACKING ON"),
         ("read", "FIRECLOUD.WATCH other"),
         ("read", "FIRECLOUD.STATUS"),
+        ("read", "FIRECLOUD.RANGE"),
+        ("write", "FIRECLOUD.DELPREFIX k"),
         ("write", "SET k v"),
         ("write", "MULTI;SET k v;EXEC"),
         ("write", "EVALSHA 0 1 k v"),
@@ -54,6 +56,7 @@ public sealed class AuthorizationMatrixTests
         ("read", "GET", "/api/v1/watch?prefix=other"),
         ("write", "PUT", "/api/v1/keys/k"),
         ("write", "DELETE", "/api/v1/keys/k"),
+        ("write", "DELETE", "/api/v1/keys?prefix=k"),
         ("admin", "POST", "/api/v1/members"),
         ("admin", "POST", "/api/v1/members/"),
     ];

@@ -23,10 +23,11 @@ internal static class CommandAudit
         var audit = call.Server.Audit;
         if (audit.Kind == AuditKind.Off)
             return;
-        if (!call.IsAdmin && !(audit.Kind == AuditKind.Writes && call.Spec.Flags.HasFlag(CommandFlags.Write)))
+        var isAuditedWrite = audit.Kind == AuditKind.Writes && call.Spec.Flags.HasFlag(CommandFlags.Write);
+        if (!call.IsAdmin && !call.Spec.IsAlwaysAudited && !isAuditedWrite)
             return;
-        var hasAdminSubcommands = call.Spec.AdminSubcommands.Count > 0;
-        var auditedArguments = hasAdminSubcommands
+        var auditsAllArguments = call.Spec.IsAlwaysAudited || call.Spec.AdminSubcommands.Count > 0;
+        var auditedArguments = auditsAllArguments
             ? [.. call.Arguments.Skip(1)]
             : call.Spec.Keys.GetKeys(call.Arguments).ToList();
         audit.LogCommand(call.Session.User, call.Session.RemoteEndPoint, call.Spec.Name, auditedArguments, error);

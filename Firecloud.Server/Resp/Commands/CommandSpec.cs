@@ -133,6 +133,12 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public IReadOnlyList<string> AdminSubcommands { get; init; } = [];
 
     /// <summary>
+    /// True if the command is audited with all its arguments at every level that audits admin commands, although it needs no
+    /// admin permission. The arguments must not contain values.
+    /// </summary>
+    public bool IsAlwaysAudited { get; init; }
+
+    /// <summary>
     /// The handler of a pipelined command. The handler adds the command's operations to the connection's batch and returns a
     /// delegate that writes the response.
     /// </summary>

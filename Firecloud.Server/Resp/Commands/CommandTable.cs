@@ -32,6 +32,7 @@ internal static class CommandTable
                 .. KeyCommands.All,
                 .. ExpiryCommands.All,
                 .. ScanCommands.All,
+                .. RangeCommands.All,
                 .. FirecloudCommands.All,
                 .. LockCommands.All,
                 .. PushCommands.All,

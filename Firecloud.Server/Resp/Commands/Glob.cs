@@ -39,6 +39,19 @@ internal static class Glob
         return pattern[patternIndex..].IndexOfAnyExcept((byte)'*') < 0;
     }
 
+    /// <summary>Returns the unescaped bytes before a pattern's first wildcard or set. Every match starts with them.</summary>
+    public static byte[] GetLiteralPrefix(ReadOnlySpan<byte> pattern)
+    {
+        var prefix = new List<byte>();
+        for (var i = 0; i < pattern.Length && !"*?["u8.Contains(pattern[i]); i++)
+        {
+            if (pattern[i] == '\\' && i + 1 < pattern.Length)
+                i++;
+            prefix.Add(pattern[i]);
+        }
+        return [.. prefix];
+    }
+
     // Matches one byte against the pattern element at the given position, and advances the position past that element.
     private static bool MatchElement(ReadOnlySpan<byte> pattern, ref int patternIndex, byte value, bool ignoreCase)
     {

@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
+using Firecloud.Server.Shared;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -16,8 +17,6 @@ internal static class KeyCommands
 
     // Deletes a key and reports whether the key existed. The old value is not returned, because many large values could exceed
     // the client's memory limit.
-    private static readonly Operation DeleteIfExists = Operation.FromUpdate(new Update { Change = UpdateChange.Delete });
-
     public static readonly CommandSpec[] All =
     [
         new("DEL", -2, Write)
@@ -126,7 +125,7 @@ internal static class KeyCommands
 
     private static ResponseWriter Delete(CommandCall call)
     {
-        var deletes = call.Arguments[1..].Select(key => call.Submit(key, DeleteIfExists)).ToArray();
+        var deletes = call.Arguments[1..].Select(key => call.Submit(key, UserRanges.DeleteIfExists)).ToArray();
         return writer =>
         {
             if (StringCommands.GetMultiKeyWriteError(call.Spec.Name, deletes) is { } error)

@@ -1,23 +1,23 @@
+using System.Buffers.Binary;
 using System.Buffers.Text;
 using System.Globalization;
 using Firecloud.Actors.Node;
-using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
+using Firecloud.Server.Shared;
 
 namespace Firecloud.Server.Resp.Commands;
 
-/// <summary>Implements the Redis commands that iterate over the keyspace, such as SCAN, KEYS and FLUSHALL.</summary>
+/// <summary>
+/// Implements SCAN and RANDOMKEY. Both read in key order if only a part of the keyspace is relevant, and in hash order otherwise.
+/// </summary>
 internal static class ScanCommands
 {
     private const string Group = "generic";
     private const int DefaultCount = 10;
     private const int MaxCount = 10_000;
     private const int RoundsPerCall = 4;
-    private const int MaxConcurrentDeletes = 256;
-    private const int MaxConcurrentGets = 16; // This limit is low because each read may return a value of the maximum size.
-    private const string ScanAtomicity =
-        "Not a snapshot. A quorum confirmed that each returned key existed at some point between the request and the response.";
+    private const int RandomKeyCandidates = 256;
 
     public static readonly CommandSpec[] All =
     [
@@ -26,66 +26,38 @@ internal static class ScanCommands
             Syntax = "cursor [MATCH pattern] [COUNT count] [TYPE type]",
             Group = Group,
             Since = "2.8.0",
-            Summary = "Iterates over the keys incrementally. Returns the next cursor and a batch of keys.",
-            Atomicity =
-                "Not a snapshot. A key that exists throughout the iteration is returned exactly once, and a key that never exists during the iteration is not returned. "
-                + "Cursors need no server-side state, so they never expire and work on any node.",
-            Differences =
-                "Redis may return a key more than once. COUNT is capped at 10000, and keys with the same hash are returned in the same batch. The TYPE option reads the value of every key.",
-            Run = call => HandleScanFailureAsync(call, ScanAsync(call)),
-        },
-        new("KEYS", 2, CommandFlags.ReadOnly)
-        {
-            Syntax = "pattern",
-            Group = Group,
             Summary =
-                "Returns all keys that match a pattern. The command reads every key on every member, so use SCAN for large keyspaces.",
-            Atomicity = ScanAtomicity,
+                "Iterates over the keys incrementally. Returns the next cursor and a batch of keys. If the pattern starts with literal "
+                + "text, or if the user has key prefixes, the command reads only the keys with those prefixes.",
+            Atomicity =
+                "Not a snapshot. A key that exists throughout the iteration is returned, and a key that never exists during the iteration is not returned. "
+                + "Cursors never expire and work on any node. An iteration over a prefix can repeat keys, as "
+                + "[SCAN cursors](redis-protocol.md#scan-cursors) explains. Any other iteration returns each key once.",
             Differences =
-                "Redis returns a point-in-time snapshot. The command fails if the keys total more than `max-output` bytes.",
-            Run = call => HandleScanFailureAsync(call, KeysAsync(call)),
+                "COUNT is capped at 10000. In an iteration without a prefix, keys with the same hash are returned in the same batch.",
+            Run = call => RangeCommands.RunAsync(call, ScanAsync),
         },
         new("RANDOMKEY", 1, CommandFlags.ReadOnly)
         {
             Group = Group,
             Summary = "Returns a random key, or null if there are no keys.",
-            Atomicity = ScanAtomicity,
-            Differences = "The choice is not uniform. A key that follows a large gap in hash order is returned more often.",
-            Run = call => HandleScanFailureAsync(call, RandomKeyAsync(call)),
-        },
-        new("FLUSHALL", -1, CommandFlags.Write | CommandFlags.Admin)
-        {
-            Syntax = "[ASYNC | SYNC]",
-            Group = "server",
-            Summary = "Deletes all keys individually. The command requires `firecloud.resp.allow-flushall = on`.",
-            Atomicity = "Atomic per key only. A key that is written while the command runs may survive.",
-            Differences = "The command is disabled by default. In Redis, it is atomic.",
-            Run = FlushAsync,
-        },
-        new("FLUSHDB", -1, CommandFlags.Write | CommandFlags.Admin)
-        {
-            Syntax = "[ASYNC | SYNC]",
-            Group = "server",
-            Summary = "Deletes all keys. This command is an alias of FLUSHALL.",
-            Atomicity = "Atomic per key only.",
-            Differences = "The command is disabled by default. In Redis, it is atomic.",
-            Run = FlushAsync,
+            Atomicity = RangeCommands.ListingAtomicity,
+            Differences =
+                "The choice is not uniform. A key that follows a large gap in hash order is returned more often. For a user with key "
+                + "prefixes, the same applies to gaps in byte order, and some keys of a large prefix may never be chosen.",
+            Run = call => RangeCommands.RunAsync(call, RandomKeyAsync),
         },
     ];
 
-    private static async Task<ResponseWriter> HandleScanFailureAsync(CommandCall call, Task<ResponseWriter> run)
+    /// <summary>Writes keys as an array of bulk strings.</summary>
+    public static void WriteKeys(RespWriter writer, IReadOnlyList<Key> keys)
     {
-        try
-        {
-            return await run;
-        }
-        catch (KeyScanException e)
-        {
-            return Fail(RespErrors.FromResult(call.Spec.Name, e.Result));
-        }
+        writer.Array(keys.Count);
+        foreach (var key in keys)
+            writer.Bulk(key.Span);
     }
 
-    private static async Task<ResponseWriter> ScanAsync(CommandCall call)
+    private static async Task<ResponseWriter> ScanAsync(CommandCall call, UserRanges ranges)
     {
         if (!Utf8Parser.TryParse(call[1], out ulong cursor, out var used) || used != call[1].Length)
             return Fail("ERR invalid cursor");
@@ -114,157 +86,119 @@ internal static class ScanCommands
                 return Fail(RespErrors.Syntax);
             }
         }
-        var filter = CreateFilter(call, pattern);
-        var isSupportedType = type is null or "string" or "hash";
-        var from = cursor > long.MaxValue ? long.MaxValue : (long)cursor;
-        var page = await new KeyScan(call.Server.Node).ReadAsync(
-            from,
-            (int)Math.Min(count, MaxCount),
-            RoundsPerCall,
-            k => isSupportedType && filter(k),
-            call.Server.Stopping
-        );
-        var keys = type is null ? page.Keys : await FilterByTypeAsync(call, page.Keys, type == "hash");
+        var options = new ScanOptions(pattern, (int)Math.Min(count, MaxCount), type);
+        var page = await ReadPageAsync(call, ranges, (long)Math.Min(cursor, long.MaxValue), options);
         return writer =>
         {
             writer.Array(2);
             writer.Bulk(page.Cursor.ToString(CultureInfo.InvariantCulture));
-            WriteKeys(writer, keys);
+            WriteKeys(writer, page.Keys);
         };
     }
 
-    // Filters keys by type. Each value must be read, because the type is encoded only in the value.
-    private static async Task<IReadOnlyList<Key>> FilterByTypeAsync(CommandCall call, IReadOnlyList<Key> keys, bool wantsHashes)
+    private static async Task<KeyPage> ReadPageAsync(CommandCall call, UserRanges ranges, long cursor, ScanOptions options)
     {
-        var found = new List<Key>();
-        foreach (var chunk in keys.Chunk(MaxConcurrentGets))
+        var (user, prefix) = (ranges.User, Glob.GetLiteralPrefix(options.Pattern));
+        var interval = RangeCommands.GetInterval(call, prefix);
+        if (cursor == 0 && (prefix.Length > 0 || user.Prefixes.Count > 0))
+            return await ReadInKeyOrderAsync(call, ranges, interval, options);
+        if (ScanAnchors.IsAnchorCursor(cursor))
         {
-            foreach (var (key, result) in chunk.Zip(await Task.WhenAll(chunk.Select(k => call.RunAsync(k, Operation.Get)))))
-            {
-                if (result.Kind != ResultKind.Done)
-                    throw new KeyScanException(result);
-                if (result.Value is { } value && HashValue.IsHash(value) == wantsHashes)
-                    found.Add(key);
-            }
+            var anchor = await call.Server.ScanAnchors.FindAsync(
+                cursor,
+                key => interval.Contains(key.Span) && user.CanSeeKey(key.Bytes),
+                ranges.CancellationToken
+            );
+            if (anchor is { } start)
+                return await ReadInKeyOrderAsync(call, ranges, interval with { Start = start.Bytes }, options);
+            // The position is lost. Starting again in hash order can only repeat keys, and its cursors cannot be lost again.
+            cursor = 0;
         }
-        return found;
-    }
-
-    private static async Task<ResponseWriter> KeysAsync(CommandCall call)
-    {
-        var (scan, filter, found, bytes, maxBytes) = (
-            new KeyScan(call.Server.Node),
-            CreateFilter(call, call[1]),
-            new List<Key>(),
-            0L,
-            call.Server.Settings.MaxOutputBytes
+        return await new KeyScan(call.Server.Node) { KindFilter = options.MatchesKind }.ReadAsync(
+            cursor,
+            options.Count,
+            RoundsPerCall,
+            key => user.CanSeeKey(key.Bytes) && options.MatchesKey(key),
+            ranges.CancellationToken
         );
-        for (var cursor = 0L; ; )
-        {
-            var page = await scan.ReadAsync(cursor, MaxCount, RoundsPerCall, filter, call.Server.Stopping);
-            found.AddRange(page.Keys);
-            bytes += page.Keys.Sum(k => (long)k.Length + RespParser.ArgumentOverheadBytes);
-            if (bytes > maxBytes)
-                return Fail(
-                    $"ERR KEYS matched more than {maxBytes} bytes of keys (firecloud.resp.max-output). Use SCAN instead."
-                );
-            if (!call.Connection.ChargeRetainedBytes(bytes))
-                return Fail(RespErrors.Evicted);
-            cursor = page.Cursor;
-            if (cursor == 0)
-                return writer => WriteKeys(writer, found);
-        }
     }
 
-    private static async Task<ResponseWriter> RandomKeyAsync(CommandCall call)
+    // Reads one key more than the client has requested. That key is the anchor, and its absence ends the iteration.
+    private static async Task<KeyPage> ReadInKeyOrderAsync(
+        CommandCall call,
+        UserRanges ranges,
+        KeyInterval interval,
+        ScanOptions options
+    )
     {
-        var (scan, filter) = (new KeyScan(call.Server.Node), CreateFilter(call, null));
-        var start = Random.Shared.NextInt64(KeyScan.GetLeafCount(call.Server.Node));
+        var entries = await ranges.ReadKeysAsync(interval, options.Count + 1);
+        var matches = entries.Take(options.Count).Where(e => options.MatchesKind(e.ValueKind) && options.MatchesKey(e.Key));
+        var cursor = entries.Count > options.Count ? call.Server.ScanAnchors.Add(entries[^1].Key) : 0;
+        return new KeyPage([.. matches.Select(e => e.Key)], cursor);
+    }
+
+    private static async Task<ResponseWriter> RandomKeyAsync(CommandCall call, UserRanges ranges)
+    {
+        var candidates =
+            ranges.User.Prefixes.Count == 0
+                ? await ReadRandomLeafAsync(call.Server.Node, ranges.CancellationToken)
+                : await ReadRandomRangeAsync(call, ranges);
+        var key = candidates.Count == 0 ? null : candidates[Random.Shared.Next(candidates.Count)].Bytes;
+        return writer => writer.Bulk(key);
+    }
+
+    // Returns the keys of the first leaf with keys that follows a random position in hash order.
+    private static async Task<IReadOnlyList<Key>> ReadRandomLeafAsync(FirecloudNode node, CancellationToken cancellationToken)
+    {
+        var (scan, start) = (new KeyScan(node), Random.Shared.NextInt64(KeyScan.GetLeafCount(node)));
         for (var (cursor, wrapped) = (start, false); ; )
         {
-            var page = await scan.ReadAsync(cursor, 1, RoundsPerCall, filter, call.Server.Stopping);
-            if (page.Keys.Count > 0)
-            {
-                var key = page.Keys[Random.Shared.Next(page.Keys.Count)];
-                return writer => writer.Bulk(key.Span);
-            }
-            if (wrapped && (page.Cursor == 0 || page.Cursor > start))
-                return writer => writer.Null();
+            var page = await scan.ReadAsync(cursor, 1, RoundsPerCall, _ => true, cancellationToken);
+            if (page.Keys.Count > 0 || (wrapped && (page.Cursor == 0 || page.Cursor > start)))
+                return page.Keys;
             wrapped |= page.Cursor == 0;
             cursor = page.Cursor;
         }
     }
 
-    private static async Task<ResponseWriter> FlushAsync(CommandCall call)
+    // Returns consecutive keys from a random position in one of the user's prefixes.
+    private static async Task<IReadOnlyList<Key>> ReadRandomRangeAsync(CommandCall call, UserRanges ranges)
     {
-        if (call.Count > 2 || (call.Count == 2 && !call.Is(1, "ASYNC") && !call.Is(1, "SYNC")))
-            return Fail(RespErrors.Syntax);
-        if (!call.Server.Settings.AllowsFlush)
+        foreach (var prefix in ranges.User.Prefixes.Shuffle())
         {
-            return Fail(
-                $"ERR {call.Spec.Name} is disabled. Set firecloud.resp.allow-flushall = on for this node, or delete the keys with SCAN and DEL."
-            );
-        }
-        var (scan, filter, deleted) = (new KeyScan(call.Server.Node), CreateFilter(call, null), 0L);
-        try
-        {
-            for (var cursor = 0L; ; )
+            var interval = RangeCommands.GetInterval(call, prefix);
+            var entries = await ranges.ReadKeysAsync(interval, RandomKeyCandidates);
+            if (entries.Count == RandomKeyCandidates && await ranges.ReadKeysAsync(interval, 1, isReverse: true) is [var last])
             {
-                var page = await scan.ReadAsync(cursor, MaxCount, RoundsPerCall, filter, call.Server.Stopping);
-                foreach (var chunk in page.Keys.Chunk(MaxConcurrentDeletes))
-                {
-                    var results = await DeleteAsync(call, chunk);
-                    deleted += results.Count(r => r.Kind == ResultKind.Done);
-                    if (FlushError(call.Spec.Name, deleted, results) is { } error)
-                        return Fail(error);
-                }
-                cursor = page.Cursor;
-                if (cursor == 0)
-                    return writer => writer.Ok();
+                var position = GetRandomPosition(entries[0].Key.Span, last.Key.Span, call.Server.Node.Limits.MaxKeyBytes);
+                if (interval.Intersect(new(position, null)) is { } rest)
+                    entries.AddRange(await ranges.ReadKeysAsync(rest, RandomKeyCandidates));
             }
+            if (entries.Count > 0)
+                return [.. entries.Select(e => e.Key)];
         }
-        catch (KeyScanException e)
-        {
-            return Fail(FlushError(call.Spec.Name, deleted, [e.Result])!);
-        }
+        return [];
     }
 
-    /// <summary>Returns the error reply for FLUSHALL or FLUSHDB, or null if all of the given operations completed.</summary>
-    /// <param name="command">The name of the command.</param>
-    /// <param name="deleted">The number of keys that the command has deleted so far.</param>
-    /// <param name="results">The results of the most recent batch of deletes, or the result of a failed scan.</param>
-    internal static string? FlushError(string command, long deleted, OperationResult[] results)
+    // Interpolates between two keys by treating the four bytes that follow their common prefix as a number.
+    private static byte[] GetRandomPosition(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, int maxKeyBytes)
     {
-        var failures = Array.FindAll(results, r => r.Kind != ResultKind.Done);
-        if (failures.Length == 0)
-            return null;
-        if (Array.FindIndex(failures, r => r.Kind == ResultKind.Unknown) is >= 0 and var unknown)
-            return $"{RespErrors.FromResult(command, failures[unknown])} At least {deleted} keys were deleted.";
-        var error = RespErrors.FromResult(command, failures[^1]);
-        return deleted == 0 ? error : $"PARTIAL {command} deleted only {deleted} keys. It is safe to retry. {error}";
-    }
+        var common = first.CommonPrefixLength(last);
+        var (low, high) = (ToNumber(first[common..]), ToNumber(last[common..]));
+        byte[] position = [.. first[..common], 0, 0, 0, 0];
+        var number = low + (long)(Random.Shared.NextDouble() * (high - low));
+        BinaryPrimitives.WriteUInt32BigEndian(position.AsSpan(common), (uint)number);
+        return position[..Math.Min(position.Length, maxKeyBytes)];
 
-    private static Task<OperationResult[]> DeleteAsync(CommandCall call, Key[] keys)
-    {
-        var node = call.Server.Node;
-        var deletes = keys.Select(key => new PendingCall(key, Operation.Delete(), node.Settings.RequestTimeoutMs)).ToArray();
-        node.Submit(deletes);
-        return Task.WhenAll(deletes.Select(delete => delete.Task)).WaitAsync(call.Server.Stopping);
-    }
-
-    // Creates a filter that matches the pattern and hides the keys outside the user's allowed prefixes.
-    private static Predicate<Key> CreateFilter(CommandCall call, byte[]? pattern)
-    {
-        var user = call.Session.User!;
-        return key => user.CanSeeKey(key.Bytes) && (pattern is null || Glob.Matches(pattern, key.Span));
-    }
-
-    private static void WriteKeys(RespWriter writer, IReadOnlyList<Key> keys)
-    {
-        writer.Array(keys.Count);
-        foreach (var key in keys)
-            writer.Bulk(key.Span);
+        static long ToNumber(ReadOnlySpan<byte> bytes) => BinaryPrimitives.ReadUInt32BigEndian([.. bytes, 0, 0, 0, 0]);
     }
 
     private static ResponseWriter Fail(string error) => writer => writer.Error(error);
+
+    private sealed record ScanOptions(byte[]? Pattern, int Count, string? Type)
+    {
+        public bool MatchesKey(Key key) => Pattern is null || Glob.Matches(Pattern, key.Span);
+
+        public bool MatchesKind(ValueKind kind) => Type is null || Type == (kind == ValueKind.Hash ? "hash" : "string");
+    }
 }

@@ -34,6 +34,7 @@ internal sealed class RespConnection
     private readonly List<byte[][]> _commands = [];
     private readonly Queue<(CommandCall Call, ResponseWriter Response)> _responses = [];
     private readonly CancellationTokenSource _eviction = new();
+    private readonly CancellationTokenSource _termination = new();
     private (byte[] Name, CommandSpec? Spec) _lastLookup = ([], null);
     private bool _closing;
 
@@ -70,6 +71,12 @@ internal sealed class RespConnection
     /// <summary>True if the connection has been aborted and is closing.</summary>
     public bool IsAborted { get; private set; }
 
+    /// <summary>
+    /// Gets a token that is canceled when the server aborts or evicts the connection. The end of the client's input does not
+    /// cancel the token, because a client may close its sending side and still read responses.
+    /// </summary>
+    public CancellationToken Terminated => _termination.Token;
+
     /// <summary>True if the connection is waiting for input and has no command in flight.</summary>
     public bool IsWaiting { get; private set; }
 
@@ -84,6 +91,7 @@ internal sealed class RespConnection
         // Cancels any pending read from or write to the client.
         _context.Abort(new ConnectionAbortedException(reason));
         Batch.Abandon(); // Cancels the wait for operations that the node is still running.
+        _ = _termination.CancelAsync(); // The callbacks must not run on this thread, which may hold a lock.
     }
 
     /// <summary>Charges the client for the memory that a non-pipelined command holds until its response is written.</summary>
@@ -165,6 +173,7 @@ internal sealed class RespConnection
     private void OnEvicted()
     {
         _eviction.Cancel();
+        _termination.Cancel();
         Batch.Abandon();
         _input.Wake();
     }

@@ -12,6 +12,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Server.Access;
+using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Shared;
 using Firecloud.Storage;
@@ -79,6 +80,7 @@ internal sealed class RespServer : IAsyncDisposable
             new RateLimitedWarning(Log, 309, Time)
         );
         Memory = new RespMemory(settings.MemoryBytes);
+        ScanAnchors = new ScanAnchors(node);
         Users = users;
         var client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
         Watches = new KeyWatches(() => client.Value, Time, new RateLimitedWarning(Log, 315, Time).Log);
@@ -109,6 +111,9 @@ internal sealed class RespServer : IAsyncDisposable
 
     /// <summary>Gets the key watches that supply clients with change notifications.</summary>
     public KeyWatches Watches { get; }
+
+    /// <summary>Gets the positions of recent SCAN iterations.</summary>
+    public ScanAnchors ScanAnchors { get; }
 
     public AuditLog Audit { get; }
 

@@ -371,15 +371,16 @@ function showResult(id, severity, text) {
 }
 const showFailure = (id, reply) => showResult(id, reply.outcome === "unknown" ? "warn" : "bad", reply.error);
 
-let loadedKey = null, found = [], next = null, latestSearchId = 0;
+let loadedKey = null, found = [], foundPrefix = "", next = null, latestSearchId = 0;
 const keyPath = key => "keys/" + encodeURIComponent(key), serverNow = () => Date.now() + clockOffsetMs;
 
 async function searchKeys(more) {
-    const searchId = ++latestSearchId, prefix = $("prefix").value;
-    const after = more && next !== null ? "&after=" + encodeURIComponent(next) : "";
-    const reply = await callApi("GET", `keys?prefix=${encodeURIComponent(prefix)}&count=100${after}`);
+    // A cursor is valid only for the prefix of its own search, even if the input has been edited since.
+    const searchId = ++latestSearchId, prefix = more ? foundPrefix : $("prefix").value;
+    const cursor = more && next !== null ? "&cursor=" + encodeURIComponent(next) : "";
+    const reply = await callApi("GET", `keys?prefix=${encodeURIComponent(prefix)}&limit=100${cursor}`);
     if (searchId !== latestSearchId) return;
-    if (reply.ok) [found, next] = [[...new Set([...(more ? found : []), ...reply.keys])].sort(), reply.next ?? null];
+    if (reply.ok) [found, foundPrefix, next] = [[...(cursor ? found : []), ...reply.keys], prefix, reply.next];
     const count = next && !found.length ? "No matches so far. Select “Show more” to continue the search."
         : found.length ? pluralize(found.length, "key") + (next ? " so far" : "") : "No matching keys.";
     update($("key-count"), reply.error ?? count);

@@ -1,0 +1,270 @@
+using System.Runtime.CompilerServices;
+using Firecloud.Actors.Node;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Wire;
+using Firecloud.Server.Shared;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>Implements the commands that read or delete a whole range of keys, such as KEYS, FLUSHALL and FIRECLOUD.RANGE.</summary>
+internal static class RangeCommands
+{
+    /// <summary>The atomicity of a command that lists keys.</summary>
+    public const string ListingAtomicity =
+        "Not a snapshot. A quorum confirmed that each returned key existed at some point between the request and the response.";
+
+    private const string DeletionAtomicity = "Atomic per key only. A key that is written while the command runs may survive.";
+
+    public static readonly CommandSpec[] All =
+    [
+        new("KEYS", 2, CommandFlags.ReadOnly)
+        {
+            Syntax = "pattern",
+            Group = "generic",
+            Summary =
+                "Returns all keys that match a pattern, in byte order. The command reads only the keys that start with the text before "
+                + "the pattern's first wildcard, so `KEYS app:*` is fast in a large keyspace, but `KEYS *:app` reads every key.",
+            Atomicity = ListingAtomicity,
+            Differences =
+                "Redis returns a point-in-time snapshot. The command fails if the keys total more than `max-output` bytes.",
+            Run = call => RunAsync(call, KeysAsync),
+        },
+        new("FLUSHALL", -1, CommandFlags.Write | CommandFlags.Admin)
+        {
+            Syntax = "[ASYNC | SYNC]",
+            Group = "server",
+            Summary = "Deletes all keys individually. The command requires `firecloud.resp.allow-flushall = on`.",
+            Atomicity = DeletionAtomicity,
+            Differences = "The command is disabled by default. In Redis, it is atomic.",
+            Run = call => RunAsync(call, FlushAsync),
+        },
+        new("FLUSHDB", -1, CommandFlags.Write | CommandFlags.Admin)
+        {
+            Syntax = "[ASYNC | SYNC]",
+            Group = "server",
+            Summary = "Deletes all keys. This command is an alias of FLUSHALL.",
+            Atomicity = "Atomic per key only.",
+            Differences = "The command is disabled by default. In Redis, it is atomic.",
+            Run = call => RunAsync(call, FlushAsync),
+        },
+        new("FIRECLOUD.RANGE", -1, CommandFlags.ReadOnly)
+        {
+            Syntax = "[PREFIX prefix | [START start] [END end]] [REV] [LIMIT count] [WITHVALUES | COUNT] [CURSOR cursor]",
+            Group = "firecloud",
+            Since = RespInfo.Version,
+            Summary =
+                "Reads the keys with a prefix, or from `start` (inclusive) to `end` (exclusive), in byte order. REV reverses the order but "
+                + "not the bounds. Returns a cursor and the keys. With WITHVALUES, each key is an array of the key, its value and its "
+                + "version, and the value of a hash is a map. With COUNT, the number of keys replaces the keys. The cursor is null when "
+                + "the range is complete. Otherwise, repeat the command with that CURSOR on any node. The command fails if the result "
+                + "exceeds `max-output` bytes.",
+            Atomicity = ListingAtomicity,
+            Run = call => RunAsync(call, RangeAsync),
+        },
+        new("FIRECLOUD.DELPREFIX", -2, CommandFlags.Write)
+        {
+            Syntax = "prefix [LIMIT count [CURSOR cursor]]",
+            Group = "firecloud",
+            Since = RespInfo.Version,
+            IsAlwaysAudited = true,
+            Summary =
+                "Deletes the keys with a prefix and returns their number. With LIMIT, deletes at most `count` keys and returns a cursor "
+                + "and the number. Repeat the command with that CURSOR on any node until the cursor is null. A user with key prefixes "
+                + "deletes only the keys under those prefixes. An empty prefix requires the same rights and setting as FLUSHALL.",
+            Atomicity =
+                DeletionAtomicity
+                + " After a failure, the error states how many keys were deleted, and repeating the command deletes the rest.",
+            Run = call => RunAsync(call, DeletePrefixAsync),
+        },
+    ];
+
+    /// <summary>
+    /// Runs a handler that reads ranges, and converts a refused read to an error response. The handler stops when the server
+    /// stops or closes the connection.
+    /// </summary>
+    public static async Task<ResponseWriter> RunAsync(CommandCall call, Func<CommandCall, UserRanges, Task<ResponseWriter>> run)
+    {
+        using var stop = CancellationTokenSource.CreateLinkedTokenSource(call.Server.Stopping, call.Connection.Terminated);
+        try
+        {
+            return await run(call, new UserRanges(call.Server.Node, call.Session.User!, stop.Token));
+        }
+        catch (KeyScanException e)
+        {
+            return Fail(RespErrors.FromResult(call.Spec.Name, e.Result));
+        }
+    }
+
+    /// <summary>Returns a valid interval that contains all keys with a prefix, even if the prefix is longer than any key.</summary>
+    public static KeyInterval GetInterval(CommandCall call, byte[] prefix) =>
+        KeyInterval.ForPrefix(prefix[..Math.Min(prefix.Length, call.Server.Node.Limits.MaxKeyBytes + 1)]);
+
+    /// <summary>Returns the error response for a deletion, or null if the deletion did not fail.</summary>
+    internal static string? GetDeletionError(string command, RangeDeletion deletion)
+    {
+        if (deletion.Failure is not { } failure)
+            return null;
+        var error = RespErrors.FromResult(command, failure);
+        return failure.Kind == ResultKind.Unknown ? $"{error} At least {deletion.Deleted} keys were deleted."
+            : deletion.Deleted == 0 ? error
+            : $"PARTIAL {command} deleted only {deletion.Deleted} keys. It is safe to retry. {error}";
+    }
+
+    private static async Task<ResponseWriter> KeysAsync(CommandCall call, UserRanges ranges)
+    {
+        var (found, bytes) = (new List<Key>(), 0L);
+        await foreach (var page in ranges.ReadPagesAsync(GetInterval(call, Glob.GetLiteralPrefix(call[1])), UserRanges.NoLimit))
+        {
+            foreach (var entry in page.Entries.Where(e => Glob.Matches(call[1], e.Key.Span)))
+            {
+                found.Add(entry.Key);
+                bytes += entry.Key.Length + RespParser.ArgumentOverheadBytes;
+            }
+            if (Retain(call, bytes, "keys", "Use SCAN instead.") is { } error)
+                return Fail(error);
+        }
+        return writer => ScanCommands.WriteKeys(writer, found);
+    }
+
+    private static async Task<ResponseWriter> RangeAsync(CommandCall call, UserRanges ranges)
+    {
+        var options = ParseOptions(call, 1, ["PREFIX", "START", "END", "LIMIT", "CURSOR"], ["REV", "WITHVALUES", "COUNT"]);
+        if (options is null || (options.ContainsKey("WITHVALUES") && options.ContainsKey("COUNT")))
+            return FailWithUsage(call);
+        var (query, withValues) = (CreateQuery(options), options.ContainsKey("WITHVALUES"));
+        if (query.Validate(UserRanges.NoLimit, UserRanges.NoLimit, out var interval, out var limit) is { } invalid)
+            return Fail($"ERR {call.Spec.Name}: {invalid}");
+        if (options.ContainsKey("COUNT"))
+        {
+            var (count, uncounted) = await ranges.CountAsync(interval, limit, query.IsReverse);
+            return WithCursor(query.FormatCursor(uncounted), writer => writer.Integer(count));
+        }
+        var (entries, bytes, remaining) = (new List<RangeEntry>(), 0L, default(KeyInterval));
+        await foreach (var page in ranges.ReadPagesAsync(interval, limit, query.IsReverse, withValues))
+        {
+            entries.AddRange(page.Entries);
+            bytes += page.Entries.Sum(e => (long)e.Key.Length + (e.Value?.Length ?? 0) + Unsafe.SizeOf<RangeEntry>());
+            if (Retain(call, bytes, "data", "Read the range in pages with a lower LIMIT and CURSOR.") is { } error)
+                return Fail(error);
+            remaining = page.Remaining;
+        }
+        return WithCursor(query.FormatCursor(remaining), writer =>
+        {
+            writer.Array(entries.Count);
+            foreach (var entry in entries)
+                WriteEntry(writer, entry, withValues);
+        });
+    }
+
+    private static async Task<ResponseWriter> FlushAsync(CommandCall call, UserRanges ranges)
+    {
+        if (call.Count > 2 || (call.Count == 2 && !call.Is(1, "ASYNC") && !call.Is(1, "SYNC")))
+            return Fail(RespErrors.Syntax);
+        if (!call.Server.Settings.AllowsFlush)
+        {
+            return Fail(
+                $"ERR {call.Spec.Name} is disabled. Set firecloud.resp.allow-flushall = on for this node, or delete the keys with SCAN and DEL."
+            );
+        }
+        var deletion = await ranges.DeleteAsync(KeyInterval.All, UserRanges.NoLimit);
+        return GetDeletionError(call.Spec.Name, deletion) is { } error ? Fail(error) : writer => writer.Ok();
+    }
+
+    private static async Task<ResponseWriter> DeletePrefixAsync(CommandCall call, UserRanges ranges)
+    {
+        var options = ParseOptions(call, 2, ["LIMIT", "CURSOR"], []);
+        if (options is null || (options.ContainsKey("CURSOR") && !options.ContainsKey("LIMIT")))
+            return FailWithUsage(call);
+        if (RangeQuery.GetDeletionDenial(ranges.User, call[1], call.Server.Settings) is { } denial)
+            return Fail($"NOPERM {denial}");
+        var query = CreateQuery(options) with { Prefix = call[1] };
+        if (query.Validate(UserRanges.NoLimit, UserRanges.NoLimit, out var interval, out var limit) is { } invalid)
+            return Fail($"ERR {call.Spec.Name}: {invalid}");
+        var deletion = await ranges.DeleteAsync(interval, limit);
+        if (GetDeletionError(call.Spec.Name, deletion) is { } error)
+            return Fail(error);
+        ResponseWriter count = writer => writer.Integer(deletion.Deleted);
+        return query.Limit is null ? count : WithCursor(query.FormatCursor(deletion.Remaining), count);
+    }
+
+    // Returns the value of each option by name, or null if an option is unknown, repeated or lacks its value.
+    private static Dictionary<string, byte[]>? ParseOptions(CommandCall call, int first, string[] withValue, string[] flags)
+    {
+        var options = new Dictionary<string, byte[]>();
+        for (var i = first; i < call.Count; i++)
+        {
+            var argument = call[i];
+            if (withValue.Concat(flags).FirstOrDefault(option => CommandCall.Is(argument, option)) is not { } name)
+                return null;
+            if ((withValue.Contains(name) && ++i == call.Count) || !options.TryAdd(name, call[i]))
+                return null;
+        }
+        return options;
+    }
+
+    private static RangeQuery CreateQuery(Dictionary<string, byte[]> options) =>
+        new()
+        {
+            Prefix = options.GetValueOrDefault("PREFIX"),
+            Start = options.GetValueOrDefault("START"),
+            End = options.GetValueOrDefault("END"),
+            Limit = options.GetValueOrDefault("LIMIT"),
+            Cursor = options.GetValueOrDefault("CURSOR"),
+            IsReverse = options.ContainsKey("REV"),
+        };
+
+    // Charges the client for the result that has been collected so far. Returns an error if the command must stop.
+    private static string? Retain(CommandCall call, long bytes, string content, string remedy)
+    {
+        var maxBytes = call.Server.Settings.MaxOutputBytes;
+        if (bytes > maxBytes)
+            return $"ERR {call.Spec.Name} matched more than {maxBytes} bytes of {content} (firecloud.resp.max-output). {remedy}";
+        return call.Connection.ChargeRetainedBytes(bytes) ? null : RespErrors.Evicted;
+    }
+
+    private static void WriteEntry(RespWriter writer, in RangeEntry entry, bool withValue)
+    {
+        if (!withValue)
+        {
+            writer.Bulk(entry.Key.Span);
+            return;
+        }
+        writer.Array(3);
+        writer.Bulk(entry.Key.Span);
+        if (entry.ValueKind == ValueKind.Hash)
+            WriteHash(writer, entry.Value!);
+        else
+            writer.Bulk(entry.Value);
+        writer.Bulk(entry.Version.ToString());
+    }
+
+    private static void WriteHash(RespWriter writer, byte[] hash)
+    {
+        var count = 0;
+        for (var fields = new HashFields(hash); fields.MoveNext(); )
+            count++;
+        writer.Map(count);
+        for (var fields = new HashFields(hash); fields.MoveNext(); )
+        {
+            writer.Bulk(fields.Name);
+            writer.Bulk(fields.Value);
+        }
+    }
+
+    private static ResponseWriter WithCursor(string? cursor, ResponseWriter result) =>
+        writer =>
+        {
+            writer.Array(2);
+            if (cursor is null)
+                writer.Null();
+            else
+                writer.Bulk(cursor);
+            result(writer);
+        };
+
+    private static ResponseWriter FailWithUsage(CommandCall call) =>
+        Fail($"{RespErrors.Syntax}. Use {call.Spec.Name} {call.Spec.Syntax}.");
+
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
+}

@@ -1,0 +1,44 @@
+using System.Net;
+using System.Text;
+using Microsoft.AspNetCore.Http;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>
+/// The parameters of a request's query string as bytes. <see cref="HttpRequest.Query"/> is unsuitable for keys, because it does
+/// not decode bytes that are not valid UTF-8.
+/// </summary>
+internal sealed class QueryParameters
+{
+    private readonly Dictionary<string, byte[]> _values = [];
+
+    /// <param name="request">The request.</param>
+    /// <param name="names">The names of the parameters that the endpoint accepts.</param>
+    public QueryParameters(HttpRequest request, params string[] names)
+    {
+        foreach (var pair in request.QueryString.ToString().TrimStart('?').Split('&', StringSplitOptions.RemoveEmptyEntries))
+        {
+            var parts = pair.Split('=', 2);
+            var encoded = Encoding.UTF8.GetBytes(parts.Length == 2 ? parts[1] : "");
+            if (!names.Contains(parts[0]))
+                Error ??= $"The parameter '{parts[0]}' is unknown. Use only these parameters: {string.Join(", ", names)}.";
+            else if (!_values.TryAdd(parts[0], WebUtility.UrlDecodeToBytes(encoded, 0, encoded.Length)))
+                Error ??= $"The parameter '{parts[0]}' is repeated. Specify it only once.";
+        }
+    }
+
+    /// <summary>Gets the first error in the parameter names or in the flags that have been read, or null if there is none.</summary>
+    public string? Error { get; private set; }
+
+    /// <summary>Gets the value of a parameter, or null if the parameter is absent.</summary>
+    public byte[]? this[string name] => _values.GetValueOrDefault(name);
+
+    /// <summary>Returns true if a Boolean parameter is "true" or has no value. An invalid value sets <see cref="Error"/>.</summary>
+    public bool ReadFlag(string name)
+    {
+        var text = this[name] is { } value ? Encoding.UTF8.GetString(value) : "false";
+        if (text is not ("" or "true" or "false"))
+            Error ??= $"The parameter '{name}' is '{text}', but it must be true or false.";
+        return text is "" or "true";
+    }
+}

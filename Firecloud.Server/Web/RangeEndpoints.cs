@@ -1,0 +1,177 @@
+using System.Diagnostics;
+using System.Text;
+using System.Text.Json;
+using Firecloud.Actors.Node;
+using Firecloud.Client;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Shared;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>Maps the HTTP endpoints that list, count and delete ranges of keys.</summary>
+internal sealed class RangeEndpoints
+{
+    private const string Path = "/api/v1/keys";
+    private const int DefaultKeysPerPage = 100;
+    private const int MaxKeysPerPage = 1000;
+
+    // A page ends early when it reaches either limit, because values can be large and a range can hold many tombstones.
+    private const int MaxPageBytes = 256 << 10;
+    private static readonly TimeSpan MaxPageTime = TimeSpan.FromSeconds(1);
+
+    private readonly FirecloudNode _node;
+    private readonly SemaphoreSlim _valueSlots;
+
+    private RangeEndpoints(FirecloudNode node, SemaphoreSlim valueSlots) => (_node, _valueSlots) = (node, valueSlots);
+
+    /// <summary>Maps the endpoints.</summary>
+    /// <param name="app">The application that serves the endpoints.</param>
+    /// <param name="node">The local node.</param>
+    /// <param name="valueSlots">The semaphore that limits the number of requests that hold values in memory.</param>
+    public static void Map(WebApplication app, FirecloudNode node, SemaphoreSlim valueSlots)
+    {
+        var ranges = new RangeEndpoints(node, valueSlots);
+        app.MapGet(Path, (RequestDelegate)ranges.ReadAsync);
+        app.MapDelete(Path, (RequestDelegate)ranges.DeleteAsync);
+    }
+
+    /// <summary>Returns true if a request deletes a range of keys. As in routing, case and a trailing slash are ignored.</summary>
+    public static bool IsDeletion(HttpRequest request) =>
+        HttpMethods.IsDelete(request.Method) && (request.Path == Path || request.Path == Path + "/");
+
+    private async Task ReadAsync(HttpContext context)
+    {
+        var parameters = new QueryParameters(
+            context.Request,
+            ["prefix", "start", "end", "reverse", "limit", "values", "count", "cursor"]
+        );
+        var (query, withValues, isCount) = (CreateQuery(parameters), parameters.ReadFlag("values"), parameters.ReadFlag("count"));
+        var (defaultLimit, maxLimit) = isCount ? (UserRanges.NoLimit, UserRanges.NoLimit) : (DefaultKeysPerPage, MaxKeysPerPage);
+        var invalid = query.Validate(defaultLimit, maxLimit, out var interval, out var limit);
+        var conflict = withValues && isCount ? "A count has no values. Specify either 'values' or 'count'." : null;
+        if ((parameters.Error ?? conflict ?? invalid) is { } error)
+        {
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, error);
+            return;
+        }
+        if (withValues)
+            await _valueSlots.WaitAsync(context.RequestAborted);
+        try
+        {
+            await (isCount ? CountAsync(context, query, interval, limit) : ListAsync(context, query, interval, limit, withValues));
+        }
+        catch (KeyScanException e)
+        {
+            await JsonResponses.WriteErrorAsync(context, GetRefusalStatus(e.Result), e.Message);
+        }
+        finally
+        {
+            if (withValues)
+                _valueSlots.Release();
+        }
+    }
+
+    private async Task CountAsync(HttpContext context, RangeQuery query, KeyInterval interval, long limit)
+    {
+        var (count, remaining) = await GetRanges(context).CountAsync(interval, limit, query.IsReverse);
+        await JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json =>
+        {
+            json.WriteNumber("count", count);
+            json.WriteString("next", query.FormatCursor(remaining));
+        });
+    }
+
+    private async Task ListAsync(HttpContext context, RangeQuery query, KeyInterval interval, long limit, bool withValues)
+    {
+        var (entries, valueBytes, remaining, stopwatch) = (new List<RangeEntry>(), 0L, default(KeyInterval), Stopwatch.StartNew());
+        await foreach (var page in GetRanges(context).ReadPagesAsync(interval, limit, query.IsReverse, withValues))
+        {
+            entries.AddRange(page.Entries);
+            (valueBytes, remaining) = (valueBytes + page.Entries.Sum(e => e.Value?.Length ?? 0), page.Remaining);
+            if (valueBytes >= MaxPageBytes || stopwatch.Elapsed >= MaxPageTime)
+                break;
+        }
+        await JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json =>
+        {
+            WriteArray(json, "keys", entries, entry => json.WriteStringValue(Encoding.UTF8.GetString(entry.Key.Span)));
+            // A key that is not valid UTF-8 cannot be represented exactly as a JSON string.
+            WriteArray(json, "keysBase64", entries, entry => json.WriteBase64StringValue(entry.Key.Span));
+            if (withValues)
+                WriteArray(json, "values", entries, entry => WriteValue(json, entry));
+            json.WriteString("next", query.FormatCursor(remaining));
+        });
+    }
+
+    private async Task DeleteAsync(HttpContext context)
+    {
+        var parameters = new QueryParameters(context.Request, "prefix", "limit", "cursor");
+        var (query, ranges) = (CreateQuery(parameters), GetRanges(context));
+        var invalid = query.Validate(UserRanges.NoLimit, UserRanges.NoLimit, out var interval, out var limit);
+        var misuse =
+            query.Prefix is null ? $"The key or prefix is missing. Use {Path}/KEY or {Path}?prefix=PREFIX."
+            : context.Request.Headers.IfMatch.Count > 0 ? "A deletion by prefix cannot be conditional. Remove the If-Match header."
+            : null;
+        if ((parameters.Error ?? misuse ?? invalid) is { } error)
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, error);
+        else if (RangeQuery.GetDeletionDenial(ranges.User, query.Prefix!, _node.Settings.Resp) is { } denial)
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status403Forbidden, denial);
+        else
+            await WriteDeletionAsync(context, query, await ranges.DeleteAsync(interval, limit));
+    }
+
+    /// <summary>Writes the progress of a deletion, and its error if it failed.</summary>
+    internal static Task WriteDeletionAsync(HttpContext context, RangeQuery query, RangeDeletion deletion)
+    {
+        var (status, outcome) = deletion switch
+        {
+            { Failure: null } => (StatusCodes.Status200OK, null),
+            { Failure.Kind: ResultKind.Unknown } => (StatusCodes.Status504GatewayTimeout, "unknown"),
+            { Deleted: > 0 } => (StatusCodes.Status504GatewayTimeout, "partial"),
+            _ => (GetRefusalStatus(deletion.Failure.Value), "refused"),
+        };
+        return JsonResponses.WriteAsync(context, status, json =>
+        {
+            if (deletion.Failure is { } failure)
+            {
+                var progress = deletion.Deleted > 0 ? $"The request deleted {deletion.Deleted} keys before a step failed. " : "";
+                json.WriteString("error", progress + failure.Message);
+                json.WriteString("outcome", outcome);
+            }
+            json.WriteNumber("deleted", deletion.Deleted);
+            json.WriteString("next", query.FormatCursor(deletion.Remaining));
+        });
+    }
+
+    private UserRanges GetRanges(HttpContext context) => new(_node, WebAccess.GetUser(context), context.RequestAborted);
+
+    private static RangeQuery CreateQuery(QueryParameters parameters) =>
+        new()
+        {
+            Prefix = parameters["prefix"],
+            Start = parameters["start"],
+            End = parameters["end"],
+            Limit = parameters["limit"],
+            Cursor = parameters["cursor"],
+            IsReverse = parameters.ReadFlag("reverse"),
+        };
+
+    private static int GetRefusalStatus(in OperationResult refusal) =>
+        refusal.Reason == RefusalCode.BadRequest ? StatusCodes.Status400BadRequest : StatusCodes.Status503ServiceUnavailable;
+
+    private static void WriteArray(Utf8JsonWriter json, string name, List<RangeEntry> entries, Action<RangeEntry> write)
+    {
+        json.WriteStartArray(name);
+        entries.ForEach(write);
+        json.WriteEndArray();
+    }
+
+    private static void WriteValue(Utf8JsonWriter json, in RangeEntry entry)
+    {
+        json.WriteStartObject();
+        KeyEndpoints.WriteEntry(json, ResultConverter.ToEntry(entry.ToResult())!);
+        json.WriteEndObject();
+    }
+}
