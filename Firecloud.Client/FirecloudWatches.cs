@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Watch;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Timing;
@@ -69,6 +70,9 @@ public sealed record WatchOptions
     /// </summary>
     internal Func<Task>? OnProgress { get; init; }
 
+    /// <summary>Gets the keys that a watch of a prefix may read and report, or null if the watch is not restricted.</summary>
+    internal RangeScope? Scope { get; init; }
+
     /// <summary>An <see cref="OnStall"/> handler that ends the watch with a <see cref="FirecloudException"/>.</summary>
     internal static void FailOnStall(string message) => throw new FirecloudRefusedException(message);
 }
@@ -136,6 +140,8 @@ internal static class FirecloudWatches
             var response = await RequestAsync<WatchResponse>(nodes, monitor, reader.NextRequest, cancellationToken)
                 .ConfigureAwait(false);
             var (changes, keysToRead) = reader.ProcessResponse(response, client.Time.MonotonicMs());
+            if (options.Scope is { } scope)
+                (changes, keysToRead) = ([.. changes.Where(c => scope.Contains(c.Key))], [.. keysToRead.Where(scope.Contains)]);
             var isHeartbeat = response is { IsNewChannel: false, States.Count: 0 };
             var token = isHeartbeat || response.Token is null ? null : WatchTokens.Format(response.Token);
             if (reader.RequiresFullRead(response))
@@ -146,7 +152,10 @@ internal static class FirecloudWatches
                 {
                     var listing = watchRequest.IsExactKey
                         ? ReadAsync(client, monitor, [new Key(watchRequest.Prefix)], cancellationToken)
-                        : ListAsync(client, nodes, monitor, reader, cancellationToken);
+                        : (options.Scope ?? RangeScope.Unrestricted)
+                            .GetParts(KeyInterval.ForPrefix(watchRequest.Prefix))
+                            .ToAsyncEnumerable()
+                            .SelectMany(part => ListAsync(client, nodes, monitor, part, cancellationToken));
                     await foreach (var (key, result) in listing.ConfigureAwait(false))
                     {
                         if (result.Value is not null)
@@ -196,11 +205,11 @@ internal static class FirecloudWatches
         FirecloudClient client,
         NodeFailover nodes,
         StallMonitor monitor,
-        WatchReader reader,
+        KeyInterval interval,
         [EnumeratorCancellation] CancellationToken stop
     )
     {
-        for (var remaining = KeyInterval.ForPrefix(reader.NextRequest.Prefix); remaining is not null; )
+        for (var remaining = interval; remaining is not null; )
         {
             var request = new RangeRequest(remaining, int.MaxValue, 2000) { WithValues = true };
             var page = await RequestAsync<RangeResponse>(nodes, monitor, request, stop).ConfigureAwait(false);

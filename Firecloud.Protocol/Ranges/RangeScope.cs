@@ -35,6 +35,9 @@ internal sealed class RangeScope
     /// <summary>Returns true if the client may read a key.</summary>
     public bool Contains(Key key) => Array.Exists(_intervals, interval => interval.Contains(key.Span));
 
+    /// <summary>Returns the allowed parts of an interval in ascending order.</summary>
+    public IEnumerable<KeyInterval> GetParts(KeyInterval interval) => _intervals.Select(interval.Intersect).OfType<KeyInterval>();
+
     /// <summary>Returns the first allowed part of an interval in read order, or null if no part is allowed.</summary>
     public KeyInterval? GetFirstPart(KeyInterval? interval, bool isReverse)
     {

@@ -89,22 +89,28 @@ internal sealed class KeyEndpoints
         await JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json =>
         {
             json.WriteString("key", Encoding.UTF8.GetString(key));
-            if (entry.Type == EntryType.String)
-            {
-                json.WriteString("type", "string");
-                json.WriteString("text", Utf8.IsValid(entry.Value.Span) ? entry.Text : null);
-                json.WriteBase64String("base64", entry.Value.Span);
-            }
-            else
-            {
-                ValueFormat.WriteJsonProperties(json, entry.Value.Span, entry.ValueKind);
-            }
-            json.WriteString("version", entry.Version.ToString());
-            if (entry.ExpiresAt is { } time)
-                json.WriteNumber("expiresAtMs", time.ToUnixTimeMilliseconds());
-            else
-                json.WriteNull("expiresAtMs");
+            WriteEntry(json, entry);
         });
+    }
+
+    /// <summary>Writes the type, value, version and expiration of an entry to the current JSON object.</summary>
+    public static void WriteEntry(Utf8JsonWriter json, Entry entry)
+    {
+        if (entry.Type == EntryType.String)
+        {
+            json.WriteString("type", "string");
+            json.WriteString("text", Utf8.IsValid(entry.Value.Span) ? entry.Text : null);
+            json.WriteBase64String("base64", entry.Value.Span);
+        }
+        else
+        {
+            ValueFormat.WriteJsonProperties(json, entry.Value.Span, entry.ValueKind);
+        }
+        json.WriteString("version", entry.Version.ToString());
+        if (entry.ExpiresAt is { } time)
+            json.WriteNumber("expiresAtMs", time.ToUnixTimeMilliseconds());
+        else
+            json.WriteNull("expiresAtMs");
     }
 
     private async Task PutAsync(HttpContext context, byte[] key)

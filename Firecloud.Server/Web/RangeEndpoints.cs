@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Net;
 using System.Text;
 using System.Text.Json;
 using Firecloud.Actors.Node;
@@ -38,9 +39,14 @@ internal sealed class RangeEndpoints
         app.MapDelete(Path, (RequestDelegate)ranges.DeleteAsync);
     }
 
-    /// <summary>Returns true if a request deletes a range of keys. As in routing, case and a trailing slash are ignored.</summary>
-    public static bool IsDeletion(HttpRequest request) =>
-        HttpMethods.IsDelete(request.Method) && (request.Path == Path || request.Path == Path + "/");
+    /// <summary>Returns the target of a deletion by prefix for the audit log, or null for any other request.</summary>
+    /// <remarks>The other parameters are omitted, so that they cannot push the prefix out of a truncated log entry.</remarks>
+    public static string? GetDeletedRange(HttpRequest request) =>
+        HttpMethods.IsDelete(request.Method)
+        && (request.Path == Path || request.Path == Path + "/")
+        && new QueryParameters(request, "prefix")["prefix"] is { } prefix
+            ? $"{Path}?prefix={Encoding.ASCII.GetString(WebUtility.UrlEncodeToBytes(prefix, 0, prefix.Length))}"
+            : null;
 
     private async Task ReadAsync(HttpContext context)
     {

@@ -107,12 +107,12 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
                 // they may be part of the key.
                 var keyPath = required == AccessLevel.Write ? KeyEndpoints.GetRawPath(context) : null;
                 // The deletion of a range is audited like an admin command, because it can delete as much as FLUSHALL.
-                var isRangeDeletion = RangeEndpoints.IsDeletion(request);
+                var deletedRange = RangeEndpoints.GetDeletedRange(request);
                 audit.Log(
                     user,
                     context.Connection.RemoteIpAddress,
-                    $"{request.Method} {keyPath ?? request.Path.ToString()}{(isRangeDeletion ? request.QueryString : default)}",
-                    isAdmin: required == AccessLevel.Admin || isRangeDeletion,
+                    $"{request.Method} {deletedRange ?? keyPath ?? request.Path.ToString()}",
+                    isAdmin: required == AccessLevel.Admin || deletedRange is not null,
                     status
                 );
             }

@@ -226,6 +226,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         await using var cluster = await InProcessCluster.StartWithRespAsync("allow-flushall = off", 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", "v"));
+        Assert.Matches("^-NOPERM .*allow-flushall = on", await client.ExecuteAsync("FIRECLOUD.DELPREFIX", ""));
         foreach (var name in new[] { "FLUSHALL", "FLUSHDB" })
         {
             Assert.Equal(

@@ -64,6 +64,22 @@ public sealed partial class AuditCoverageTests
         }
     }
 
+    [Fact]
+    public async Task Audit_log_records_a_deletion_by_prefix_when_only_admin_commands_are_audited()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings + "\nfirecloud.resp.audit = admin");
+        var (resp, web) = (await cluster.StartRespServerAsync(0), await cluster.StartWebServerAsync(0));
+        using var inbox = Subscribe(cluster);
+        await using var client = await RespTestClient.ConnectAsync(resp.Address.Port);
+        await client.PipelineAsync(["SET", "a", "1"], ["FIRECLOUD.DELPREFIX", "a", "LIMIT", "5"], ["FIRECLOUD.DELPREFIX", "a", "x"]);
+        Assert.Equal("ran FIRECLOUD.DELPREFIX a LIMIT 5", ReadNextAuditEntry(inbox));
+        Assert.Equal("was refused FIRECLOUD.DELPREFIX a x", ReadNextAuditEntry(inbox));
+        using var http = new HttpClient();
+        http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
+        using var response = await http.DeleteAsync(new Uri($"http://{web.Address}/API/v1/keys/?limit=5&prefix=a%FF"));
+        Assert.Equal("ran DELETE /api/v1/keys?prefix=a%FF", ReadNextAuditEntry(inbox));
+    }
+
     private static Inbox Subscribe(InProcessCluster cluster)
     {
         var inbox = Inbox.Create(cluster.System(0));
