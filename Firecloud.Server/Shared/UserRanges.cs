@@ -81,7 +81,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         return (count, remaining);
     }
 
-    /// <summary>Deletes the keys of a range in ascending order, until the range ends, the limit is reached or a step fails.</summary>
+    /// <summary>Deletes the keys of a range in order, until the range ends, the limit is reached or a step fails.</summary>
     /// <param name="interval">The keys to delete.</param>
     /// <param name="limit">The maximum number of keys to delete.</param>
     public async Task<RangeDeletion> DeleteAsync(KeyInterval interval, long limit)

@@ -27,13 +27,13 @@ internal sealed class QueryParameters
         }
     }
 
-    /// <summary>Gets the first error in the parameter names or in the flags that have been read, or null if there is none.</summary>
+    /// <summary>Gets the first error in the parameter names or in the flags that have been read, or null.</summary>
     public string? Error { get; private set; }
 
     /// <summary>Gets the value of a parameter, or null if the parameter is absent.</summary>
     public byte[]? this[string name] => _values.GetValueOrDefault(name);
 
-    /// <summary>Returns true if a Boolean parameter is "true" or has no value. An invalid value sets <see cref="Error"/>.</summary>
+    /// <summary>Returns true if a flag is "true" or has no value. An invalid value sets <see cref="Error"/>.</summary>
     public bool ReadFlag(string name)
     {
         var text = this[name] is { } value ? Encoding.UTF8.GetString(value) : "false";

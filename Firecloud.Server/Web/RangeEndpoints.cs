@@ -67,7 +67,10 @@ internal sealed class RangeEndpoints
             await _valueSlots.WaitAsync(context.RequestAborted);
         try
         {
-            await (isCount ? CountAsync(context, query, interval, limit) : ListAsync(context, query, interval, limit, withValues));
+            if (isCount)
+                await CountAsync(context, query, interval, limit);
+            else
+                await ListAsync(context, query, interval, limit, withValues);
         }
         catch (KeyScanException e)
         {
@@ -92,7 +95,8 @@ internal sealed class RangeEndpoints
 
     private async Task ListAsync(HttpContext context, RangeQuery query, KeyInterval interval, long limit, bool withValues)
     {
-        var (entries, valueBytes, remaining, stopwatch) = (new List<RangeEntry>(), 0L, default(KeyInterval), Stopwatch.StartNew());
+        var (entries, valueBytes, remaining) = (new List<RangeEntry>(), 0L, default(KeyInterval));
+        var stopwatch = Stopwatch.StartNew();
         await foreach (var page in GetRanges(context).ReadPagesAsync(interval, limit, query.IsReverse, withValues))
         {
             entries.AddRange(page.Entries);

@@ -7,7 +7,7 @@ using Firecloud.Server.Shared;
 
 namespace Firecloud.Server.Resp.Commands;
 
-/// <summary>Implements the commands that read or delete a whole range of keys, such as KEYS, FLUSHALL and FIRECLOUD.RANGE.</summary>
+/// <summary>Implements the commands that read or delete a whole range of keys, such as KEYS and FLUSHALL.</summary>
 internal static class RangeCommands
 {
     /// <summary>The atomicity of a command that lists keys.</summary>
@@ -96,7 +96,7 @@ internal static class RangeCommands
         }
     }
 
-    /// <summary>Returns a valid interval that contains all keys with a prefix, even if the prefix is longer than any key.</summary>
+    /// <summary>Returns a valid interval for the keys with a prefix, even if the prefix is longer than any key.</summary>
     public static KeyInterval GetInterval(CommandCall call, byte[] prefix) =>
         KeyInterval.ForPrefix(prefix[..Math.Min(prefix.Length, call.Server.Node.Limits.MaxKeyBytes + 1)]);
 

@@ -10,7 +10,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Server.Resp.Commands;
 
-/// <summary>Converts between the cursor of a SCAN in key order and the key at which it continues. The class is thread-safe.</summary>
+/// <summary>Converts between the cursor of a SCAN in key order and its anchor. The class is thread-safe.</summary>
 /// <param name="node">The local node.</param>
 internal sealed class ScanAnchors(FirecloudNode node)
 {
