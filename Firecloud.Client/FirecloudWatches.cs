@@ -90,6 +90,18 @@ internal static class FirecloudWatches
     // event, so a caller that was interrupted during the listing cannot silently miss keys.
     private static readonly string GapToken = WatchTokens.Format(new WatchToken([]));
 
+    public static IAsyncEnumerable<WatchEvent> WatchPrefixAsync(
+        FirecloudClient client,
+        string prefix,
+        WatchOptions? options,
+        CancellationToken cancellationToken
+    )
+    {
+        ArgumentNullException.ThrowIfNull(prefix);
+        ObjectDisposedException.ThrowIf(!client.IsOpen, client);
+        return RunAsync(client, new WatchRequest(StoreKey.FromString(prefix).Bytes, 0, 0, null), options, cancellationToken);
+    }
+
     public static IAsyncEnumerable<WatchEvent> WatchKeyAsync(
         FirecloudClient client,
         StoreKey key,
@@ -137,7 +149,8 @@ internal static class FirecloudWatches
         var reader = new WatchReader(watchRequest with { Token = WatchTokens.Parse(options.ResumeAfter) });
         for (var isFirst = options.ResumeAfter is null; ; isFirst = false)
         {
-            var response = await RequestAsync<WatchResponse>(nodes, monitor, reader.NextRequest, cancellationToken)
+            var response = await monitor
+                .WaitAsync(nodes.RequestAsync(reader.NextRequest, cancellationToken), () => nodes.LastError)
                 .ConfigureAwait(false);
             var (changes, keysToRead) = reader.ProcessResponse(response, client.Time.MonotonicMs());
             if (options.Scope is { } scope)
@@ -155,7 +168,7 @@ internal static class FirecloudWatches
                         : (options.Scope ?? RangeScope.Unrestricted)
                             .GetParts(KeyInterval.ForPrefix(watchRequest.Prefix))
                             .ToAsyncEnumerable()
-                            .SelectMany(part => ListAsync(client, nodes, monitor, part, cancellationToken));
+                            .SelectMany(part => ListAsync(client, monitor, part, cancellationToken));
                     await foreach (var (key, result) in listing.ConfigureAwait(false))
                     {
                         if (result.Value is not null)
@@ -181,9 +194,6 @@ internal static class FirecloudWatches
         }
     }
 
-    private static Task<T> RequestAsync<T>(NodeFailover nodes, StallMonitor monitor, object request, CancellationToken stop) =>
-        monitor.WaitAsync(nodes.RequestAsync<T>(request, TimeSpan.MaxValue, stop), () => nodes.LastError);
-
     private static WatchEvent CreateEvent(WatchedState state) =>
         CreateEvent(
             state.Key,
@@ -201,21 +211,37 @@ internal static class FirecloudWatches
             ? new WatchEvent(WatchEventKind.Set, key.Bytes, entry)
             : new WatchEvent(WatchEventKind.Deleted, key.Bytes, null);
 
+    // Lists the keys and values of an interval, and retries a failed page indefinitely.
     private static async IAsyncEnumerable<(Key Key, OperationResult Result)> ListAsync(
         FirecloudClient client,
-        NodeFailover nodes,
         StallMonitor monitor,
         KeyInterval interval,
         [EnumeratorCancellation] CancellationToken stop
     )
     {
+        var lastError = "";
+        var timeoutMs = (int)Math.Max(AttemptTimeout.TotalMilliseconds, client.OperationTimeout.TotalMilliseconds);
         for (var remaining = interval; remaining is not null; )
         {
-            var request = new RangeRequest(remaining, int.MaxValue, 2000) { WithValues = true };
-            var page = await RequestAsync<RangeResponse>(nodes, monitor, request, stop).ConfigureAwait(false);
+            var request = new RangeRequest(remaining, int.MaxValue, timeoutMs) { WithValues = true };
+            var page = await monitor.WaitAsync(ReadPageAsync(request), () => lastError).ConfigureAwait(false);
             foreach (var entry in page.Entries)
                 yield return (entry.Key, entry.ToResult());
             remaining = page.Remaining;
+        }
+
+        async Task<RangeResponse> ReadPageAsync(RangeRequest request)
+        {
+            while (true)
+            {
+                var page = await client.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
+                if (page.Refusal is not { } refusal)
+                    return page;
+                if (!client.IsOpen || refusal.Reason is RefusalCode.BadRequest or RefusalCode.Cancelled)
+                    throw ResultConverter.GetException(refusal, stop)!;
+                lastError = $"The keys cannot be listed. {refusal.Message}";
+                await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+            }
         }
     }
 

@@ -24,6 +24,7 @@ public sealed class MutantTests(ITestOutputHelper output)
         ["StateTransferAcrossEpochs"] = 118,
         ["ResumeInDifferentChangeLog"] = 699,
         ["RejoinWithOldStore"] = 258,
+        ["RangeBeyondShortestPage"] = 704,
     };
 
     public static TheoryData<string> Scripted => [.. Scripts.ByName.Keys];
@@ -52,6 +53,15 @@ public sealed class MutantTests(ITestOutputHelper output)
             return;
         }
         Assert.Fail($"The mutant {name} was not detected within {MaxSchedules} schedules.");
+    }
+
+    // The state invariant finds this mutant first, so the previous test does not show that clients would notice the missing key.
+    [Fact]
+    public void Range_read_violates_linearizability_when_a_copied_record_has_no_index_row()
+    {
+        var mutant = Mutant.GetByName("CopyWithoutIndexRow");
+        var results = Enumerable.Range(0, (int)MaxSchedules).Select(seed => mutant.RunFocused((ulong)seed));
+        Assert.True(results.Any(r => r.Failure == FailureKind.NotLinearizable), "No range read omitted a key that exists.");
     }
 
     // Ordinary random schedules rarely make a coordinator evict a gateway from its table. This test therefore reuses schedules
