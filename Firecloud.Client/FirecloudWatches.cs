@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Watch;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Timing;
@@ -68,6 +69,9 @@ public sealed record WatchOptions
     /// changed.
     /// </summary>
     internal Func<Task>? OnProgress { get; init; }
+
+    /// <summary>Gets the keys that a watch of a prefix may read and report, or null if the watch is not restricted.</summary>
+    internal RangeScope? Scope { get; init; }
 
     /// <summary>An <see cref="OnStall"/> handler that ends the watch with a <see cref="FirecloudException"/>.</summary>
     internal static void FailOnStall(string message) => throw new FirecloudRefusedException(message);
@@ -149,6 +153,8 @@ internal static class FirecloudWatches
                 .WaitAsync(nodes.RequestAsync(reader.NextRequest, cancellationToken), () => nodes.LastError)
                 .ConfigureAwait(false);
             var (changes, keysToRead) = reader.ProcessResponse(response, client.Time.MonotonicMs());
+            if (options.Scope is { } scope)
+                (changes, keysToRead) = ([.. changes.Where(c => scope.Contains(c.Key))], [.. keysToRead.Where(scope.Contains)]);
             var isHeartbeat = response is { IsNewChannel: false, States.Count: 0 };
             var token = isHeartbeat || response.Token is null ? null : WatchTokens.Format(response.Token);
             if (reader.RequiresFullRead(response))
@@ -159,7 +165,10 @@ internal static class FirecloudWatches
                 {
                     var listing = watchRequest.IsExactKey
                         ? ReadAsync(client, monitor, [new Key(watchRequest.Prefix)], cancellationToken)
-                        : ListAsync(client, monitor, watchRequest.Prefix, cancellationToken);
+                        : (options.Scope ?? RangeScope.Unrestricted)
+                            .GetParts(KeyInterval.ForPrefix(watchRequest.Prefix))
+                            .ToAsyncEnumerable()
+                            .SelectMany(part => ListAsync(client, monitor, part, cancellationToken));
                     await foreach (var (key, result) in listing.ConfigureAwait(false))
                     {
                         if (result.Value is not null)
@@ -202,17 +211,17 @@ internal static class FirecloudWatches
             ? new WatchEvent(WatchEventKind.Set, key.Bytes, entry)
             : new WatchEvent(WatchEventKind.Deleted, key.Bytes, null);
 
-    // Lists the keys and values of a prefix, and retries a failed page indefinitely.
+    // Lists the keys and values of an interval, and retries a failed page indefinitely.
     private static async IAsyncEnumerable<(Key Key, OperationResult Result)> ListAsync(
         FirecloudClient client,
         StallMonitor monitor,
-        byte[] prefix,
+        KeyInterval interval,
         [EnumeratorCancellation] CancellationToken stop
     )
     {
         var lastError = "";
         var timeoutMs = (int)Math.Max(AttemptTimeout.TotalMilliseconds, client.OperationTimeout.TotalMilliseconds);
-        for (var remaining = KeyInterval.ForPrefix(prefix); remaining is not null; )
+        for (var remaining = interval; remaining is not null; )
         {
             var request = new RangeRequest(remaining, int.MaxValue, timeoutMs) { WithValues = true };
             var page = await monitor.WaitAsync(ReadPageAsync(request), () => lastError).ConfigureAwait(false);

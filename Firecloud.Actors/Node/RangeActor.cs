@@ -63,7 +63,7 @@ internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
                 break;
             case Tick:
                 _isTicking = false;
-                _reader.OnTick(now);
+                _reader.OnTick(now, _node.Time.UnixMs());
                 break;
             default:
                 Unhandled(message);

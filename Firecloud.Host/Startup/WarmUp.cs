@@ -1,5 +1,7 @@
 using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Kv739;
 
@@ -35,6 +37,8 @@ internal static class WarmUp
             while (await SubmitAsync(node, key, operation) is { Reason: RefusalCode.NoQuorum or RefusalCode.NotReady })
                 await Task.Delay(100);
         }
+        var range = new RangeRequest(KeyInterval.All, 1, TimeoutMs) { WithValues = true };
+        await node.ReadRangeAsync(range, new Principal("warm-up", AccessLevel.Read, []), CancellationToken.None);
         node.IsWarmingUp = false;
     }
 

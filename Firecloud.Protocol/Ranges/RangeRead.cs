@@ -60,10 +60,14 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     }
 
     /// <summary>Takes the keys of a round that has a quorum. Call <see cref="CompleteRound"/> after all gets.</summary>
+    /// <param name="round">The round.</param>
+    /// <param name="merged">The result of <see cref="RangeRound.Merge"/>.</param>
+    /// <param name="rules">The protocol rules.</param>
+    /// <param name="wallMs">The node's wall-clock time, in Unix milliseconds.</param>
     /// <returns>The keys that must be read with a get, each with the index to pass to <see cref="OnGetDone"/>.</returns>
-    public List<(int Index, Key Key)> OnMerged(RangeRound round, Rules rules, long wallMs)
+    public List<(int Index, Key Key)> OnMerged(RangeRound round, (List<ScannedKey>, Key?) merged, Rules rules, long wallMs)
     {
-        var (keys, last) = round.Merge();
+        var (keys, last) = merged;
         var needed = request.Limit - _entries.Count;
         if (keys.Count > needed)
             last = keys[needed - 1].Key;

@@ -43,6 +43,7 @@ internal sealed class RangeReader(
     private const int MaxRoundsInFlight = 3;
     private const int MaxReads = 4096;
     private const int MaxTimeoutMs = 600_000;
+    private const int MaxGetsBeforeConsulting = 4;
     private const int HedgeDelayMs = 50;
     private const int RetryIntervalMs = 400;
 
@@ -104,17 +105,8 @@ internal sealed class RangeReader(
         round.Add(page);
         if (round.Selected.Contains(page.From))
             _nearest.RecordLatency(page.From, nowMs - round.StartedMs);
-        if (!round.HasQuorum)
-            return;
-        foreach (var late in round.Selected - round.Counted)
-            _nearest.RecordLatency(late, 2 * (nowMs - round.StartedMs));
-        _awaitingPages.Remove(read);
-        read.Round = null;
-        foreach (var (index, key) in read.OnMerged(round, _rules, wallMs))
-            Gets.Add(new RangeGet(read, index, key, (int)Math.Max(1, read.DeadlineMs - nowMs)));
-        if (read.PendingGets == 0)
-            CompleteRound(read, nowMs);
-        StartRounds(nowMs);
+        if (round.HasQuorum && (round.Consulted - round.Counted).IsEmpty)
+            Merge(read, round, nowMs, wallMs);
     }
 
     /// <summary>Handles the result of a get from <see cref="Gets"/>.</summary>
@@ -160,18 +152,47 @@ internal sealed class RangeReader(
     }
 
     /// <summary>Retries overdue page requests, and ends the reads that have timed out or have no quorum.</summary>
-    public void OnTick(long nowMs)
+    /// <inheritdoc cref="OnPage" path="/param"/>
+    public void OnTick(long nowMs, long wallMs)
     {
         foreach (var read in _reads.Where(r => nowMs >= r.DeadlineMs || HasWaitedForQuorum(r, nowMs)).ToArray())
             Stop(read, HasQuorum ? CreateTimeout(read) : CreateNoQuorum());
-        foreach (var read in _awaitingPages)
+        foreach (var read in _awaitingPages.ToArray())
         {
             if (read.Round is not { } round || nowMs < round.RetryAtMs)
                 continue;
+            if (round.HasQuorum)
+            {
+                Merge(read, round, nowMs, wallMs);
+                continue;
+            }
             round.RetryAtMs = nowMs + RetryIntervalMs;
             foreach (var member in _usable - round.Counted)
                 PageRequests.Add((member, round.Request));
         }
+        StartRounds(nowMs);
+    }
+
+    private void Merge(RangeRead read, RangeRound round, long nowMs, long wallMs)
+    {
+        var merged = round.Merge();
+        // The records of a member that is behind or has recovered decide nothing. More pages then cost less than a get per key.
+        var others = _usable - _suspected - round.Counted;
+        if (round.Consulted.IsEmpty && !others.IsEmpty && merged.Keys.Count(key => !key.IsDecided) > MaxGetsBeforeConsulting)
+        {
+            (round.Consulted, round.RetryAtMs) = (others, nowMs + HedgeDelayMs);
+            foreach (var member in others)
+                PageRequests.Add((member, round.Request));
+            return;
+        }
+        foreach (var late in round.Selected - round.Counted)
+            _nearest.RecordLatency(late, 2 * (nowMs - round.StartedMs));
+        _awaitingPages.Remove(read);
+        read.Round = null;
+        foreach (var (index, key) in read.OnMerged(round, merged, _rules, wallMs))
+            Gets.Add(new RangeGet(read, index, key, (int)Math.Max(1, read.DeadlineMs - nowMs)));
+        if (read.PendingGets == 0)
+            CompleteRound(read, nowMs);
         StartRounds(nowMs);
     }
 

@@ -25,6 +25,12 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     /// <summary>Gets or sets the members to which the request was first sent.</summary>
     public MemberSet Selected { get; set; }
 
+    /// <summary>
+    /// Gets or sets the additional members whose pages the round waits for until <see cref="RetryAtMs"/>, because the first pages
+    /// left many keys undecided.
+    /// </summary>
+    public MemberSet Consulted { get; set; }
+
     /// <summary>Gets the members whose pages count. A page does not count if its sender has since lost its state.</summary>
     public MemberSet Counted { get; private set; }
 

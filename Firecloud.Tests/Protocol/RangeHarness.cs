@@ -63,7 +63,7 @@ internal sealed class RangeHarness
     public void Start(RangeRequest request, string client = "client", RangeScope? scope = null) =>
         Reader.OnRequest(request, scope ?? RangeScope.Unrestricted, new ReplyTarget(client), client, NowMs);
 
-    public void Advance(long milliseconds) => Reader.OnTick(NowMs += milliseconds);
+    public void Advance(long milliseconds) => Reader.OnTick(NowMs += milliseconds, WallMs);
 
     /// <summary>Removes the pending page requests and returns their pages without delivering them.</summary>
     public RangePage[] TakePages()

@@ -34,6 +34,24 @@ public class RangeReaderTests
         Assert.Equal(AllKeys, Describe(_harness.Finish().Entries));
     }
 
+    [Theory]
+    [InlineData(true, 0)]
+    [InlineData(false, 5)]
+    public void Reader_consults_the_other_members_before_it_reads_many_undecided_keys(bool othersRespond, int expectedGets)
+    {
+        for (var i = 3; i < 8; i++)
+            _harness.Store($"k{i}", "v", 1, 0, 2, 3);
+        _harness.Start(Request());
+        _harness.Deliver(_harness.TakePages());
+        Assert.Empty(_harness.Reader.Gets);
+        if (othersRespond)
+            _harness.Deliver(_harness.TakePages());
+        else
+            _harness.Advance(50);
+        Assert.Equal(expectedGets, _harness.Reader.Gets.Count);
+        Assert.Equal(othersRespond ? 7 : 0, _harness.Reader.Responses.Sum(r => r.Response.Entries.Count));
+    }
+
     [Fact]
     public void Reader_avoids_a_suspected_member()
     {

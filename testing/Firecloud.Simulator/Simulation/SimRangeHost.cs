@@ -60,7 +60,7 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
 
     public void OnTick()
     {
-        _reader.OnTick(node.ClockMs);
+        _reader.OnTick(node.ClockMs, node.WallMs);
         Flush();
     }
 
