@@ -46,12 +46,13 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
         return _value;
     }
 
-    /// <summary>Adds the row of a key to the Index table.</summary>
-    public void PutIndexRow(Key key)
+    /// <summary>Adds the row of a key to the Record table.</summary>
+    public void PutRecord(Key key, in StoredRecord stored)
     {
         var rowKey = BeginEntry(1 + key.Length);
-        rowKey[0] = (byte)RocksTable.Index;
+        rowKey[0] = (byte)RocksTable.Record;
         key.Span.CopyTo(rowKey[1..]);
+        RecordCodec.Write(_value, stored);
         EndEntry();
     }
 

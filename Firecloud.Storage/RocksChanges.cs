@@ -9,6 +9,9 @@ namespace Firecloud.Storage;
 /// </summary>
 internal sealed class RocksChanges
 {
+    /// <summary>An empty change set, which must not be modified.</summary>
+    public static readonly RocksChanges None = new();
+
     // A dictionary with capacity for more records than this is discarded instead of reused.
     private const int MaxReusedCapacity = 1024;
 
@@ -50,6 +53,21 @@ internal sealed class RocksChanges
 
     /// <summary>Estimates the number of bytes of garbage that a replaced or removed record leaves on disk.</summary>
     public static long EstimateGarbageBytes(Key key, in RecordMetadata before) => 100 + key.Length + before.ValueBytes;
+
+    /// <summary>Enumerates the latest change of each selected key in two consecutive change sets.</summary>
+    public static IEnumerable<(Key Key, StoredRecord Stored)> Combine(RocksChanges older, RocksChanges newer, Func<Key, bool> filter)
+    {
+        foreach (var (key, entry) in newer.Records)
+        {
+            if (filter(key))
+                yield return (key, entry.Stored);
+        }
+        foreach (var (key, entry) in older.Records)
+        {
+            if (filter(key) && !newer.Records.ContainsKey(key))
+                yield return (key, entry.Stored);
+        }
+    }
 
     /// <summary>
     /// Returns an empty change set for use after this one has been synced. The dictionaries are reused unless they have grown
@@ -105,18 +123,11 @@ internal sealed class RocksChanges
     {
         var record = entry.Stored.Record;
         if (record.Exists)
-        {
-            RecordCodec.Write(batch.BeginEntry(RocksTable.Record, entry.Shard, key.Leaf, key.Span), entry.Stored);
-            batch.EndEntry();
-        }
+            batch.PutRecord(key, entry.Stored);
         else
-        {
-            batch.Delete(RocksLayout.KeyOf(RocksTable.Record, entry.Shard, key.Leaf, key.Span));
-        }
-        if (entry.ChangesIndex && record.Exists)
-            batch.PutIndexRow(key);
-        else if (entry.ChangesIndex)
-            batch.Delete(RocksLayout.IndexKey(key.Span));
+            batch.Delete(RocksLayout.RecordKey(key.Span));
+        if (entry.ChangesIndex)
+            WriteIndexRow(batch, key, entry);
         if (entry.PreviousExpiry != record.EffectiveExpiresAt)
             WriteExpiry(batch, key, entry);
         if (!record.IsTombstone && !entry.WasTombstone)
@@ -126,6 +137,17 @@ internal sealed class RocksChanges
             batch.Put(tombstone, RocksLayout.Version(batch.Members, record.Version));
         else
             batch.Delete(tombstone);
+    }
+
+    private static void WriteIndexRow(RocksBatch batch, Key key, in Entry entry)
+    {
+        if (!entry.Stored.Record.Exists)
+        {
+            batch.Delete(RocksLayout.KeyOf(RocksTable.Index, entry.Shard, key.Leaf, key.Span));
+            return;
+        }
+        batch.BeginEntry(RocksTable.Index, entry.Shard, key.Leaf, key.Span);
+        batch.EndEntry();
     }
 
     private static void WriteExpiry(RocksBatch batch, Key key, in Entry entry)

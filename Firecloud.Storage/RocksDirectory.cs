@@ -43,7 +43,7 @@ internal sealed class RocksDirectory : IDisposable
         {
             var tuning = RocksTuning.CreateOptions(options, createIfMissing: !isReadOnly && syncMarker is { Number: 0 });
             _db = isReadOnly ? RocksDb.OpenReadOnly(tuning, _directory, false) : RocksDb.Open(tuning, _directory);
-            Index = new RocksKeyIndex(_db, options.Shards, _directory);
+            Keys = new RocksKeyOrder(this, _db, options);
             _syncMarker = RequireSyncMarker(syncMarker);
             Header = CheckHeader(options);
             ThrowIfTruncated();
@@ -109,7 +109,7 @@ internal sealed class RocksDirectory : IDisposable
 
     public LeafJournal Leaves { get; }
 
-    public RocksKeyIndex Index { get; }
+    public RocksKeyOrder Keys { get; }
 
     /// <summary>Gets a value indicating whether any write buffer is waiting to be flushed.</summary>
     public bool IsFlushPending => GetProperty("rocksdb.num-immutable-mem-table") is not (null or "0");
@@ -243,7 +243,7 @@ internal sealed class RocksDirectory : IDisposable
     }
 
     /// <summary>Verifies the checksum of a stored value, which also covers its key.</summary>
-    public void VerifyChecksum(byte[] key, byte[] value)
+    public void VerifyChecksum(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         try
         {
@@ -260,12 +260,12 @@ internal sealed class RocksDirectory : IDisposable
     /// <exception cref="StoreRefusedException">
     /// The checksum matches, but the payload has a format that this version cannot decode.
     /// </exception>
-    public T Parse<T>(byte[] key, byte[] value, int members, int shards, PayloadReader<T> read)
+    public T Parse<T>(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, int members, int shards, PayloadReader<T> read)
     {
         VerifyChecksum(key, value);
         try
         {
-            var reader = new ByteReader(value.AsSpan(RocksLayout.ChecksumLength), members, shards);
+            var reader = new ByteReader(value[RocksLayout.ChecksumLength..], members, shards);
             var result = read(ref reader);
             return reader.AtEnd ? result : throw new MalformedBytesException("The value has unexpected trailing bytes.");
         }
@@ -278,15 +278,15 @@ internal sealed class RocksDirectory : IDisposable
     private void ThrowIfTruncated(Iterator iterator, byte[] prefix) =>
         RocksErrors.ThrowIfTruncated(iterator, () => $"{DescribeRow(prefix)} or a later row");
 
-    private string DescribeRow(byte[] key)
+    private string DescribeRow(ReadOnlySpan<byte> key)
     {
         if (key.Length == 0)
             return $"The first row in {_directory}";
         var table = (RocksTable)key[0];
-        if (table is RocksTable.Expiry or RocksTable.Index)
+        if (table == RocksTable.Expiry)
             return $"{table} {Convert.ToHexString(key)} in {_directory}";
-        var shard = key.Length >= 5 ? $" of shard {RocksLayout.ShardOf(key)}" : "";
-        var name = key.AsSpan(Math.Min(key.Length, RocksLayout.PrefixLength));
+        var shard = table != RocksTable.Record && key.Length >= 5 ? $" of shard {RocksLayout.ShardOf(key)}" : "";
+        var name = key[Math.Min(key.Length, table == RocksTable.Record ? 1 : RocksLayout.PrefixLength)..];
         return name.IsEmpty
             ? $"{table}{shard} in {_directory}"
             : $"{table}{shard}, key \"{Encoding.UTF8.GetString(name)}\" ({Convert.ToHexString(name)}), in {_directory}";
@@ -375,7 +375,7 @@ internal sealed class RocksDirectory : IDisposable
         RocksHeader header;
         try
         {
-            header = RocksLayout.ReadHeader(value.AsSpan(RocksLayout.ChecksumLength));
+            header = RocksLayout.ReadHeader(value[RocksLayout.ChecksumLength..]);
         }
         catch (MalformedBytesException e)
         {

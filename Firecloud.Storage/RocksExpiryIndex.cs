@@ -26,9 +26,9 @@ internal sealed class RocksExpiryIndex
     )
     {
         var (keys, earliestExpiry) = (new List<Key>(), untilMs == long.MaxValue ? untilMs : untilMs + 1);
-        foreach (var (key, entry) in pending.Records.Concat(syncing.Records.Where(w => !pending.Records.ContainsKey(w.Key))))
+        foreach (var (key, stored) in RocksChanges.Combine(syncing, pending, _ => true))
         {
-            var time = entry.Stored.Record.EffectiveExpiresAt;
+            var time = stored.Record.EffectiveExpiresAt;
             if (time == 0 || time > untilMs)
                 continue;
             earliestExpiry = Math.Min(earliestExpiry, time);

@@ -2,7 +2,7 @@
 //
 // A key starts with the table (1 byte). Rows that belong to a shard continue with the shard (4 bytes, big-endian), the leaf (1
 // byte) and the user key. In the Expiry table, the shard is preceded by the time (8 bytes, big-endian, with the sign bit
-// inverted). In the Index table, the user key directly follows the table.
+// inverted). In the Record table, the user key directly follows the table.
 //
 // A value is a 64-bit XXH3 checksum (8 bytes, little-endian) followed by the payload, which uses the primitives in
 // docs/internals/wire-format.md. The checksum is seeded with the hash of the key, so that a value found under the wrong key fails
@@ -27,10 +27,10 @@ internal enum RocksTable : byte
 
     // A ring buffer of recent Merkle tree updates. Each row holds a write batch's number and the leaves that the batch changed.
     Leaves = (byte)'J',
-    Record = (byte)'R', // Maps a shard, leaf and key to the stored record, as encoded by RecordCodec.
+    Record = (byte)'R', // Maps a key to the stored record, as encoded by RecordCodec.
     Tombstone = (byte)'T', // Maps the shard, leaf and key of each tombstone to its version.
     Expiry = (byte)'E', // Indexes expiring records by time, shard, leaf and key. The payload is empty.
-    Index = (byte)'K', // Lists the key of every record in byte order. The payload is empty.
+    Index = (byte)'K', // Lists the shard, leaf and key of every record. The payload is empty.
 }
 
 /// <summary>The header of a store, which identifies its format, its cluster layout and the member that it belongs to.</summary>
@@ -77,7 +77,7 @@ internal static class RocksLayout
         key.CopyTo(destination[PrefixLength..]);
     }
 
-    public static byte[] IndexKey(ReadOnlySpan<byte> key) => [(byte)RocksTable.Index, .. key];
+    public static byte[] RecordKey(ReadOnlySpan<byte> key) => [(byte)RocksTable.Record, .. key];
 
     /// <summary>Builds a key for the Expiry table. The keys sort by time, including times before 1970.</summary>
     public static byte[] ExpiryKey(long time, int shard = 0, int leaf = 0, ReadOnlySpan<byte> key = default)

@@ -134,6 +134,9 @@ internal sealed class RocksRecordStore : IOpenStore
     /// </summary>
     public long FreeBytes => _directory.Space.FreeBytes;
 
+    // The changes that may still be missing from the database because their sync is in progress.
+    private RocksChanges Syncing => _syncTask.IsCompleted ? RocksChanges.None : _syncing;
+
     /// <summary>Gets the number of times that the disk was scanned for tombstones.</summary>
     internal int TombstoneScans => _tombstones.Scans;
 
@@ -145,7 +148,19 @@ internal sealed class RocksRecordStore : IOpenStore
 
     /// <inheritdoc/>
     /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
-    public StoredRecord Get(int shard, Key key) => Get(shard, key, fillCache: true);
+    public StoredRecord Get(int shard, Key key)
+    {
+        if (EnsureUsable(_cache).TryGet(key, out var stored))
+            return stored;
+        if (_pending.Records.TryGetValue(key, out var entry) || _syncing.Records.TryGetValue(key, out entry))
+            return entry.Stored;
+        stored = _directory.Read(RocksLayout.RecordKey(key.Span), _members, _shards, RecordCodec.Read);
+        if (stored.Record is null)
+            stored = StoredRecord.None;
+        RecordsRead++;
+        _cache.Set(key, stored);
+        return stored;
+    }
 
     /// <inheritdoc/>
     /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
@@ -197,37 +212,15 @@ internal sealed class RocksRecordStore : IOpenStore
     public IReadOnlyList<Key> GetKeys(int shard, int leaf) => GetKeys(shard, leaf, null, int.MaxValue);
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount)
-    {
-        if (EnsureUsable(_keyCountByLeaf)[GetLeafIndex(shard, leaf)] == 0)
-            return [];
-        var changed = _syncing
-            .Records.Concat(_pending.Records)
-            .Where(c => c.Value.Shard == shard && c.Key.Leaf == leaf)
-            .GroupBy(c => c.Key, c => c.Value.Stored.Record.Exists)
-            .ToDictionary(c => c.Key, c => c.Last());
-        var from = RocksLayout.KeyOf(RocksTable.Record, shard, leaf, after is { } afterKey ? afterKey.Span : default);
-        var onDisk = _directory
-            .ScanKeys(RocksLayout.KeyOf(RocksTable.Record, shard, leaf), from)
-            .Select(rowKey => new Key(rowKey[RocksLayout.PrefixLength..]))
-            .Where(key => key != after && !changed.ContainsKey(key))
-            .Take(maxCount);
-        var unsynced = changed
-            .Where(c => c.Value && (after is null || Key.ByBytes.Compare(c.Key, after.Value) > 0))
-            .Select(c => c.Key);
-        return [.. onDisk.Concat(unsynced).Order(Key.ByBytes).Take(maxCount)];
-    }
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount) =>
+        EnsureUsable(_keyCountByLeaf)[GetLeafIndex(shard, leaf)] == 0
+            ? []
+            : _directory.Keys.GetKeys(shard, leaf, after, maxCount, Syncing, _pending);
 
     /// <inheritdoc/>
     /// <remarks>The records are not added to the cache, so that a long scan does not evict frequently used records.</remarks>
-    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount)
-    {
-        foreach (var key in EnsureUsable(_directory).Index.GetKeys(interval, isReverse, maxCount, _syncing, _pending))
-        {
-            var stored = Get(key.Shard(_shards), key, fillCache: false);
-            yield return stored.Record.Exists ? (key, stored) : throw _directory.Index.CreateMismatch(key, hasRecord: false);
-        }
-    }
+    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount) =>
+        EnsureUsable(_directory).Keys.GetRange(interval, isReverse, Syncing, _pending).Take(maxCount);
 
     /// <inheritdoc/>
     public ulong GetLeafHash(int shard, int leaf) => EnsureUsable(_trees)[shard][leaf];
@@ -362,22 +355,6 @@ internal sealed class RocksRecordStore : IOpenStore
     private static RecordVersion ReadVersion(ref ByteReader reader) => reader.ReadVersion();
 
     private static int GetLeafIndex(int shard, int leaf) => shard * MerkleTree.LeafCount + leaf;
-
-    private StoredRecord Get(int shard, Key key, bool fillCache)
-    {
-        if (EnsureUsable(_cache).TryGet(key, out var stored))
-            return stored;
-        if (_pending.Records.TryGetValue(key, out var entry) || _syncing.Records.TryGetValue(key, out entry))
-            return entry.Stored;
-        var rowKey = RocksLayout.KeyOf(RocksTable.Record, shard, key.Leaf, key.Span);
-        stored = _directory.Read(rowKey, _members, _shards, RecordCodec.Read);
-        if (stored.Record is null)
-            stored = StoredRecord.None;
-        RecordsRead++;
-        if (fillCache)
-            _cache.Set(key, stored);
-        return stored;
-    }
 
     private IEnumerable<(byte[] RowKey, int Shard, Key Key, RecordVersion Version)> ScanTombstones(byte[] from)
     {

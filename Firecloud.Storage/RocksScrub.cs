@@ -88,7 +88,7 @@ internal sealed class RocksScrub : IDisposable
             }
             _directory.VerifyChecksum(key, value);
             bytes += key.Length + value.Length;
-            cost += key.Length + value.Length + (_directory.Index.Verify(key) ? LookupCostBytes : 0);
+            cost += key.Length + value.Length + (_directory.Keys.Verify(key) ? LookupCostBytes : 0);
         }
         Interlocked.Add(ref _bytesRead, bytes);
         _nextKey = resumeKey ?? [];

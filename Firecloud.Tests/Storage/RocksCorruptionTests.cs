@@ -19,7 +19,7 @@ public sealed class RocksCorruptionTests : IDisposable
     {
         await FillAsync(2);
         var (corruptKey, intactKey) = (StoreFixture.KeyOf(0), StoreFixture.KeyOf(1));
-        var rowKey = GetRowKey(RocksTable.Record, corruptKey);
+        var rowKey = GetRowKey(corruptKey);
         byte[] value = [];
         _fixture.ModifyDatabase(db => value = db.Get(rowKey));
         for (var bit = 0; bit < value.Length * 8; bit += 7)
@@ -44,8 +44,8 @@ public sealed class RocksCorruptionTests : IDisposable
         await FillAsync(2);
         _fixture.ModifyDatabase(db =>
             db.Put(
-                GetRowKey(RocksTable.Record, StoreFixture.KeyOf(0)),
-                db.Get(GetRowKey(RocksTable.Record, StoreFixture.KeyOf(1)))
+                GetRowKey(StoreFixture.KeyOf(0)),
+                db.Get(GetRowKey(StoreFixture.KeyOf(1)))
             )
         );
         using var store = _fixture.Open();
@@ -153,8 +153,7 @@ public sealed class RocksCorruptionTests : IDisposable
         }
     }
 
-    private static byte[] GetRowKey(RocksTable table, Key key) =>
-        RocksLayout.KeyOf(table, StoreFixture.ShardOf(key), key.Leaf, key.Span);
+    private static byte[] GetRowKey(Key key) => RocksLayout.RecordKey(key.Span);
 
     private async Task<RocksRecordStore> FillAsync(int keys, bool close = true)
     {

@@ -45,7 +45,7 @@ public sealed class RocksScrubTests : IDisposable
         });
         await AssertScrubDetectsCorruptionAsync(
             _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30 }),
-            $"{(RocksTable)table} of shard"
+            table == 'R' ? "Record, key" : "Tombstone of shard"
         );
     }
 
@@ -53,7 +53,8 @@ public sealed class RocksScrubTests : IDisposable
     public async Task Scrub_detects_a_missing_or_orphaned_index_row(string key, string expected)
     {
         await FillAsync(keyCount: 10);
-        var row = RocksLayout.IndexKey(Make.Bytes(key));
+        var indexed = new Key(key);
+        var row = RocksLayout.KeyOf(RocksTable.Index, StoreFixture.ShardOf(indexed), indexed.Leaf, indexed.Span);
         _fixture.ModifyDatabase(db =>
         {
             if (db.HasKey(row))

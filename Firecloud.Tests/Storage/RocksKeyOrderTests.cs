@@ -1,4 +1,4 @@
-// Tests that the key index of the RocksDB store follows the records through pending, syncing and synced batches.
+// Tests that both key orders of the RocksDB store follow the records through pending, syncing and synced batches.
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
@@ -6,7 +6,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Storage;
 
-public sealed class RocksKeyIndexTests : IDisposable
+public sealed class RocksKeyOrderTests : IDisposable
 {
     private const int Batches = 3;
     private readonly StoreFixture _fixture = new();
@@ -45,17 +45,16 @@ public sealed class RocksKeyIndexTests : IDisposable
     }
 
     [Fact]
-    public void GetRange_throws_StoreCorruptedException_when_an_index_row_has_no_record()
+    public void GetRange_throws_StoreCorruptedException_when_a_record_is_corrupt()
     {
         _fixture.Open().Dispose();
-        var row = RocksLayout.IndexKey("orphan"u8);
-        _fixture.ModifyDatabase(db => db.Put(row, RocksLayout.AddChecksum(row, RocksLayout.EmptyPayload())));
+        _fixture.ModifyDatabase(db => db.Put(RocksLayout.RecordKey("damaged"u8), new byte[20]));
         var error = Assert.Throws<StoreCorruptedException>(() => _fixture.Open().GetRange(KeyInterval.All, false, 9).ToList());
-        Assert.Contains("has an index row but no record", error.Message, StringComparison.Ordinal);
+        Assert.Contains("key \"damaged\"", error.Message, StringComparison.Ordinal);
     }
 
     [Fact]
-    public async Task GetRange_reads_only_the_records_that_it_returns()
+    public async Task GetRange_reads_sequentially_and_only_within_the_interval()
     {
         using (var store = _fixture.Open())
         {
@@ -63,9 +62,13 @@ public sealed class RocksKeyIndexTests : IDisposable
                 StoreFixture.Put(store, StoreFixture.KeyOf(i), StoreFixture.Value(1, "v"));
             await store.SyncAsync();
         }
+        // Reading either of these neighbors of the interval would throw.
+        _fixture.ModifyDatabase(db => db.Put(RocksLayout.RecordKey("key-54z"u8), new byte[20]));
+        _fixture.ModifyDatabase(db => db.Put(RocksLayout.RecordKey("key-56"u8), new byte[20]));
         var reopened = _fixture.Open();
         Assert.Equal(11, reopened.GetRange(KeyInterval.ForPrefix(Make.Bytes("key-55")), false, 99).Count());
-        Assert.Equal(11, reopened.RecordsRead);
+        Assert.Equal(11, reopened.GetRange(KeyInterval.ForPrefix(Make.Bytes("key-55")), true, 99).Count());
+        Assert.Equal(0, reopened.RecordsRead);
     }
 
     private static void Toggle(IOpenStore store, Key key, ulong version, bool discards)

@@ -1,0 +1,123 @@
+// The Record table is sorted by key, so a range read is sequential. The Index table lists the same keys by shard and Merkle tree
+// leaf, for recovery and anti-entropy. An index row is written in the batch that creates its record and deleted in the batch that
+// removes the record, so an overwrite does not touch the index.
+using System.Text;
+using Firecloud.Protocol.Model;
+using RocksDbSharp;
+
+namespace Firecloud.Storage;
+
+/// <summary>Reads the keys of a RocksDB store in byte order or by leaf, and verifies that both orders list the same keys.</summary>
+/// <param name="directory">The directory that decodes the rows.</param>
+/// <param name="db">The database.</param>
+/// <param name="options">The options of the store.</param>
+internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksStoreOptions options)
+{
+    private readonly ReadOptions _boundedReadOptions = new();
+    private readonly ReadOptions _uncachedReadOptions = new ReadOptions().SetFillCache(false);
+
+    /// <summary>Enumerates the records of an interval. Only one enumeration may be in progress at a time.</summary>
+    /// <param name="interval">The keys to return.</param>
+    /// <param name="isReverse">True to enumerate in descending order.</param>
+    /// <param name="syncing">The changes of the latest sync, which may be missing from the database.</param>
+    /// <param name="pending">The changes since the latest sync started.</param>
+    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(
+        KeyInterval interval,
+        bool isReverse,
+        RocksChanges syncing,
+        RocksChanges pending
+    )
+    {
+        var sign = isReverse ? -1 : 1;
+        var changes = new PriorityQueue<StoredRecord, Key>(Comparer<Key>.Create((a, b) => sign * Key.ByBytes.Compare(a, b)));
+        changes.EnqueueRange(RocksChanges.Combine(syncing, pending, key => interval.Contains(key.Span)).Select(c => (c.Stored, c.Key)));
+        using var onDisk = ReadRecords(interval, isReverse).GetEnumerator();
+        for (var hasRow = onDisk.MoveNext(); hasRow || changes.Count > 0; )
+        {
+            var order =
+                !changes.TryPeek(out var changed, out var key) ? -1
+                : hasRow ? changes.Comparer.Compare(onDisk.Current.Key, key)
+                : 1;
+            if (order >= 0)
+                changes.Dequeue();
+            if (order < 0 || changed.Record.Exists)
+                yield return order < 0 ? onDisk.Current : (key, changed);
+            if (order <= 0)
+                hasRow = onDisk.MoveNext();
+        }
+    }
+
+    /// <summary>Returns one page of the keys of a Merkle tree leaf, in byte order.</summary>
+    public List<Key> GetKeys(int shard, int leaf, Key? after, int maxCount, RocksChanges syncing, RocksChanges pending)
+    {
+        var changed = RocksChanges
+            .Combine(syncing, pending, key => key.Leaf == leaf && key.Shard(options.Shards) == shard)
+            .ToDictionary(c => c.Key, c => c.Stored.Record.Exists);
+        var from = RocksLayout.KeyOf(RocksTable.Index, shard, leaf, after is { } afterKey ? afterKey.Span : default);
+        var onDisk = directory
+            .ScanKeys(RocksLayout.KeyOf(RocksTable.Index, shard, leaf), from)
+            .Select(rowKey => new Key(rowKey[RocksLayout.PrefixLength..]))
+            .Where(key => key != after && !changed.ContainsKey(key))
+            .Take(maxCount);
+        var unsynced = changed
+            .Where(c => c.Value && (after is null || Key.ByBytes.Compare(c.Key, after.Value) > 0))
+            .Select(c => c.Key);
+        return [.. onDisk.Concat(unsynced).Order(Key.ByBytes).Take(maxCount)];
+    }
+
+    /// <summary>Checks that a record has an index row, or that an index row has a record. Any thread may call this.</summary>
+    /// <param name="rowKey">The key of a row of any table.</param>
+    /// <returns>True if the row belongs to one of these two tables, in which case the check has read another row.</returns>
+    /// <exception cref="StoreCorruptedException">Only one of the two rows exists.</exception>
+    public bool Verify(byte[] rowKey)
+    {
+        var table = (RocksTable)rowKey[0];
+        if (table is not (RocksTable.Record or RocksTable.Index))
+            return false;
+        var key = new Key(rowKey[(table == RocksTable.Record ? 1 : RocksLayout.PrefixLength)..]);
+        var indexRow = RocksLayout.KeyOf(RocksTable.Index, key.Shard(options.Shards), key.Leaf, key.Span);
+        var recordRow = RocksLayout.RecordKey(key.Span);
+        try
+        {
+            if (db.HasKey(table == RocksTable.Record ? indexRow : recordRow, readOptions: _uncachedReadOptions))
+                return true;
+            // The key may have been purged since the caller read its row, so compare both rows at one point in time.
+            using var snapshot = db.CreateSnapshot();
+            var atSnapshot = new ReadOptions().SetSnapshot(snapshot);
+            var hasRecord = db.HasKey(recordRow, readOptions: atSnapshot);
+            var isConsistent = hasRecord == db.HasKey(indexRow, readOptions: atSnapshot);
+            GC.KeepAlive(atSnapshot); // The finalizer frees the native options.
+            return isConsistent ? true : throw CreateMismatch(key, hasRecord);
+        }
+        catch (RocksDbException e)
+        {
+            throw RocksErrors.FromReadError($"The key index in {options.DataDirectory}", e);
+        }
+    }
+
+    /// <summary>Creates the exception for a key that has only one of a record and an index row.</summary>
+    private StoreCorruptedException CreateMismatch(Key key, bool hasRecord) =>
+        new(
+            $"The key index in {options.DataDirectory} is corrupt. The key \"{Encoding.UTF8.GetString(key.Span)}\" ({Convert.ToHexString(key.Span)}) "
+                + (hasRecord ? "has a record but no index row." : "has an index row but no record.")
+        );
+
+    private IEnumerable<(Key Key, StoredRecord Stored)> ReadRecords(KeyInterval interval, bool isReverse)
+    {
+        if (interval.IsEmpty)
+            yield break;
+        // The bounds keep RocksDB from stepping over the deletion markers of purged keys outside the interval.
+        _boundedReadOptions
+            .SetIterateLowerBound(RocksLayout.RecordKey(interval.Start))
+            .SetIterateUpperBound(interval.End is null ? [(byte)RocksTable.Record + 1] : RocksLayout.RecordKey(interval.End));
+        using var iterator = db.NewIterator(readOptions: _boundedReadOptions);
+        _ = isReverse ? iterator.SeekToLast() : iterator.SeekToFirst();
+        for (; iterator.Valid(); _ = isReverse ? iterator.Prev() : iterator.Next())
+        {
+            var rowKey = iterator.GetKeySpan();
+            var stored = directory.Parse(rowKey, iterator.GetValueSpan(), Votes.MaxMembers, options.Shards, RecordCodec.Read);
+            yield return (new Key(rowKey[1..].ToArray()), stored);
+        }
+        RocksErrors.ThrowIfTruncated(iterator, () => $"A record of the range {interval} in {options.DataDirectory}");
+    }
+}
