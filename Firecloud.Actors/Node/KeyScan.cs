@@ -67,7 +67,8 @@ internal sealed class KeyScan(FirecloudNode node)
             return new KeyPage([], 0);
         var scan = new Scan(
             node.Configuration,
-            from: new ScanPosition((int)(cursor / MerkleTree.LeafCount), (int)(cursor % MerkleTree.LeafCount), null)
+            from: new ScanPosition((int)(cursor / MerkleTree.LeafCount), (int)(cursor % MerkleTree.LeafCount), null),
+            order: ScanOrder.Leaf
         );
         await AddVotingMembersAsync(scan, cancellationToken).ConfigureAwait(false);
         var (found, undecided, examinedCount, lastLeafIndex) = (new List<Key>(), new List<Key>(), 0, cursor - 1);
@@ -163,7 +164,8 @@ internal sealed class KeyScan(FirecloudNode node)
     {
         try
         {
-            var request = new ScanRequest(node.Configuration.Epoch, Interlocked.Increment(ref _nonce), after, WithValues: false);
+            var nonce = Interlocked.Increment(ref _nonce);
+            var request = new ScanRequest(node.Configuration.Epoch, nonce, after, WithValues: false, ScanOrder.Leaf);
             return await node.ScanPageAsync(member, request, RequestTimeout).WaitAsync(cancellationToken).ConfigureAwait(false);
         }
         catch (AskTimeoutException)

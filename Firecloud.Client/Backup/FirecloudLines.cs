@@ -16,7 +16,7 @@ public static class FirecloudLines
     private static readonly JsonWriterOptions WriterOptions = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
     /// <summary>
-    /// Exports all keys in no particular order, one line per key: {"key":…,"value":…,"version":…}. Each line contains the value
+    /// Exports all keys in byte order, one line per key: {"key":…,"value":…,"version":…}. Each line contains the value
     /// that a read would have returned at some point during the call. Keys and values that are not valid UTF-8 are written as
     /// "keyBase64" and "valueBase64". A value that expires also has "expiresAtMs", in milliseconds since the Unix epoch. A key
     /// with a sliding expiration or a lease also has "leaseMs", which is the duration in milliseconds. A hash has

@@ -1,7 +1,7 @@
 // Reads all keys by requesting successive pages from every member. If the pages do not establish the current value of a key,
 // that key is read with an ordinary get.
 //
-// Memory use is bounded by two pages per member plus the values of MaxConcurrentGets keys.
+// Memory use is bounded by two pages per member plus the values of one batch of keys.
 //
 // A member that does not respond is excluded as long as the remaining members form a quorum. If they do not, the excluded members
 // are retried.
@@ -25,7 +25,6 @@ namespace Firecloud.Client.Backup;
 internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bool withValues)
 {
     private const int BatchSize = 256;
-    private const int MaxConcurrentGets = 64;
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
@@ -36,7 +35,6 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     private readonly string?[] _memberErrors = new string?[Votes.MaxMembers];
     private Configuration _configuration = cluster.Configuration;
     private Scan _scan = new(cluster.Configuration);
-    private readonly List<Task<BackupRecord?>> _gets = [];
     private ulong _nonce;
     private int _valueSource = -1;
     private Ballot _highestReadBallot;
@@ -62,7 +60,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     /// </summary>
     public Ballot HighestBallot => _scan.Promised >= _highestReadBallot ? _scan.Promised : _highestReadBallot;
 
-    /// <summary>Enumerates all existing keys in no particular order. Call this method only once.</summary>
+    /// <summary>Enumerates all existing keys in key order. Call this method only once.</summary>
     /// <exception cref="FirecloudException">No quorum of members responded in time.</exception>
     public async IAsyncEnumerable<BackupRecord> ReadAsync([EnumeratorCancellation] CancellationToken cancellationToken)
     {
@@ -75,23 +73,21 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             {
                 cancellationToken.ThrowIfCancellationRequested();
                 var keys = _scan.TakeKeys(BatchSize);
-                foreach (var record in ResolveKeys(keys, stop.Token))
-                    yield return record;
-                while (_gets.Count >= MaxConcurrentGets || (_gets.Count > 0 && _gets[0].IsCompleted))
-                {
-                    if (await WaitForNextGetAsync().ConfigureAwait(false) is { } record)
-                        yield return record;
-                }
+                var reads = ResolveKeys(keys, stop.Token);
+                // Request the next pages first, so that they arrive while the gets of this batch are in flight.
                 RequestPages(stop.Token);
+                foreach (var read in reads)
+                {
+                    if (await read.ConfigureAwait(false) is not { } record)
+                        continue;
+                    if (record.Version.Ballot > _highestReadBallot)
+                        _highestReadBallot = record.Version.Ballot;
+                    yield return record;
+                }
                 if (await CollectPagesAsync(keys.Count < BatchSize, cancellationToken).ConfigureAwait(false))
                     sinceLastPage.Restart();
                 if (!_scan.HasQuorum)
                     await WaitForQuorumAsync(sinceLastPage, cancellationToken).ConfigureAwait(false);
-            }
-            while (_gets.Count > 0)
-            {
-                if (await WaitForNextGetAsync().ConfigureAwait(false) is { } record)
-                    yield return record;
             }
         }
         finally
@@ -109,11 +105,11 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         }
     }
 
-    // Returns the records whose current value is known from the scan responses, and starts a separate get for every remaining
-    // key. A value can be missing because only one member sends values; the other members send only versions.
-    private List<BackupRecord> ResolveKeys(IReadOnlyList<ScannedKey> keys, CancellationToken stop)
+    // Returns one task per key, in key order. The task is a separate get unless the scan responses show the current value. A
+    // value can be missing because only one member sends values; the other members send only versions.
+    private List<Task<BackupRecord?>> ResolveKeys(IReadOnlyList<ScannedKey> keys, CancellationToken stop)
     {
-        var records = new List<BackupRecord>(keys.Count);
+        var reads = new List<Task<BackupRecord?>>(keys.Count);
         var missingValueCount = 0;
         var nowMs = client.Time.UnixMs();
         foreach (var key in keys)
@@ -126,17 +122,17 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             var isFinal = key.IsDecided && (key.LeaseMs == 0 || key.ExpiresAt > nowMs);
             if (isFinal && (key.Value is not null || !withValues))
             {
-                records.Add(BackupRecord.From(key));
+                reads.Add(Task.FromResult<BackupRecord?>(BackupRecord.From(key)));
                 continue;
             }
             missingValueCount += isFinal ? 1 : 0;
             SeparateGetCount++;
-            _gets.Add(GetAsync(key, stop));
+            reads.Add(GetAsync(key, stop));
         }
         // Values are fetched from only one member. If that member lacks the latest value of many keys, switch to another member.
         if (missingValueCount > BatchSize / 2)
             _valueSource = -1 - _valueSource;
-        return records;
+        return reads;
     }
 
     private void RequestPages(CancellationToken stop)
@@ -221,8 +217,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             var latest = (await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false)).Configuration;
             if (latest.Epoch <= _configuration.Epoch)
                 return;
-            (_highestReadBallot, _configuration) = (HighestBallot, latest);
-            _scan = new Scan(latest, from: _scan.Position);
+            (_configuration, _scan) = (latest, _scan.ContinueIn(latest));
             // Discard the pending requests, because their responses belong to the previous epoch.
             Array.Clear(_pageRequests);
         }
@@ -267,16 +262,6 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
                 ? null
                 : $"{node} belongs to another cluster. Its cluster ID is {cluster:x}, but the scan started on cluster {ClusterId:x}.";
         }
-    }
-
-    private async Task<BackupRecord?> WaitForNextGetAsync()
-    {
-        var completed = await Task.WhenAny(_gets).ConfigureAwait(false);
-        _gets.Remove(completed);
-        var record = await completed.ConfigureAwait(false);
-        if (record is not null && record.Version.Ballot > _highestReadBallot)
-            _highestReadBallot = record.Version.Ballot;
-        return record;
     }
 
     private async Task<BackupRecord?> GetAsync(ScannedKey key, CancellationToken stop)

@@ -19,23 +19,38 @@ namespace Firecloud.Protocol.Cluster;
 /// <param name="configuration">The cluster configuration.</param>
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 /// <param name="from">The position after which the scan starts. The default scans all keys.</param>
-internal sealed class Scan(Configuration configuration, Rules? rules = null, ScanPosition from = default)
+/// <param name="order">The order of the scan, which the caller must also specify in its page requests.</param>
+internal sealed class Scan(
+    Configuration configuration,
+    Rules? rules = null,
+    ScanPosition from = default,
+    ScanOrder order = ScanOrder.Key
+)
 {
     // The maximum number of pages buffered per member. With two, one page can be merged while the next is fetched.
     private const int MaxBufferedPages = 2;
+
+    // The members together may store more keys than any one of them reports, so the estimate alone must not signal completion.
+    private const double MaxEstimatedProgress = 0.99;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly MemberCursor?[] _cursors = new MemberCursor?[configuration.Members.Count];
     private MemberSet _counted;
     private bool _currentPagesChanged = true;
+    private long _mergedCount;
+    private long _highestRecordCount = 1;
+    private double _estimatedProgress;
 
     /// <summary>Gets the position up to which all keys have been merged.</summary>
     public ScanPosition Position { get; private set; } = from;
 
     public bool IsDone => Position.Shard >= configuration.Shards;
 
-    /// <summary>Gets the completed fraction of the scan, from 0 to 1.</summary>
-    public double Progress => (Position.Shard + (double)Position.Leaf / MerkleTree.LeafCount) / configuration.Shards;
+    /// <summary>
+    /// Gets the completed fraction of the scan, from 0 to 1. It is estimated from the number of merged keys and the size of the
+    /// largest store, and it never decreases.
+    /// </summary>
+    public double Progress => IsDone ? 1 : _estimatedProgress;
 
     /// <summary>
     /// Gets the highest promised ballot that any member has reported. It is an upper bound on the ballots of all writes that
@@ -50,6 +65,16 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     /// Gets a value indicating whether the participating members form a quorum. The scan cannot advance without one.
     /// </summary>
     public bool HasQuorum => _rules.Quorums.IsQuorum(configuration.Votes, Members);
+
+    /// <summary>Returns a scan without members that continues at the current position in a later configuration.</summary>
+    public Scan ContinueIn(Configuration later) =>
+        new(later, _rules, Position, order)
+        {
+            Promised = Promised,
+            _mergedCount = _mergedCount,
+            _highestRecordCount = _highestRecordCount,
+            _estimatedProgress = _estimatedProgress,
+        };
 
     /// <summary>Adds a member to the scan, starting at the current position.</summary>
     public void AddMember(int member)
@@ -83,6 +108,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         if (_cursors[page.From] is not { } cursor || cursor.NextPosition != page.After)
             return true; // Ignore a late or duplicate page, but do not report it as invalid.
         Promised = Promised >= page.Promised ? Promised : page.Promised;
+        _highestRecordCount = Math.Max(_highestRecordCount, page.RecordCount);
         cursor.Pages.Enqueue(page);
         cursor.NextPosition = page.UpTo;
         _currentPagesChanged |= cursor.Pages.Count == 1;
@@ -99,7 +125,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         var found = new List<ScannedKey>();
         while (found.Count < maxCount && !IsDone && HasQuorum && HasCurrentPages() && CurrentPagesFormQuorum())
         {
-            var (head, end) = (default(ScanPosition?), new ScanPosition(configuration.Shards, 0, null));
+            var (head, end) = (default(ScanPosition?), ScanPosition.End(configuration.Shards));
             foreach (var cursor in _cursors)
             {
                 if (cursor is null)
@@ -113,6 +139,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
             if (head <= end && MergeKey(head.Value.Key!.Value) is { } key)
                 found.Add(key);
         }
+        _estimatedProgress = Math.Clamp((double)_mergedCount / _highestRecordCount, _estimatedProgress, MaxEstimatedProgress);
         return found;
     }
 
@@ -138,7 +165,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
             }
             if (cursor.Pages.Count == 0)
                 return false;
-            cursor.SkipTo(Position, configuration.Shards);
+            cursor.SkipTo(Position, order, configuration.Shards);
         }
         return true;
     }
@@ -167,6 +194,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
 
     private ScannedKey? MergeKey(Key key)
     {
+        _mergedCount++;
         var merge = new KeyMerge(_rules);
         foreach (var member in _rules.Quorums.GetUsableResponders(_counted, Members))
         {
@@ -181,12 +209,14 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         var last = page.After;
         foreach (var entry in page.Entries)
         {
-            var position = ScanPosition.ForKey(entry.Key, configuration.Shards);
+            var position = ScanPosition.ForKey(entry.Key, order, configuration.Shards);
             if (position <= last)
                 return false;
             last = position;
         }
-        return last <= page.UpTo && page.After < page.UpTo && page.UpTo.Shard <= configuration.Shards;
+        var end = ScanPosition.End(configuration.Shards);
+        var isValidEnd = order == ScanOrder.Leaf ? page.UpTo <= end : page.UpTo == end || page.UpTo is { Shard: 0, Leaf: 0 };
+        return last <= page.UpTo && page.After < page.UpTo && isValidEnd;
     }
 
     private sealed class MemberCursor
@@ -202,13 +232,13 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         public ScanPosition? Head { get; private set; }
 
         // Skips the keys up to the given position. A member that has rejoined the scan may send keys that were already merged.
-        public void SkipTo(ScanPosition position, int shards)
+        public void SkipTo(ScanPosition position, ScanOrder order, int shards)
         {
             if (Head > position)
                 return;
             for (Head = null; Index < CurrentPage.Entries.Count; Index++)
             {
-                Head = ScanPosition.ForKey(CurrentPage.Entries[Index].Key, shards);
+                Head = ScanPosition.ForKey(CurrentPage.Entries[Index].Key, order, shards);
                 if (Head > position)
                     return;
                 Head = null;

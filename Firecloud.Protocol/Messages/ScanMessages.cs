@@ -6,16 +6,37 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Messages;
 
-/// <summary>A position in the scan order, which sorts keys by shard, then by Merkle tree leaf, then by their bytes.</summary>
+/// <summary>The order in which a scan reads the keys.</summary>
+internal enum ScanOrder
+{
+    /// <summary>Sorts keys by their bytes. A store reads its records sequentially in this order.</summary>
+    Key,
+
+    /// <summary>
+    /// Sorts keys by shard, then by Merkle tree leaf, then by their bytes. This order costs a random read per key, but a leaf
+    /// index is a compact cursor.
+    /// </summary>
+    Leaf,
+}
+
+/// <summary>
+/// A position in a scan. In <see cref="ScanOrder.Key"/> order, the shard and the leaf are 0 at every position except the end.
+/// </summary>
 /// <param name="Shard">The shard index. A value equal to the shard count denotes the end of the scan.</param>
 /// <param name="Leaf">The index of the leaf in the shard's Merkle tree.</param>
 /// <param name="Key">The key, or null for the position before the first key of the leaf.</param>
 internal readonly record struct ScanPosition(int Shard, int Leaf, Key? Key) : IComparable<ScanPosition>
 {
-    /// <summary>Returns the position of a key in the scan order.</summary>
+    /// <summary>Returns the position of a key in a scan.</summary>
     /// <param name="key">The key to locate.</param>
+    /// <param name="order">The order of the scan.</param>
     /// <param name="shards">The number of shards in the cluster.</param>
-    public static ScanPosition ForKey(Key key, int shards) => new(key.Shard(shards), key.Leaf, key);
+    public static ScanPosition ForKey(Key key, ScanOrder order, int shards) =>
+        order == ScanOrder.Key ? new(0, 0, key) : new(key.Shard(shards), key.Leaf, key);
+
+    /// <summary>Returns the position that follows all keys in either order.</summary>
+    /// <param name="shards">The number of shards in the cluster.</param>
+    public static ScanPosition End(int shards) => new(shards, 0, null);
 
     /// <summary>Returns the position before the first key of the next leaf.</summary>
     public ScanPosition NextLeaf() => Leaf + 1 < MerkleTree.LeafCount ? new(Shard, Leaf + 1, null) : new(Shard + 1, 0, null);
@@ -54,7 +75,8 @@ internal readonly record struct ScanPosition(int Shard, int Leaf, Key? Key) : IC
 /// <param name="Nonce">The ID of the request, which the response echoes.</param>
 /// <param name="After">The position after which the page starts.</param>
 /// <param name="WithValues">True to include the values, or false to return only versions.</param>
-internal sealed record ScanRequest(uint Epoch, ulong Nonce, ScanPosition After, bool WithValues);
+/// <param name="Order">The order of the scan, which determines the meaning of its positions.</param>
+internal sealed record ScanRequest(uint Epoch, ulong Nonce, ScanPosition After, bool WithValues, ScanOrder Order = ScanOrder.Key);
 
 /// <summary>
 /// A page of a scan. The page is a point-in-time snapshot of all records that one member stores between two positions.
@@ -70,7 +92,7 @@ internal sealed record ScanRequest(uint Epoch, ulong Nonce, ScanPosition After, 
 /// The inclusive end position of the page. The page contains every key that the member stores up to this position, starting after
 /// the requested position.
 /// </param>
-/// <param name="Promised">The highest ballot that the member has promised in any shard that the page covers.</param>
+/// <param name="Promised">The highest ballot that the member has promised in any shard.</param>
 /// <param name="Entries">The stored records in scan order, including tombstones.</param>
 internal sealed record ScanResponse(
     int From,
@@ -81,7 +103,11 @@ internal sealed record ScanResponse(
     ScanPosition UpTo,
     Ballot Promised,
     IReadOnlyList<ScanEntry> Entries
-);
+)
+{
+    /// <summary>Gets the number of records that the member stores, including tombstones, for progress estimates.</summary>
+    public long RecordCount { get; init; }
+}
 
 /// <summary>The record of one key in a scan page.</summary>
 /// <param name="Key">The key of the record.</param>

@@ -28,6 +28,9 @@ internal interface IRecordStore
     /// <summary>Gets a value indicating whether anything was written since the last sync started.</summary>
     bool IsDirty { get; }
 
+    /// <summary>Gets the number of stored keys, including tombstones.</summary>
+    long Count { get; }
+
     /// <summary>Returns the record of a key, or <see cref="StoredRecord.None"/> if the key has no record.</summary>
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to look up.</param>

@@ -24,7 +24,7 @@ internal static class ScanServer
     /// <param name="store">The replica's record store.</param>
     /// <param name="configuration">The cluster configuration.</param>
     /// <param name="self">The replica's member index.</param>
-    /// <param name="request">The scan request, which specifies the start position and whether to include values.</param>
+    /// <param name="request">The request, which specifies the order, the start position and whether to include values.</param>
     /// <param name="maxBytes">The approximate maximum number of bytes to read for the page.</param>
     public static ScanResponse ReadPage(
         IRecordStore store,
@@ -34,29 +34,59 @@ internal static class ScanServer
         int maxBytes
     )
     {
-        var entries = new List<ScanEntry>();
-        var promised = Ballot.None;
-        var upTo = request.After;
-        for (var (leaves, bytes) = (0, 0); upTo.Shard < configuration.Shards && leaves < MaxLeaves; leaves++)
+        var (entries, bytes, shards) = (new List<ScanEntry>(), 0, configuration.Shards);
+        var upTo = request.Order == ScanOrder.Key ? ReadInKeyOrder() : ReadInLeafOrder();
+        return new ScanResponse(
+            self,
+            configuration.Epoch,
+            request.Nonce,
+            store.CrashVector,
+            request.After,
+            upTo,
+            GetHighestPromise(store, shards),
+            entries
+        )
         {
-            if (leaves == 0 || upTo.Leaf == 0)
-                promised = Max(promised, store.GetPromised(upTo.Shard));
-            foreach (var key in KeysAfter(store, upTo))
-            {
-                if (entries.Count >= MaxEntries || bytes >= maxBytes)
-                    return CreateResponse();
-                var stored = store.Get(upTo.Shard, key);
-                entries.Add(CreateEntry(key, stored, request.WithValues));
-                // Count the value even if the response omits it, so that the page's byte limit also bounds the data read.
-                bytes += Batching.SizeOf(key, stored.Record);
-                upTo = upTo with { Key = key };
-            }
-            upTo = upTo.NextLeaf();
-        }
-        return CreateResponse();
+            RecordCount = store.Count,
+        };
 
-        ScanResponse CreateResponse() =>
-            new(self, configuration.Epoch, request.Nonce, store.CrashVector, request.After, upTo, promised, entries);
+        ScanPosition ReadInKeyOrder()
+        {
+            var interval = request.After.Key is { } last ? KeyInterval.All.After(last.Span, isReverse: false)! : KeyInterval.All;
+            foreach (var (key, stored) in store.GetRange(interval, isReverse: false, MaxEntries))
+            {
+                Add(key, stored);
+                if (IsFull())
+                    return ScanPosition.ForKey(key, ScanOrder.Key, shards);
+            }
+            return ScanPosition.End(shards);
+        }
+
+        ScanPosition ReadInLeafOrder()
+        {
+            var position = request.After;
+            for (var leaves = 0; position.Shard < shards && leaves < MaxLeaves; leaves++)
+            {
+                foreach (var key in KeysAfter(store, position))
+                {
+                    if (IsFull())
+                        return position;
+                    Add(key, store.Get(position.Shard, key));
+                    position = position with { Key = key };
+                }
+                position = position.NextLeaf();
+            }
+            return position;
+        }
+
+        void Add(Key key, in StoredRecord stored)
+        {
+            entries.Add(CreateEntry(key, stored, request.WithValues));
+            // Count the value even if the response omits it, so that the page's byte limit also bounds the data read.
+            bytes += Batching.SizeOf(key, stored.Record);
+        }
+
+        bool IsFull() => entries.Count >= MaxEntries || bytes >= maxBytes;
     }
 
     /// <summary>Reads the first records of an interval in key order.</summary>
@@ -122,5 +152,16 @@ internal static class ScanServer
         };
     }
 
-    private static Ballot Max(Ballot left, Ballot right) => left >= right ? left : right;
+    // A page in key order covers a part of every shard, including the shards in which it finds no record.
+    private static Ballot GetHighestPromise(IRecordStore store, int shards)
+    {
+        var highest = Ballot.None;
+        for (var shard = 0; shard < shards; shard++)
+        {
+            var promised = store.GetPromised(shard);
+            if (promised > highest)
+                highest = promised;
+        }
+        return highest;
+    }
 }

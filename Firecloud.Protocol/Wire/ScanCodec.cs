@@ -6,6 +6,11 @@ namespace Firecloud.Protocol.Wire;
 /// <summary>Encodes and decodes the messages for scanning records.</summary>
 internal static class ScanCodec
 {
+    // The flags of a request.
+    private const byte WithValues = 1;
+    private const byte InLeafOrder = 2;
+
+    // The flags of an entry.
     private const byte HasValue = 1;
     private const byte IsTombstone = 2;
     private const byte IsUnaccepted = 4;
@@ -17,11 +22,16 @@ internal static class ScanCodec
         writer.WriteVarint(request.Epoch);
         writer.WriteFixed64(request.Nonce);
         Write(writer, request.After);
-        writer.WriteByte(request.WithValues ? (byte)1 : (byte)0);
+        writer.WriteByte((byte)((request.WithValues ? WithValues : 0) | (request.Order == ScanOrder.Leaf ? InLeafOrder : 0)));
     }
 
-    public static ScanRequest ReadRequest(ref ByteReader reader) =>
-        new(reader.ReadEpoch(), reader.ReadFixed64(), ReadPosition(ref reader), reader.ReadFlags(1) != 0);
+    public static ScanRequest ReadRequest(ref ByteReader reader)
+    {
+        var (epoch, nonce, after) = (reader.ReadEpoch(), reader.ReadFixed64(), ReadPosition(ref reader));
+        var flags = reader.ReadFlags(WithValues | InLeafOrder);
+        var order = (flags & InLeafOrder) != 0 ? ScanOrder.Leaf : ScanOrder.Key;
+        return new ScanRequest(epoch, nonce, after, (flags & WithValues) != 0, order);
+    }
 
     public static void Write(ByteWriter writer, ScanResponse response)
     {
@@ -33,6 +43,7 @@ internal static class ScanCodec
         Write(writer, response.UpTo);
         writer.WriteBallot(response.Promised);
         Write(writer, response.Entries);
+        writer.WriteVarint((ulong)response.RecordCount);
     }
 
     public static ScanResponse ReadResponse(ref ByteReader reader)
@@ -44,7 +55,10 @@ internal static class ScanCodec
             ReplicaCodec.ReadCrashVector(ref reader)
         );
         var (after, upTo, promised) = (ReadPosition(ref reader), ReadPosition(ref reader), reader.ReadBallot());
-        return new ScanResponse(from, epoch, nonce, crashVector, after, upTo, promised, ReadEntries(ref reader));
+        return new ScanResponse(from, epoch, nonce, crashVector, after, upTo, promised, ReadEntries(ref reader))
+        {
+            RecordCount = (long)Math.Min(reader.ReadVarint(), long.MaxValue),
+        };
     }
 
     public static void Write(ByteWriter writer, IReadOnlyList<ScanEntry> entries)

@@ -122,7 +122,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
             if (found.Count == 100)
                 await cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.MoveMaster, cluster.GetEndpoint(1), ""));
         }
-        Assert.Equal(Enumerable.Range(0, 600).Select(i => $"k{i}").Order(), found.Order());
+        Assert.Equal(Enumerable.Range(0, 600).Select(i => $"k{i}").Order(StringComparer.Ordinal), found);
     }
 
     [Fact]
@@ -144,7 +144,14 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         await cluster.CrashAsync(1);
         await cluster.UntilAsync(0, s => s.Members[3].Reachable && !s.Members[1].Reachable);
 
-        var saved = ReadRecords((await FirecloudBackup.BackupAsync(client, _directory)).File);
+        var file = (await FirecloudBackup.BackupAsync(client, _directory)).File;
+        // The keys that member 3 has missed need a separate get, which must not change their position in the file.
+        using (var reader = new BackupReader(file))
+        {
+            var keys = reader.ReadRecords().Select(r => Encoding.UTF8.GetString(r.Key)).ToArray();
+            Assert.Equal(keys.Order(StringComparer.Ordinal), keys);
+        }
+        var saved = ReadRecords(file);
         Assert.Equal(
             Enumerable.Range(100, 200).Select(i => i < 200 ? $"k{i}=new" : $"k{i}=v{i}"),
             saved.Select(s => $"{s.Key}={Encoding.UTF8.GetString(s.Value.Value)}").Order(StringComparer.Ordinal)

@@ -52,7 +52,8 @@ public sealed class HashFloodingTests
     {
         var (store, listed) = CreateCountingStore(10_000);
         var configuration = Make.Configuration();
-        var request = new ScanRequest(configuration.Epoch, 1, new ScanPosition(0, CollidingKey(0).Leaf, null), false);
+        var leaf = new ScanPosition(0, CollidingKey(0).Leaf, null);
+        var request = new ScanRequest(configuration.Epoch, 1, leaf, WithValues: false, ScanOrder.Leaf);
         var page = ScanServer.ReadPage(store, configuration, 0, request, 48 << 10);
         Assert.InRange(page.Entries.Count, 100, 300);
         Assert.InRange(listed(), page.Entries.Count, page.Entries.Count + 40);

@@ -30,6 +30,38 @@ public class ScanTests
         );
     }
 
+    [Fact]
+    public void Scan_keeps_its_key_order_progress_and_promise_when_it_continues_in_another_configuration()
+    {
+        var bench = new ScanHarness(shards: Shards);
+        string[] keys = [.. Enumerable.Range(0, 100).Select(i => $"k{i}").Order(StringComparer.Ordinal)];
+        foreach (var key in keys)
+            bench.StoreAccepted(key, Make.Version(1, 1), "v", 0, 1, 2, 3);
+        var found = bench.RunRounds(size: 1, rounds: 25);
+        Assert.Equal(0.25, bench.Scan.Progress);
+        bench.Start(bench.Scan.ContinueIn(bench.Replicas.Configuration));
+        Assert.Equal((0.25, Make.Version(1, 1).Ballot), (bench.Scan.Progress, bench.Scan.Promised));
+        found.AddRange(bench.RunRounds(size: 1, rounds: 25));
+        Assert.Equal(0.5, bench.Scan.Progress);
+        found.AddRange(bench.Run());
+        Assert.Equal(1, bench.Scan.Progress);
+        Assert.Equal(keys, found.Select(k => k.Key.ToString()));
+    }
+
+    [Fact]
+    public void Scan_progress_neither_decreases_nor_reaches_one_early_when_the_record_count_is_inaccurate()
+    {
+        var bench = new ScanHarness();
+        for (var i = 0; i < 40; i++)
+            bench.StoreAccepted($"k{i}", Make.Version(1, 1), "v", i % 4);
+        bench.RunRounds(size: 1, rounds: 8);
+        Assert.Equal(0.99, bench.Scan.Progress);
+        for (var i = 0; i < 100; i++)
+            bench.StoreAccepted($"z{i}", Make.Version(1, 1), "v", 0, 1, 2, 3);
+        bench.RunRounds(size: 1, rounds: 4);
+        Assert.Equal(0.99, bench.Scan.Progress);
+    }
+
     [Theory]
     [InlineData(true, 0, 1)]
     [InlineData(true, 1, 2, 3)]
@@ -130,23 +162,25 @@ public class ScanTests
         Assert.False(bench.Scan.AddPage(page with { Epoch = 2 }));
         Assert.False(bench.Scan.AddPage(page with { UpTo = page.After }));
         Assert.False(bench.Scan.AddPage(page with { UpTo = new ScanPosition(2, 0, null) }));
+        Assert.False(bench.Scan.AddPage(page with { UpTo = page.UpTo.NextLeaf() }));
         Assert.False(bench.Scan.AddPage(page with { Entries = [.. page.Entries.Reverse()] }));
         Assert.False(bench.Scan.AddPage(page with { After = page.UpTo, UpTo = page.UpTo.NextLeaf() }));
     }
 
-    [Fact]
-    public void ScanServer_limits_the_page_size_and_needs_few_pages_to_scan_an_empty_store()
+    [Theory]
+    [InlineData(false, 1)]
+    [InlineData(true, 4)] // The 256 shards have 64 Merkle tree leaves each, and a page covers 4,096 leaves.
+    public void ScanServer_limits_the_page_size_and_needs_few_pages_to_scan_an_empty_store(bool byLeaf, int pagesPerMember)
     {
-        var bench = new ScanHarness();
+        var bench = new ScanHarness(byLeaf: byLeaf);
         for (var i = 0; i < 3000; i++)
             bench.StoreAccepted($"k{i}", Make.Version(1, 1), "v", 0);
         Assert.Equal(256, bench.Read(0, default, int.MaxValue).Entries.Count);
         Assert.InRange(bench.Read(0, default, 500).Entries.Count, 1, 20);
         Assert.Single(bench.Read(0, default, 1).Entries);
-        var empty = new ScanHarness(shards: 256);
+        var empty = new ScanHarness(shards: 256, byLeaf: byLeaf);
         Assert.Empty(empty.Run());
-        // The 256 shards have 64 Merkle tree leaves each. A page covers 4,096 leaves, so each of the 4 members sends 4 pages.
-        Assert.Equal(4 * 4, empty.PageCount);
+        Assert.Equal(pagesPerMember * 4, empty.PageCount);
     }
 
     [Fact]
@@ -165,7 +199,7 @@ public class ScanTests
             seed =>
             {
                 var random = new Random(seed);
-                var bench = new ScanHarness(shards: 1 + random.Next(4));
+                var bench = new ScanHarness(shards: 1 + random.Next(4), byLeaf: random.Next(2) == 0);
                 for (var i = random.Next(60); i > 0; i--)
                 {
                     int[] members = [.. Enumerable.Range(0, 4).Where(_ => random.Next(3) > 0)];
@@ -281,22 +315,29 @@ public class ScanTests
 
     private sealed class ScanHarness
     {
-        public ScanHarness(int shards = 1, Rules? rules = null)
+        private readonly ScanOrder _order;
+
+        public ScanHarness(int shards = 1, Rules? rules = null, bool byLeaf = false)
         {
-            Shards = shards;
+            (Shards, _order) = (shards, byLeaf ? ScanOrder.Leaf : ScanOrder.Key);
             Replicas = new Replicas(shards);
-            Scan = new Scan(Replicas.Configuration, rules);
-            for (var i = 0; i < 4; i++)
-                Scan.AddMember(i);
+            Start(new Scan(Replicas.Configuration, rules, order: _order));
         }
 
         public int Shards { get; }
 
         public Replicas Replicas { get; }
 
-        public Scan Scan { get; }
+        public Scan Scan { get; private set; } = null!;
 
         public int PageCount { get; private set; }
+
+        public void Start(Scan scan)
+        {
+            Scan = scan;
+            for (var i = 0; i < 4; i++)
+                Scan.AddMember(i);
+        }
 
         public void StoreAccepted(string key, RecordVersion version, string? value, params int[] members) =>
             StoreRecord(key, Make.BlindWriteRecord(version, value), false, members);
@@ -311,7 +352,7 @@ public class ScanTests
                 Replicas.Stores[member],
                 Replicas.Configuration,
                 member,
-                new ScanRequest(1, 0, after, true),
+                new ScanRequest(1, 0, after, true, _order),
                 size
             );
         }

@@ -447,8 +447,13 @@ internal static class GoldenMessages
         ("unknown admin reply", new AdminReply(false, "ok") { IsUnknown = true }, "011A000000000000000002026F6B"),
         (
             "scan request",
-            new ScanRequest(1, Boot, new ScanPosition(200, 63, Key), true),
-            "011B0000000000000000010102030405060708C8013F03676F01"
+            new ScanRequest(1, Boot, new ScanPosition(0, 0, Key), true),
+            "011B0000000000000000010102030405060708000003676F01"
+        ),
+        (
+            "scan request in leaf order",
+            new ScanRequest(1, Boot, new ScanPosition(200, 63, Key), false, ScanOrder.Leaf),
+            "011B0000000000000000010102030405060708C8013F03676F02"
         ),
         (
             "scan response",
@@ -465,10 +470,13 @@ internal static class GoldenMessages
                     new(Key, Version, default, true, true, 0, null),
                     new(Key, Version, Version, false, false, 9, null),
                 ]
-            ),
+            )
+            {
+                RecordCount = 300,
+            },
             "011C00000000000000000101010203040506070800010000000000800200000"
                 + "1AC020201020304050607080302676F0101AC020201020304050607080501AA02676F0E01AC02020102030405060708"
-                + "050002676F1001AC020201020304050607080512"
+                + "050002676F1001AC020201020304050607080512AC02"
         ),
         (
             "configuration update",

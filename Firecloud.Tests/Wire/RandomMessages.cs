@@ -90,7 +90,7 @@ internal sealed class RandomMessages(Random random)
                 IsRetryable = NextBool(),
                 Committed = NextBool() ? ConfigurationRecord() : null,
             },
-            MessageKind.ScanRequest => new ScanRequest(Epoch(), NextUInt64(), Position(), NextBool()),
+            MessageKind.ScanRequest => new ScanRequest(Epoch(), NextUInt64(), Position(), NextBool(), (ScanOrder)random.Next(2)),
             MessageKind.ScanResponse => new ScanResponse(
                 Member(),
                 Epoch(),
@@ -100,7 +100,10 @@ internal sealed class RandomMessages(Random random)
                 Position(),
                 Ballot(),
                 RandomArray(ScanEntry)
-            ),
+            )
+            {
+                RecordCount = random.NextInt64(),
+            },
             MessageKind.RangeRequest => new RangeRequest(Interval(), random.Next(), random.Next())
             {
                 IsReverse = NextBool(),
