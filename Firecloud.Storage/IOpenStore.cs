@@ -20,9 +20,6 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// </summary>
     ulong SyncedBatch => 0;
 
-    /// <summary>Gets the number of stored keys, including tombstones.</summary>
-    long Count { get; }
-
     /// <summary>Makes all previous writes durable.</summary>
     /// <returns>
     /// A task that completes when the writes are durable. The task is already complete if there is nothing to sync.

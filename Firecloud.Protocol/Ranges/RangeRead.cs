@@ -14,14 +14,16 @@ namespace Firecloud.Protocol.Ranges;
 /// <param name="arrivedMs">The time at which the request arrived, on a monotonic clock in milliseconds.</param>
 internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTarget replyTo, object client, long arrivedMs)
 {
-    // A response is sent when either limit is reached, so that its cost is bounded even if the range holds only tombstones.
+    // A response is sent when any limit is reached, so that its cost is bounded even if the range holds only tombstones.
     private const int MaxRounds = 16;
-    private const int MaxResponseBytes = 256 << 10;
+    private const int MaxRecords = 4096;
+    private const int MaxResponseBytes = 160 << 10;
     private const int EntryOverheadBytes = 24;
 
     private readonly List<RangeEntry> _entries = [];
     private KeyInterval? _remaining = scope.GetFirstPart(request.Interval, request.IsReverse) is null ? null : request.Interval;
     private int _rounds;
+    private int _requestedRecords;
     private long _bytes;
 
     // The result of the latest round. An element is null if its key does not exist or if its get is still in flight.
@@ -46,7 +48,7 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     public bool HasProgress => _rounds > 0;
 
     public bool IsFinished =>
-        _remaining is null || _entries.Count >= request.Limit || _rounds >= MaxRounds || _bytes >= MaxResponseBytes;
+        _remaining is null || _entries.Count >= request.Limit || _rounds >= MaxRounds || _requestedRecords >= MaxRecords || _bytes >= MaxResponseBytes;
 
     public RangeResponse CreateResponse() => new(_entries, _remaining);
 
@@ -54,7 +56,7 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     {
         // A small limit needs only a small page. The pages grow if tombstones have prevented earlier rounds from filling it.
         var wanted = (long)(request.Limit - _entries.Count) << (3 * Math.Min(_rounds, 4));
-        var maxRecords = (int)Math.Min(wanted, ScanServer.MaxEntries);
+        var maxRecords = (int)Math.Min(wanted, ScanServer.MaxRangeEntries);
         var content = request.WithValues ? RangePageContent.Values : RangePageContent.Keys;
         return new(self, nonce, scope.GetFirstPart(_remaining, request.IsReverse)!, request.IsReverse, maxRecords, content);
     }
@@ -68,6 +70,7 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     public List<(int Index, Key Key)> OnMerged(RangeRound round, (List<ScannedKey>, Key?) merged, Rules rules, long wallMs)
     {
         var (keys, last) = merged;
+        _requestedRecords += round.Request.MaxRecords;
         var needed = request.Limit - _entries.Count;
         if (keys.Count > needed)
             last = keys[needed - 1].Key;
@@ -101,6 +104,7 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     public void CompleteRound()
     {
         var (merged, remaining) = (_merged, _remainingAfterMerged);
+        _entries.EnsureCapacity(_entries.Count + merged.Length);
         foreach (var slot in merged)
         {
             if (slot is not { } entry)

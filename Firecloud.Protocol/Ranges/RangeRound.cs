@@ -51,13 +51,14 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     public (List<ScannedKey> Keys, Key? Last) Merge()
     {
         var members = rules.Quorums.GetUsableResponders(Counted, _tally.Responded);
-        Key? last = null;
+        var (last, capacity) = (default(Key?), 0);
         foreach (var member in members)
         {
+            capacity = Math.Max(capacity, _pages[member]!.Entries.Count);
             if (_pages[member] is { HasMore: true, Entries: [.., var end] } && EndsEarlier(end.Key, last))
                 last = end.Key;
         }
-        var (keys, next) = (new List<ScannedKey>(), new int[_pages.Length]);
+        var (keys, next) = (new List<ScannedKey>(capacity), new int[_pages.Length]);
         while (GetFirstKey(members, next) is { } key && !(last is { } bound && Precedes(bound, key)))
         {
             var merge = new KeyMerge(rules);

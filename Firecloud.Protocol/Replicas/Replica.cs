@@ -227,9 +227,10 @@ internal sealed class Replica
     {
         if (!CanVote)
             return;
-        var page = ScanServer.ReadPage(_store, _configuration, _self, request, _limits.FrameSize);
+        var page = ScanServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize);
         var mustWait =
             _rules.Durability.WaitsForRecordSync
+            && (_store.IsDirty || _isSyncing)
             && page.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(_configuration.Shards), entry.Key));
         (mustWait ? _afterSync : _immediate).Add(ReplicaReceiver.RangeReader, request.From, page);
     }

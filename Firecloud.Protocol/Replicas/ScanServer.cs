@@ -7,9 +7,13 @@ namespace Firecloud.Protocol.Replicas;
 internal static class ScanServer
 {
     /// <summary>
-    /// The maximum number of records in a page. The replica cannot serve other requests while it reads the page.
+    /// The maximum number of records in a page of a range. The replica cannot serve other requests while it reads the page, which
+    /// takes about a millisecond.
     /// </summary>
-    public const int MaxEntries = 256;
+    public const int MaxRangeEntries = 1024;
+
+    // A page of a full scan is smaller, because each record costs a random read in leaf order.
+    private const int MaxEntries = 256;
 
     // The maximum size of the values that are read for a range page that does not include them.
     private const int MaxOmittedValueBytes = 1 << 20;
@@ -103,7 +107,7 @@ internal static class ScanServer
         int maxBytes
     )
     {
-        var (entries, maxRecords) = (new List<ScanEntry>(), Math.Clamp(request.MaxRecords, 1, MaxEntries));
+        var (entries, maxRecords) = (new List<ScanEntry>(), Math.Clamp(request.MaxRecords, 1, MaxRangeEntries));
         var (keyBytes, valueBytes, hasMore) = (0, 0, false);
         // One additional record shows whether the page is the last one, which saves the reader a round trip.
         foreach (var (key, stored) in store.GetRange(request.Interval, request.IsReverse, maxRecords + 1))
