@@ -146,7 +146,8 @@ internal static class FirecloudWatches
             new NodeFailover(client, AttemptTimeout),
             new StallMonitor(client, watchRequest, options.OnStall)
         );
-        var reader = new WatchReader(watchRequest with { Token = WatchTokens.Parse(options.ResumeAfter) });
+        var filter = options.Scope?.GetWatchFilter(watchRequest.Prefix) ?? [];
+        var reader = new WatchReader(watchRequest with { Token = WatchTokens.Parse(options.ResumeAfter), Filter = filter });
         for (var isFirst = options.ResumeAfter is null; ; isFirst = false)
         {
             var response = await monitor

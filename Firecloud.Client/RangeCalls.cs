@@ -15,10 +15,15 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
     private const int PreferenceMs = 5000;
     private const long Never = long.MaxValue;
 
+    // The time without a report after which a missing quorum is forgotten. A waiting call reports it far more often.
+    private const int NoQuorumExpiryMs = 1000;
+
     private readonly List<ReplyChannel> _idleChannels = [];
+    private readonly Lock _noQuorumLock = new();
     private volatile Preference? _preference;
     private volatile bool _isClosed;
     private long _noQuorumSinceMs = Never;
+    private long _noQuorumExpiresMs;
 
     public static long NowMs => TimeProvider.System.MonotonicMs();
 
@@ -62,9 +67,17 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
     public void Prefer(string node) => _preference = new Preference(node, NowMs + PreferenceMs);
 
     /// <summary>Records that no node has a quorum, and returns true if that has been so for the whole grace period.</summary>
-    public bool OnNoQuorum(long nowMs) =>
-        nowMs - Math.Min(nowMs, Interlocked.CompareExchange(ref _noQuorumSinceMs, nowMs, Never))
-        >= options.QuorumGrace.TotalMilliseconds;
+    public bool OnNoQuorum(long nowMs)
+    {
+        lock (_noQuorumLock)
+        {
+            if (nowMs >= _noQuorumExpiresMs)
+                Volatile.Write(ref _noQuorumSinceMs, Never);
+            _noQuorumExpiresMs = nowMs + NoQuorumExpiryMs;
+            var sinceMs = Math.Min(nowMs, Interlocked.CompareExchange(ref _noQuorumSinceMs, nowMs, Never));
+            return nowMs - sinceMs >= options.QuorumGrace.TotalMilliseconds;
+        }
+    }
 
     /// <summary>Returns an idle channel to a node from <see cref="GetUsableNodes"/>, or a new channel if none is idle.</summary>
     public ReplyChannel RentChannel(string node)

@@ -55,6 +55,15 @@ internal readonly record struct Change(Key Key, RecordVersion Version);
 /// <param name="Token">The latest resume token that the caller received from any node, or null for a new watch.</param>
 internal sealed record WatchRequest(byte[] Prefix, ulong Channel, long After, WatchToken? Token)
 {
+    /// <summary>The maximum number of prefixes in a <see cref="Filter"/>.</summary>
+    public const int MaxFilterPrefixes = 64;
+
+    /// <summary>
+    /// Gets the prefixes of which a key must have at least one, in addition to <see cref="Prefix"/>. The node neither reads nor
+    /// reports other keys for this watch. An empty list excludes no keys.
+    /// </summary>
+    public byte[][] Filter { get; init; } = [];
+
     /// <summary>
     /// Gets a value indicating whether only the key that equals the prefix is watched. If true, longer keys are not reported.
     /// </summary>

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Ranges;
@@ -11,11 +12,13 @@ internal sealed class RangeScope
     /// <summary>The scope of a client that may read every key.</summary>
     public static readonly RangeScope Unrestricted = new([]);
 
+    private readonly IReadOnlyList<byte[]> _prefixes;
     private readonly KeyInterval[] _intervals; // The intervals are disjoint and sorted in ascending order.
 
     /// <param name="prefixes">The prefixes that the client may read. An empty list allows all keys.</param>
     public RangeScope(IReadOnlyList<byte[]> prefixes)
     {
+        _prefixes = prefixes;
         var allowed = new List<KeyInterval>();
         foreach (var prefix in prefixes.DefaultIfEmpty([]).Order(HashValue.ByName))
         {
@@ -34,6 +37,15 @@ internal sealed class RangeScope
 
     /// <summary>Returns true if the client may read a key.</summary>
     public bool Contains(Key key) => Array.Exists(_intervals, interval => interval.Contains(key.Span));
+
+    /// <summary>Returns the <see cref="WatchRequest.Filter"/> that restricts a watch of a prefix to this scope.</summary>
+    /// <returns>The filter, which is empty if the whole prefix is allowed or if it would have too many prefixes.</returns>
+    public byte[][] GetWatchFilter(byte[] prefix)
+    {
+        byte[][] filter = [.. _prefixes.Where(allowed => allowed.AsSpan().StartsWith(prefix))];
+        var isAllowed = _prefixes.Any(allowed => prefix.AsSpan().StartsWith(allowed));
+        return isAllowed || filter.Length > WatchRequest.MaxFilterPrefixes ? [] : filter;
+    }
 
     /// <summary>Returns the allowed parts of an interval in ascending order.</summary>
     public IEnumerable<KeyInterval> GetParts(KeyInterval interval) => _intervals.Select(interval.Intersect).OfType<KeyInterval>();

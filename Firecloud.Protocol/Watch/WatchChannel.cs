@@ -31,6 +31,9 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     /// </summary>
     public bool IsExactKey { get; init; }
 
+    /// <summary>Gets the prefixes to which the channel is restricted. See <see cref="WatchRequest.Filter"/>.</summary>
+    public byte[][] Filter { get; init; } = [];
+
     /// <summary>Gets the client that first requested the channel. The channel counts against the quota of that client.</summary>
     public Requester OpenedBy { get; init; }
 
@@ -65,7 +68,14 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     public long NextResponseMs { get; set; }
 
     /// <summary>Returns true if changes of the key are published on this channel.</summary>
-    public bool Covers(Key key) => key.Span.StartsWith(prefix) && (!IsExactKey || key.Length == prefix.Length) && CanPublish(key);
+    public bool Covers(Key key) =>
+        key.Span.StartsWith(prefix) && (!IsExactKey || key.Length == prefix.Length) && CanPublish(key) && PassesFilter(key);
+
+    /// <summary>Returns true if a request selects the same keys as this channel.</summary>
+    public bool Matches(WatchRequest request) =>
+        IsExactKey == request.IsExactKey
+        && prefix.AsSpan().SequenceEqual(request.Prefix)
+        && Filter.SequenceEqual(request.Filter, BytesComparer.Instance);
 
     /// <summary>Returns true if a watcher can continue from the given channel ID and position.</summary>
     public bool CanContinueFrom(ulong channelId, long position) =>
@@ -143,6 +153,16 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
             bytes += state.SizeInBytes;
         }
         return new WatchResponse(Id, position, position == Next ? token : null, IsNewChannel: false, null, states);
+    }
+
+    private bool PassesFilter(Key key)
+    {
+        foreach (var allowed in Filter)
+        {
+            if (key.Span.StartsWith(allowed))
+                return true;
+        }
+        return Filter.Length == 0;
     }
 
     // Reserved keys are hidden from watchers. The exception is a watch of exactly one lock, which the lock's holder uses.

@@ -26,6 +26,7 @@ internal sealed class WatchChannels(WatchLimits limits)
     private readonly List<WatchChannel> _all = [];
     private readonly Dictionary<byte[], WatchChannel> _byPrefix = new(BytesComparer.Instance);
     private readonly Dictionary<byte[], WatchChannel> _byKey = new(BytesComparer.Instance);
+    private readonly List<WatchChannel> _filtered = []; // The channels with a filter, which are in neither table.
     private readonly FairQuota _channelQuota = new(limits.MaxChannels);
     private readonly FairQuota _requestQuota = new(limits.MaxPendingRequests);
     private int[] _prefixLengths = []; // The distinct lengths of the watched prefixes.
@@ -37,7 +38,8 @@ internal sealed class WatchChannels(WatchLimits limits)
 
     private long BytesPerChannel => limits.MaxBufferedBytes / _all.Count;
 
-    public WatchChannel? Find(WatchRequest request) => GetTable(request.IsExactKey).GetValueOrDefault(request.Prefix);
+    public WatchChannel? Find(WatchRequest request) =>
+        request.Filter.Length == 0 ? GetTable(request.IsExactKey).GetValueOrDefault(request.Prefix) : FindFiltered(request);
 
     /// <summary>
     /// Checks a watch request against the limits. Returns true if the request is admitted, in which case it holds quota until
@@ -45,9 +47,12 @@ internal sealed class WatchChannels(WatchLimits limits)
     /// </summary>
     public bool TryAdmit(WatchRequest request, Watcher watcher, long nowMs)
     {
+        var longest = request.Prefix;
+        foreach (var prefix in request.Filter)
+            longest = LockNames.TrimPrefix(prefix).Length > LockNames.TrimPrefix(longest).Length ? prefix : longest;
         var reason =
-            LockNames.TrimPrefix(request.Prefix).Length > limits.MaxPrefixBytes
-                ? $"The prefix has {request.Prefix.Length} bytes, but the maximum key length is {limits.MaxPrefixBytes} bytes."
+            LockNames.TrimPrefix(longest).Length > limits.MaxPrefixBytes
+                ? $"The prefix has {longest.Length} bytes, but the maximum key length is {limits.MaxPrefixBytes} bytes."
                 : _requestQuota.GetRejectionReason(watcher.From, "watches");
         if (Find(request) is null)
             reason ??= EnsureChannelQuota(watcher.From, nowMs);
@@ -77,7 +82,10 @@ internal sealed class WatchChannels(WatchLimits limits)
 
     public void Add(WatchChannel channel)
     {
-        GetTable(channel.IsExactKey).Add(channel.Prefix, channel);
+        if (channel.Filter.Length > 0)
+            _filtered.Add(channel);
+        else
+            GetTable(channel.IsExactKey).Add(channel.Prefix, channel);
         _all.Add(channel);
         _channelQuota.Acquire(channel.OpenedBy);
         foreach (var existing in _all)
@@ -97,6 +105,11 @@ internal sealed class WatchChannels(WatchLimits limits)
             if (length <= key.Length && byPrefix.TryGetValue(key.Span[..length], out var channel) && channel.Covers(key))
                 return true;
         }
+        foreach (var channel in _filtered)
+        {
+            if (channel.Covers(key))
+                return true;
+        }
         return _byKey.GetValueOrDefault(key.Bytes)?.Covers(key) == true;
     }
 
@@ -108,6 +121,11 @@ internal sealed class WatchChannels(WatchLimits limits)
         foreach (var length in _prefixLengths)
         {
             if (length <= key.Length && byPrefix.TryGetValue(key.Span[..length], out var channel) && channel.Covers(key))
+                channel.Publish(state, BytesPerChannel);
+        }
+        foreach (var channel in _filtered)
+        {
+            if (channel.Covers(key))
                 channel.Publish(state, BytesPerChannel);
         }
         _byKey.GetValueOrDefault(key.Bytes)?.Publish(state, BytesPerChannel);
@@ -128,12 +146,15 @@ internal sealed class WatchChannels(WatchLimits limits)
         foreach (var channel in _all.FindAll(predicate))
         {
             RejectAll(channel, "This node could not respond to the watch request in time. Use another node.");
-            GetTable(channel.IsExactKey).Remove(channel.Prefix);
+            if (!_filtered.Remove(channel))
+                GetTable(channel.IsExactKey).Remove(channel.Prefix);
             _channelQuota.Release(channel.OpenedBy);
         }
         if (_all.RemoveAll(predicate) > 0)
             UpdatePrefixLengths();
     }
+
+    private WatchChannel? FindFiltered(WatchRequest request) => _filtered.Find(channel => channel.Matches(request));
 
     private Dictionary<byte[], WatchChannel> GetTable(bool isExactKey) => isExactKey ? _byKey : _byPrefix;
 

@@ -154,7 +154,12 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             (_startedMs, _firstToken) = (nowMs, request.Token);
         if (channel is null)
         {
-            channel = new WatchChannel(request.Prefix, NewChannelId()) { IsExactKey = request.IsExactKey, OpenedBy = from };
+            channel = new WatchChannel(request.Prefix, NewChannelId())
+            {
+                IsExactKey = request.IsExactKey,
+                Filter = request.Filter,
+                OpenedBy = from,
+            };
             _channels.Add(channel);
             ReplayRecentEntries(channel);
         }

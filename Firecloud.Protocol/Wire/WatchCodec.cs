@@ -9,6 +9,7 @@ internal static class WatchCodec
     private const byte RespondImmediately = 1;
     private const byte IsCaughtUp = 1;
     private const byte IsExactKey = 2; // A flag of the watch request.
+    private const byte HasFilter = 4; // A flag of the watch request.
     private const byte HasToken = 1;
     private const byte IsNewChannel = 2;
     private const byte HasMissed = 4;
@@ -72,9 +73,14 @@ internal static class WatchCodec
         writer.WriteBytes(request.Prefix);
         writer.WriteFixed64(request.Channel);
         writer.WriteVarint((ulong)request.After);
-        writer.WriteByte((byte)((request.Token is null ? 0 : HasToken) | (request.IsExactKey ? IsExactKey : 0)));
+        var flags = (request.Token is null ? 0 : HasToken) | (request.IsExactKey ? IsExactKey : 0);
+        writer.WriteByte((byte)(flags | (request.Filter.Length == 0 ? 0 : HasFilter)));
         if (request.Token is not null)
             Write(writer, request.Token);
+        if (request.Filter.Length > 0)
+            writer.WriteInt32(request.Filter.Length);
+        foreach (var prefix in request.Filter)
+            writer.WriteBytes(prefix);
     }
 
     public static WatchRequest ReadWatchRequest(ref ByteReader reader)
@@ -83,10 +89,11 @@ internal static class WatchCodec
             reader.ReadBytes(),
             reader.ReadFixed64(),
             ReadNonNegativeInt64(ref reader),
-            reader.ReadFlags(HasToken | IsExactKey)
+            reader.ReadFlags(HasToken | IsExactKey | HasFilter)
         );
         var token = (flags & HasToken) != 0 ? ReadToken(ref reader) : null;
-        return new WatchRequest(prefix, channel, after, token) { IsExactKey = (flags & IsExactKey) != 0 };
+        var filter = (flags & HasFilter) != 0 ? ReadFilter(ref reader) : [];
+        return new WatchRequest(prefix, channel, after, token) { IsExactKey = (flags & IsExactKey) != 0, Filter = filter };
     }
 
     public static void Write(ByteWriter writer, WatchResponse response)
@@ -198,6 +205,19 @@ internal static class WatchCodec
         {
             ValueKind = ValueKindBits.FromFlags(flags),
         };
+    }
+
+    private static byte[][] ReadFilter(ref ByteReader reader)
+    {
+        var count = reader.ReadCount(1);
+        if (count is 0 or > WatchRequest.MaxFilterPrefixes)
+            throw new MalformedBytesException(
+                $"The filter of a watch has {count} prefixes, but it must have 1 to {WatchRequest.MaxFilterPrefixes}."
+            );
+        var filter = new byte[count][];
+        for (var i = 0; i < count; i++)
+            filter[i] = reader.ReadBytes();
+        return filter;
     }
 
     // Reads a log position or a duration as a non-negative 63-bit number.

@@ -35,12 +35,14 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     public static readonly Operation DeleteIfExists = Operation.FromUpdate(new Update { Change = UpdateChange.Delete });
 
     private const int MaxConcurrentDeletes = 256;
+    private const int MinResponses = 2;
 
     public Principal User => user;
 
     public CancellationToken CancellationToken => cancellationToken;
 
     /// <summary>Reads a range as a sequence of at least one page. A page can be empty although keys remain.</summary>
+    /// <remarks>The limit also bounds the number of pages, so the sequence can end before the limit is reached.</remarks>
     /// <param name="interval">The keys to read.</param>
     /// <param name="limit">The maximum number of keys in all pages together, at least 1.</param>
     /// <param name="isReverse">True to read in descending order.</param>
@@ -53,7 +55,8 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         bool withValues = false
     )
     {
-        for (var remaining = interval; remaining is not null && limit > 0; )
+        var responses = GetMaxResponses(limit);
+        for (var remaining = interval; remaining is not null && limit > 0 && responses > 0; responses--)
         {
             var page = await ReadPageAsync(remaining, limit, isReverse, withValues);
             yield return page;
@@ -66,8 +69,12 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     public async Task<List<RangeEntry>> ReadKeysAsync(KeyInterval interval, int limit, bool isReverse = false)
     {
         var entries = new List<RangeEntry>();
-        await foreach (var page in ReadPagesAsync(interval, limit, isReverse))
+        for (var remaining = interval; remaining is not null && entries.Count < limit; )
+        {
+            var page = await ReadPageAsync(remaining, limit - entries.Count, isReverse, withValues: false);
             entries.AddRange(page.Entries);
+            remaining = page.Remaining;
+        }
         return entries;
     }
 
@@ -83,13 +90,13 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
 
     /// <summary>Deletes the keys of a range in order, until the range ends, the limit is reached or a step fails.</summary>
     /// <param name="interval">The keys to delete.</param>
-    /// <param name="limit">The maximum number of keys to delete.</param>
+    /// <param name="limit">The maximum number of keys to delete, which also bounds the number of pages that are read.</param>
     public async Task<RangeDeletion> DeleteAsync(KeyInterval interval, long limit)
     {
         var (deleted, remaining) = (0L, (KeyInterval?)interval);
         try
         {
-            while (remaining is not null && deleted < limit)
+            for (var responses = GetMaxResponses(limit); remaining is not null && deleted < limit && responses > 0; responses--)
             {
                 var page = await ReadPageAsync(remaining, Math.Min(limit - deleted, MaxConcurrentDeletes), false, false);
                 var results = await DeleteKeysAsync(page.Entries);
@@ -105,6 +112,10 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
             return new(deleted, remaining, e.Result);
         }
     }
+
+    // Returns how many responses an operation may request from the node. The work for one response is bounded, so the work of
+    // the operation is proportional to its limit even if the range holds only tombstones.
+    private static long GetMaxResponses(long limit) => MinResponses + limit / MaxConcurrentDeletes;
 
     private async Task<RangeResponse> ReadPageAsync(KeyInterval interval, long limit, bool isReverse, bool withValues)
     {

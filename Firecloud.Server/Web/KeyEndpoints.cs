@@ -29,13 +29,13 @@ internal sealed class KeyEndpoints
     public static void Map(WebApplication app, FirecloudNode node, FirecloudClient client)
     {
         var keys = new KeyEndpoints(client);
-        RangeEndpoints.Map(app, node, keys._requestSlots);
-        app.MapGet(PathPrefix + "{**key}", (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: false, keys.GetAsync)));
+        var ranges = new RangeEndpoints(node, keys._requestSlots);
+        app.MapGet(PathPrefix + "{**key}", Dispatch(ranges.ReadAsync, isWrite: false, keys.GetAsync));
         app.MapPut(PathPrefix + "{**key}", (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.PutAsync)));
-        app.MapDelete(
-            PathPrefix + "{**key}",
-            (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.DeleteAsync))
-        );
+        app.MapDelete(PathPrefix + "{**key}", Dispatch(ranges.DeleteAsync, isWrite: true, keys.DeleteAsync));
+
+        RequestDelegate Dispatch(RequestDelegate onRange, bool isWrite, Func<HttpContext, byte[], Task> onKey) =>
+            c => RangeEndpoints.IsRangeRequest(c) ? onRange(c) : keys.HandleKeyRequestAsync(c, isWrite, onKey);
     }
 
     private async Task HandleKeyRequestAsync(HttpContext context, bool isWrite, Func<HttpContext, byte[], Task> run)

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Net;
 using System.Text;
 using System.Text.Json;
@@ -7,48 +6,39 @@ using Firecloud.Client;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Shared;
-using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 
 namespace Firecloud.Server.Web;
 
-/// <summary>Maps the HTTP endpoints that list, count and delete ranges of keys.</summary>
-internal sealed class RangeEndpoints
+/// <summary>Serves the HTTP requests that list, count and delete ranges of keys.</summary>
+/// <param name="node">The local node.</param>
+/// <param name="valueSlots">The semaphore that limits the number of requests that hold values in memory.</param>
+internal sealed class RangeEndpoints(FirecloudNode node, SemaphoreSlim valueSlots)
 {
     private const string Path = "/api/v1/keys";
     private const int DefaultKeysPerPage = 100;
     private const int MaxKeysPerPage = 1000;
 
-    // A page ends early when it reaches either limit, because values can be large and a range can hold many tombstones.
+    // A page ends early when its values reach this size.
     private const int MaxPageBytes = 256 << 10;
-    private static readonly TimeSpan MaxPageTime = TimeSpan.FromSeconds(1);
 
-    private readonly FirecloudNode _node;
-    private readonly SemaphoreSlim _valueSlots;
-
-    private RangeEndpoints(FirecloudNode node, SemaphoreSlim valueSlots) => (_node, _valueSlots) = (node, valueSlots);
-
-    /// <summary>Maps the endpoints.</summary>
-    /// <param name="app">The application that serves the endpoints.</param>
-    /// <param name="node">The local node.</param>
-    /// <param name="valueSlots">The semaphore that limits the number of requests that hold values in memory.</param>
-    public static void Map(WebApplication app, FirecloudNode node, SemaphoreSlim valueSlots)
-    {
-        var ranges = new RangeEndpoints(node, valueSlots);
-        app.MapGet(Path, (RequestDelegate)ranges.ReadAsync);
-        app.MapDelete(Path, (RequestDelegate)ranges.DeleteAsync);
-    }
+    /// <summary>Returns true if a request addresses a range of keys instead of a single key.</summary>
+    /// <remarks>The normalized path is not sufficient, because normalization removes keys such as "." and "a/..".</remarks>
+    public static bool IsRangeRequest(HttpContext context) =>
+        (context.Request.Path == Path || context.Request.Path == Path + "/")
+        && KeyEndpoints.GetRawPath(context) is null or Path + "/";
 
     /// <summary>Returns the target of a deletion by prefix for the audit log, or null for any other request.</summary>
     /// <remarks>The other parameters are omitted, so that they cannot push the prefix out of a truncated log entry.</remarks>
-    public static string? GetDeletedRange(HttpRequest request) =>
-        HttpMethods.IsDelete(request.Method)
-        && (request.Path == Path || request.Path == Path + "/")
-        && new QueryParameters(request, "prefix")["prefix"] is { } prefix
+    public static string? GetDeletedRange(HttpContext context) =>
+        HttpMethods.IsDelete(context.Request.Method)
+        && IsRangeRequest(context)
+        && new QueryParameters(context.Request, "prefix")["prefix"] is { } prefix
             ? $"{Path}?prefix={Encoding.ASCII.GetString(WebUtility.UrlEncodeToBytes(prefix, 0, prefix.Length))}"
             : null;
 
-    private async Task ReadAsync(HttpContext context)
+    /// <summary>Lists or counts the keys of a range.</summary>
+    public async Task ReadAsync(HttpContext context)
     {
         var parameters = new QueryParameters(
             context.Request,
@@ -64,7 +54,7 @@ internal sealed class RangeEndpoints
             return;
         }
         if (withValues)
-            await _valueSlots.WaitAsync(context.RequestAborted);
+            await valueSlots.WaitAsync(context.RequestAborted);
         try
         {
             if (isCount)
@@ -79,7 +69,7 @@ internal sealed class RangeEndpoints
         finally
         {
             if (withValues)
-                _valueSlots.Release();
+                valueSlots.Release();
         }
     }
 
@@ -96,12 +86,11 @@ internal sealed class RangeEndpoints
     private async Task ListAsync(HttpContext context, RangeQuery query, KeyInterval interval, long limit, bool withValues)
     {
         var (entries, valueBytes, remaining) = (new List<RangeEntry>(), 0L, default(KeyInterval));
-        var stopwatch = Stopwatch.StartNew();
         await foreach (var page in GetRanges(context).ReadPagesAsync(interval, limit, query.IsReverse, withValues))
         {
             entries.AddRange(page.Entries);
             (valueBytes, remaining) = (valueBytes + page.Entries.Sum(e => e.Value?.Length ?? 0), page.Remaining);
-            if (valueBytes >= MaxPageBytes || stopwatch.Elapsed >= MaxPageTime)
+            if (valueBytes >= MaxPageBytes)
                 break;
         }
         await JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json =>
@@ -115,7 +104,8 @@ internal sealed class RangeEndpoints
         });
     }
 
-    private async Task DeleteAsync(HttpContext context)
+    /// <summary>Deletes the keys with a prefix.</summary>
+    public async Task DeleteAsync(HttpContext context)
     {
         var parameters = new QueryParameters(context.Request, "prefix", "limit", "cursor");
         var (query, ranges) = (CreateQuery(parameters), GetRanges(context));
@@ -126,7 +116,7 @@ internal sealed class RangeEndpoints
             : null;
         if ((parameters.Error ?? misuse ?? invalid) is { } error)
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, error);
-        else if (RangeQuery.GetDeletionDenial(ranges.User, query.Prefix!, _node.Settings.Resp) is { } denial)
+        else if (RangeQuery.GetDeletionDenial(ranges.User, query.Prefix!, node.Settings.Resp) is { } denial)
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status403Forbidden, denial);
         else
             await WriteDeletionAsync(context, query, await ranges.DeleteAsync(interval, limit));
@@ -155,7 +145,7 @@ internal sealed class RangeEndpoints
         });
     }
 
-    private UserRanges GetRanges(HttpContext context) => new(_node, WebAccess.GetUser(context), context.RequestAborted);
+    private UserRanges GetRanges(HttpContext context) => new(node, WebAccess.GetUser(context), context.RequestAborted);
 
     private static RangeQuery CreateQuery(QueryParameters parameters) =>
         new()

@@ -114,8 +114,8 @@ internal sealed class WatchEndpoint
     }
 
     /// <summary>
-    /// Returns the longest prefix that covers all keys that a user may read under the requested prefix. The node reads every
-    /// changed key under a watched prefix, so a wider prefix would make it read the values of other users.
+    /// Returns the longest prefix that covers all keys that a user may read under the requested prefix. The watch's scope
+    /// excludes any remaining keys of other users.
     /// </summary>
     /// <param name="user">A user who may read at least one key with the prefix.</param>
     /// <param name="prefix">The requested prefix.</param>

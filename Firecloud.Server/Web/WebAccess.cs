@@ -107,7 +107,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
                 // they may be part of the key.
                 var keyPath = required == AccessLevel.Write ? KeyEndpoints.GetRawPath(context) : null;
                 // The deletion of a range is audited like an admin command, because it can delete as much as FLUSHALL.
-                var deletedRange = RangeEndpoints.GetDeletedRange(request);
+                var deletedRange = RangeEndpoints.GetDeletedRange(context);
                 audit.Log(
                     user,
                     context.Connection.RemoteIpAddress,

@@ -105,6 +105,14 @@ public sealed class RangeFailureTests
         Assert.Contains("after 1 keys were deleted", error.Message, StringComparison.Ordinal);
     }
 
+    [Fact]
+    public async Task Quorum_grace_period_starts_again_when_the_last_refusal_is_old()
+    {
+        await using var client = FirecloudClient.Create("127.0.0.1:1,quorumGrace=300ms");
+        long[] timesMs = [1000, 1299, 1300, 2200, 3_600_000, 3_600_300];
+        Assert.Equal([false, false, true, true, false, true], timesMs.Select(client.Ranges.OnNoQuorum));
+    }
+
     private static RangeResponse Refuse(RefusalCode code) => RangeResponse.Refused(OperationResult.Refused(code, $"{code}"));
 
     private static Frame Encode(RangeResponse response) => new(NodeCalls.AnyClusterCodec.Encode(response));

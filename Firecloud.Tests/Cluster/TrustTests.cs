@@ -25,7 +25,7 @@ public sealed class TrustTests
     private const string ClientSecret = TestSecrets.Clients;
     private const string Settings =
         $"akka.remote.firecloud-udp.secrets = [\"{MemberSecret}\"]\nakka.remote.firecloud-udp.client-secrets = [\"{ClientSecret}\"]\n";
-    private static readonly string[] Actors = ["replica", "coordinator", "master", "links", "clients", "scans"];
+    private static readonly string[] Actors = ["replica", "coordinator", "master", "links", "clients", "scans", "ranges"];
 
     [Fact]
     public async Task Client_secret_allows_key_operations_but_not_admin_commands_or_backups()
@@ -242,6 +242,8 @@ public sealed class TrustTests
             accept,
             new Frame(RandomMessages.Codec.Encode(new AdminRequest(AdminCommand.ForceRecovery))),
             new Frame(RandomMessages.Codec.Encode(new Heartbeat(2, 1, 1))),
+            new Frame(RandomMessages.Codec.Encode(new RangePage(2, 1, 1, new CrashVector(4), [], HasMore: false))),
+            new Frame(RandomMessages.Codec.Encode(new RangePageRequest(2, 1, KeyInterval.All, false, 1, RangePageContent.Keys))),
             PoisonPill.Instance,
             Kill.Instance,
             new Identify(1),

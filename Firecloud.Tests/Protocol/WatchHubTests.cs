@@ -4,9 +4,12 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Watch;
 using Firecloud.Simulator.Simulation;
+using Firecloud.Tests.Wire;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -62,6 +65,31 @@ public sealed class WatchHubTests
         }
         var response = bench.SendNext(initialResponse);
         Assert.NotEqual(true, response?.IsNewChannel);
+    }
+
+    [Fact]
+    public void WatchHub_reads_only_the_keys_in_the_filter_of_a_watch()
+    {
+        var bench = new WatchHubHarness(Rules.Protocol);
+        var filter = new RangeScope([[.. "a:"u8], [.. "b:"u8]]).GetWatchFilter([]);
+        var encoded = RandomMessages.Codec.Encode(new WatchRequest([], 0, 0, null) { Filter = filter });
+        var request = (WatchRequest)RandomMessages.Codec.Decode(encoded);
+        Assert.Null(bench.Send(request));
+        for (var member = 0; member < 4; member++)
+            bench.RespondWithChanges(member, 10 + (ulong)member, after: 0, ageMs: 5000);
+        var (started, version) = (bench.TakeResponse()!, Make.Version(1, 1));
+        Key[] keys = [new("a:1"), new("b:1"), new("c:1")];
+        bench.RespondWithChanges(0, log: 10, after: 0, ageMs: 5000, [.. keys.Select(key => new Change(key, version))]);
+        Assert.Equal(keys[..2], bench.Gets);
+
+        bench.CompleteGet(keys[1], version, "v");
+        var next = request with { Channel = started.Channel, After = started.UpTo };
+        Assert.Equal(keys[1], Assert.Single(bench.Send(next)!.States).Key);
+        bench.CompleteGet(keys[0], version, "v");
+        Assert.NotEqual(started.Channel, bench.Send(next with { Filter = filter[..1] })!.Channel);
+        Assert.Null(bench.Send(next with { Filter = [] })); // A watch without a filter waits for the remaining key.
+        Assert.Equal(keys[2..], bench.Gets);
+        Assert.IsType<AdminReply>(bench.SendAndTakeRawResponse(request with { Filter = [new byte[2000]] }));
     }
 
     [Fact]

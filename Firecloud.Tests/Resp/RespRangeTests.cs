@@ -221,6 +221,14 @@ public sealed class RespRangeTests(RangeServerFixture fixture)
         Assert.Equal(["u:a:1"], await ScanToEndAsync(client, cursor, "MATCH u:a*"));
     }
 
+    [Fact]
+    public async Task SCAN_returns_only_the_keys_of_a_restricted_user_when_its_cursor_is_in_hash_order()
+    {
+        await using var client = await fixture.ResetAsync("t", "u:a:1", "u:b:1", "u:c:1");
+        await using var app = await fixture.ConnectAsync("app");
+        Assert.Equal(["u:a:1", "u:c:1"], (await ScanToEndAsync(app, "1", "")).Order(StringComparer.Ordinal));
+    }
+
     [Theory]
     [InlineData("MATCH k* TYPE hash", "kh")]
     [InlineData("MATCH k* TYPE STRING", "ks")]

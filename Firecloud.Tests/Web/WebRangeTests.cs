@@ -85,6 +85,40 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     }
 
     [Fact]
+    public async Task Limit_bounds_the_work_of_RESP_and_HTTP_requests_when_the_range_holds_many_tombstones()
+    {
+        await using var client = await fixture.ResetAsync("zz:live");
+        foreach (var keys in Enumerable.Range(0, 8000).Chunk(1000))
+            await client.PipelineAsync([.. keys.Select(i => new[] { "SET", $"zz:{i}", "v" })]);
+        await client.ExecuteAsync("FIRECLOUD.DELPREFIX", "zz:");
+        await client.ExecuteAsync("SET", "zz:live", "v");
+
+        Assert.Matches("^.\".+\", \\[]]$", await client.ExecuteAsync("FIRECLOUD.RANGE", "PREFIX", "zz:", "LIMIT", "1"));
+        Assert.Matches("^.\".+\", :0]$", await client.ExecuteAsync("FIRECLOUD.DELPREFIX", "zz:", "LIMIT", "1"));
+        Assert.Equal("""["0", ["zz:live"]]""", await client.ExecuteAsync("SCAN", "0", "MATCH", "zz:*", "COUNT", "1"));
+        Assert.Empty((await SendAsync("GET", "prefix=zz:&limit=1"))["keys"]!.AsArray());
+        Assert.Equal("zz:live", await ListAsync("prefix=zz:&limit=1"));
+        Assert.Equal(0, (int)(await SendAsync("GET", "prefix=zz:&count&limit=1"))["count"]!);
+        var first = await SendAsync("DELETE", "prefix=zz:&limit=1");
+        Assert.Equal(0, (int)first["deleted"]!);
+        Assert.Equal(1, (int)(await SendAsync("DELETE", $"prefix=zz:&limit=1&cursor={first["next"]}"))["deleted"]!);
+    }
+
+    [Theory]
+    [InlineData(".")]
+    [InlineData("a/..")]
+    public async Task Request_addresses_a_single_key_when_path_normalization_removes_that_key(string key)
+    {
+        await using var client = await fixture.ResetAsync(key, "b");
+        using var browser = fixture.CreateBrowser();
+        var asIs = new UriCreationOptions { DangerousDisablePathAndQueryCanonicalization = true };
+        var uri = new Uri($"{browser.BaseAddress}api/v1/keys/{key}?prefix=b", asIs);
+        Assert.Equal(key, (string?)JsonNode.Parse(await browser.GetStringAsync(uri))!["key"]);
+        using var response = await browser.DeleteAsync(uri);
+        Assert.Equal("b", await ListAsync(""));
+    }
+
+    [Fact]
     public async Task Deletion_decodes_a_prefix_that_is_not_valid_UTF8()
     {
         await using var client = await fixture.ResetAsync("%FF");

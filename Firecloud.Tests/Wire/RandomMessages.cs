@@ -140,6 +140,7 @@ internal sealed class RandomMessages(Random random)
             MessageKind.WatchRequest => new WatchRequest(Bytes(9), NextUInt64(), random.NextInt64(), NextBool() ? Token() : null)
             {
                 IsExactKey = NextBool(),
+                Filter = NextBool() ? [] : [Bytes(9), Bytes(9)],
             },
             MessageKind.WatchResponse => new WatchResponse(
                 NextUInt64(),

@@ -57,8 +57,8 @@ internal static class RangeCommands
                 "Reads the keys with a prefix, or from `start` (inclusive) to `end` (exclusive), in byte order. REV reverses the order but "
                 + "not the bounds. Returns a cursor and the keys. With WITHVALUES, each key is an array of the key, its value and its "
                 + "version, and the value of a hash is a map. With COUNT, the number of keys replaces the keys. The cursor is null when "
-                + "the range is complete. Otherwise, repeat the command with that CURSOR on any node. The command fails if the result "
-                + "exceeds `max-output` bytes.",
+                + "the range is complete. Otherwise, repeat the command with that CURSOR on any node. With LIMIT, a page "
+                + "can be short or empty although keys remain. The command fails if the result exceeds `max-output` bytes.",
             Atomicity = ListingAtomicity,
             Run = call => RunAsync(call, RangeAsync),
         },
@@ -70,8 +70,9 @@ internal static class RangeCommands
             IsAlwaysAudited = true,
             Summary =
                 "Deletes the keys with a prefix and returns their number. With LIMIT, deletes at most `count` keys and returns a cursor "
-                + "and the number. Repeat the command with that CURSOR on any node until the cursor is null. A user with key prefixes "
-                + "deletes only the keys under those prefixes. An empty prefix requires the same rights and setting as FLUSHALL.",
+                + "and the number. Repeat the command with that CURSOR on any node until the cursor is null, even if the number "
+                + "is 0. A user with key prefixes deletes only the keys under those prefixes. "
+                + "An empty prefix requires the same rights and setting as FLUSHALL.",
             Atomicity =
                 DeletionAtomicity
                 + " After a failure, the error states how many keys were deleted, and repeating the command deletes the rest.",
