@@ -2,7 +2,6 @@ using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;

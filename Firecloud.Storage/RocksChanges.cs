@@ -55,7 +55,11 @@ internal sealed class RocksChanges
     public static long EstimateGarbageBytes(Key key, in RecordMetadata before) => 100 + key.Length + before.ValueBytes;
 
     /// <summary>Enumerates the latest change of each selected key in two consecutive change sets.</summary>
-    public static IEnumerable<(Key Key, StoredRecord Stored)> Combine(RocksChanges older, RocksChanges newer, Func<Key, bool> filter)
+    public static IEnumerable<(Key Key, StoredRecord Stored)> Combine(
+        RocksChanges older,
+        RocksChanges newer,
+        Func<Key, bool> filter
+    )
     {
         foreach (var (key, entry) in newer.Records)
         {

@@ -375,7 +375,7 @@ internal sealed class RocksDirectory : IDisposable
         RocksHeader header;
         try
         {
-            header = RocksLayout.ReadHeader(value[RocksLayout.ChecksumLength..]);
+            header = RocksLayout.ReadHeader(value.AsSpan(RocksLayout.ChecksumLength));
         }
         catch (MalformedBytesException e)
         {

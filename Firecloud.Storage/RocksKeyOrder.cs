@@ -7,7 +7,9 @@ using RocksDbSharp;
 
 namespace Firecloud.Storage;
 
-/// <summary>Reads the keys of a RocksDB store in byte order or by leaf, and verifies that both orders list the same keys.</summary>
+/// <summary>
+/// Reads the keys of a RocksDB store in byte order or by leaf, and verifies that both orders list the same keys.
+/// </summary>
 /// <param name="directory">The directory that decodes the rows.</param>
 /// <param name="db">The database.</param>
 /// <param name="options">The options of the store.</param>
@@ -30,7 +32,9 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
     {
         var sign = isReverse ? -1 : 1;
         var changes = new PriorityQueue<StoredRecord, Key>(Comparer<Key>.Create((a, b) => sign * Key.ByBytes.Compare(a, b)));
-        changes.EnqueueRange(RocksChanges.Combine(syncing, pending, key => interval.Contains(key.Span)).Select(c => (c.Stored, c.Key)));
+        changes.EnqueueRange(
+            RocksChanges.Combine(syncing, pending, key => interval.Contains(key.Span)).Select(c => (c.Stored, c.Key))
+        );
         using var onDisk = ReadRecords(interval, isReverse).GetEnumerator();
         for (var hasRow = onDisk.MoveNext(); hasRow || changes.Count > 0; )
         {

@@ -376,7 +376,11 @@ internal sealed class RocksRecordStore : IOpenStore
         ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_pending.Records, key, out var hasPendingEntry);
         var wasTombstone = before.IsTombstone || (hasPendingEntry && entry.WasTombstone);
         entry = hasPendingEntry
-            ? entry with { Stored = after, WasTombstone = wasTombstone }
+            ? entry with
+            {
+                Stored = after,
+                WasTombstone = wasTombstone,
+            }
             : new RocksChanges.Entry(shard, after, wasTombstone, before.Expires, before.Exists);
         _expiry.OnWritten(after.Record);
         _pending.Leaves[leafIndex] = new LeafState(_trees[shard][key.Leaf], _keyCountByLeaf[leafIndex]);

@@ -134,7 +134,10 @@ internal sealed class NodeActor : UntypedActor
                 ResolveRemote(member, "links"),
                 ResolveRemote(member, ActorNames.Scans),
                 ResolveFastPath(member, "watch")
-            ) { Ranges = ResolveFastPath(member, "ranges") };
+            )
+            {
+                Ranges = ResolveFastPath(member, "ranges"),
+            };
 
         // Heartbeats go through Akka.Remote, which most other messages bypass, so that they also detect an Akka association that
         // has stopped delivering messages.

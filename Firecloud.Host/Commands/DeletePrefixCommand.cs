@@ -24,9 +24,8 @@ internal static class DeletePrefixCommand
         command.SetAction((parseResult, cancellationToken) => ClientCommands.RunOnRangeAsync(parseResult, async client =>
                 {
                     var isJson = parseResult.GetValue(json);
-                    var keys = await ProgressBar.RunAsync(
-                        isJson,
-                        bar => DeleteAsync(client, parseResult.GetValue(prefix)!, bar, cancellationToken)
+                    var keys = await ProgressBar.RunAsync(isJson, bar =>
+                        DeleteAsync(client, parseResult.GetValue(prefix)!, bar, cancellationToken)
                     );
                     var text = $"Deleted {Printer.FormatCount(keys, "key")}";
                     return Printer.PrintResult(isJson, ExitCodes.Success, text, ("keys", keys));

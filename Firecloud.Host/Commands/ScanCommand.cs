@@ -55,9 +55,8 @@ internal static class ScanCommand
         });
         command.SetAction(
             (parseResult, cancellationToken) =>
-                ClientCommands.RunOnRangeAsync(
-                    parseResult,
-                    client => ScanAsync(client, parseResult, parseResult.GetValue(json), cancellationToken)
+                ClientCommands.RunOnRangeAsync(parseResult, client =>
+                    ScanAsync(client, parseResult, parseResult.GetValue(json), cancellationToken)
                 )
         );
         return command;

@@ -46,7 +46,16 @@ public sealed class RangesTests
     [Fact]
     public void RangeReport_judges_each_target_against_the_best_page_size_of_etcd()
     {
-        RangeRound etcd = new([2], [1], new() { [1000] = 100, [10_000] = 1000, [0] = 200 });
+        RangeRound etcd = new(
+            [2],
+            [1],
+            new()
+            {
+                [1000] = 100,
+                [10_000] = 1000,
+                [0] = 200,
+            }
+        );
         RangeComparison small = new(10_000, [new([1], [101], new() { [0] = 400 })], [etcd]);
         RangeComparison large = new(1_000_000, [new([3], [99], new() { [0] = 400 })], [etcd]);
 

@@ -239,9 +239,7 @@ internal sealed record Operation
                     ? ReplaceValue()
                     : Decision.NoChange(Outcome.NotMatched);
             case OperationKind.CompareVersionAndSet:
-                return record.VisibleVersion == ExpectedVersion
-                    ? ReplaceValue()
-                    : Decision.NoChange(Outcome.NotMatched);
+                return record.VisibleVersion == ExpectedVersion ? ReplaceValue() : Decision.NoChange(Outcome.NotMatched);
             case OperationKind.Increment:
                 return DecideIncrement(record, wallMs);
             case OperationKind.Update:

@@ -1,4 +1,3 @@
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -48,7 +47,11 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     public bool HasProgress => _rounds > 0;
 
     public bool IsFinished =>
-        _remaining is null || _entries.Count >= request.Limit || _rounds >= MaxRounds || _requestedRecords >= MaxRecords || _bytes >= MaxResponseBytes;
+        _remaining is null
+        || _entries.Count >= request.Limit
+        || _rounds >= MaxRounds
+        || _requestedRecords >= MaxRecords
+        || _bytes >= MaxResponseBytes;
 
     public RangeResponse CreateResponse() => new(_entries, _remaining);
 
@@ -56,7 +59,7 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     {
         // A small limit needs only a small page. The pages grow if tombstones have prevented earlier rounds from filling it.
         var wanted = (long)(request.Limit - _entries.Count) << (3 * Math.Min(_rounds, 4));
-        var maxRecords = (int)Math.Min(wanted, ScanServer.MaxRangeEntries);
+        var maxRecords = (int)Math.Min(wanted, Math.Min(ScanServer.MaxRangeEntries, MaxRecords - _requestedRecords));
         var content = request.WithValues ? RangePageContent.Values : RangePageContent.Keys;
         return new(self, nonce, scope.GetFirstPart(_remaining, request.IsReverse)!, request.IsReverse, maxRecords, content);
     }

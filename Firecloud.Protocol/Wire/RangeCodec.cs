@@ -66,9 +66,12 @@ internal static class RangeCodec
             return RangeResponse.Refused(refusal with { VotesReachable = reader.ReadInt32(), VotesNeeded = reader.ReadInt32() });
         }
         var remaining = (flags & HasRemaining) != 0 ? ReadInterval(ref reader) : null;
-        var entries = Array.ConvertAll(ScanCodec.ReadEntries(ref reader), e =>
-            new RangeEntry(e.Key, e.Modified, e.ValueKind, e.Value, e.ExpiresAt, e.LeaseMs)
-        );
+        var entries = new RangeEntry[reader.ReadCount(ScanCodec.MinEntryBytes)];
+        for (var i = 0; i < entries.Length; i++)
+        {
+            var entry = ScanCodec.ReadEntry(ref reader);
+            entries[i] = new RangeEntry(entry.Key, entry.Modified, entry.ValueKind, entry.Value, entry.ExpiresAt, entry.LeaseMs);
+        }
         return new RangeResponse(entries, remaining);
     }
 

@@ -6,6 +6,9 @@ namespace Firecloud.Protocol.Wire;
 /// <summary>Encodes and decodes the messages for scanning records.</summary>
 internal static class ScanCodec
 {
+    /// <summary>The smallest encoded size of an entry, in bytes.</summary>
+    public const int MinEntryBytes = 15;
+
     // The flags of a request.
     private const byte WithValues = 1;
     private const byte InLeafOrder = 2;
@@ -70,7 +73,7 @@ internal static class ScanCodec
 
     public static ScanEntry[] ReadEntries(ref ByteReader reader)
     {
-        var entries = new ScanEntry[reader.ReadCount(15)];
+        var entries = new ScanEntry[reader.ReadCount(MinEntryBytes)];
         for (var i = 0; i < entries.Length; i++)
             entries[i] = ReadEntry(ref reader);
         return entries;
@@ -97,7 +100,7 @@ internal static class ScanCodec
             writer.WriteBytes(entry.Value);
     }
 
-    private static ScanEntry ReadEntry(ref ByteReader reader)
+    public static ScanEntry ReadEntry(ref ByteReader reader)
     {
         var (key, flags, version) = (
             reader.ReadKey(),

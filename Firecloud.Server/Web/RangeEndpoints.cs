@@ -112,7 +112,8 @@ internal sealed class RangeEndpoints(FirecloudNode node, SemaphoreSlim valueSlot
         var invalid = query.Validate(UserRanges.NoLimit, UserRanges.NoLimit, out var interval, out var limit);
         var misuse =
             query.Prefix is null ? $"The key or prefix is missing. Use {Path}/KEY or {Path}?prefix=PREFIX."
-            : context.Request.Headers.IfMatch.Count > 0 ? "A deletion by prefix cannot be conditional. Remove the If-Match header."
+            : context.Request.Headers.IfMatch.Count > 0
+                ? "A deletion by prefix cannot be conditional. Remove the If-Match header."
             : null;
         if ((parameters.Error ?? misuse ?? invalid) is { } error)
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, error);

@@ -108,9 +108,13 @@ public sealed class KeyRangeTests(SingleNodeFixture fixture)
         Assert.InRange((await _client.GetPageAsync(range, 900)).Entries.Count, 1, 899);
 
         // The concurrent scans have different limits, so that a response that reaches the wrong scan is detected.
-        await Task.WhenAll(Enumerable.Range(1, 9).Select(async n =>
-            Assert.Equal(keys[..(100 * n)], await _client.EntriesAsync(range, 100 * n).Select(e => e.Key).ToArrayAsync())
-        ));
+        await Task.WhenAll(
+            Enumerable
+                .Range(1, 9)
+                .Select(async n =>
+                    Assert.Equal(keys[..(100 * n)], await _client.EntriesAsync(range, 100 * n).Select(e => e.Key).ToArrayAsync())
+                )
+        );
         var listing = _client.WatchAsync(_prefix).TakeWhile(e => e.Kind == WatchEventKind.Set);
         Assert.Equal(keys, await listing.Select(e => e.Key).ToArrayAsync());
         Assert.Equal(900, await _client.DeletePrefixAsync(_prefix));

@@ -20,7 +20,14 @@ public class RangeMergeTests
                 (seed, limit, isReverse, withValues) =>
                 {
                     var (harness, random) = (new RangeHarness(), new Random(seed));
-                    int[][] quorums = [[0, 1], [0, 2], [0, 3], [1, 2, 3], [0, 1, 2, 3]];
+                    int[][] quorums =
+                    [
+                        [0, 1],
+                        [0, 2],
+                        [0, 3],
+                        [1, 2, 3],
+                        [0, 1, 2, 3],
+                    ];
                     for (var i = 0; i < 40; i++)
                     {
                         // Large values make the pages of the members end at different keys.
@@ -79,7 +86,17 @@ public class RangeMergeTests
     {
         var version = Make.Version(1, 1);
         foreach (var (key, time) in new[] { ("k1", WallMs), ("k2", WallMs - 1), ("k3", WallMs + 1) })
-            _harness.Store(key, new Record { Version = version, Modified = version, Value = [0x76], ExpiresAt = time }, false);
+            _harness.Store(
+                key,
+                new Record
+                {
+                    Version = version,
+                    Modified = version,
+                    Value = [0x76],
+                    ExpiresAt = time,
+                },
+                false
+            );
         _harness.OwnerValues["k2"] = "v"; // The owner's clock is behind.
         Assert.Equal("k2=v k3=v", _harness.ReadText(Request()));
         Assert.Equal(["k1", "k2"], _harness.KeysOfGets);
@@ -90,7 +107,11 @@ public class RangeMergeTests
     {
         foreach (var key in (string[])["\0a", "\0firecloud\0lock", "a1", "b1", "c1", "d1"])
             _harness.Store(key, "v");
-        var scope = new RangeScope([[0], [0x61], [0x63]]);
+        var scope = new RangeScope([
+            [0],
+            [0x61],
+            [0x63],
+        ]);
         var responses = _harness.ReadAll(Request() with { Interval = KeyInterval.All, IsReverse = isReverse }, scope);
         Assert.Equal(isReverse ? "c1=v a1=v \0a=v" : "\0a=v a1=v c1=v", Describe(Assert.Single(responses).Entries));
         Assert.Equal(2 * 3, _harness.RecordsRead);

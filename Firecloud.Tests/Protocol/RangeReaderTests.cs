@@ -1,5 +1,4 @@
 // Tests how the range reader handles unreliable pages, missing quorums, deadlines, invalid requests and competing clients.
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -190,13 +189,13 @@ public class RangeReaderTests
     [Fact]
     public void Read_returns_its_completed_rounds_at_the_deadline()
     {
-        for (var i = 0; i < 300; i++)
-            _harness.Store($"k0{i:D3}", "v");
+        for (var i = 0; i < 1100; i++)
+            _harness.Store($"k0{i:D4}", "v");
         _harness.Start(Request());
         _harness.Deliver(_harness.TakePages());
         _harness.Advance(TimeoutMs);
         var response = _harness.Finish();
-        Assert.Equal((256, Prefix.After("k0255"u8, false)), (response.Entries.Count, response.Remaining));
+        Assert.Equal((1024, Prefix.After("k01023"u8, false)), (response.Entries.Count, response.Remaining));
     }
 
     [Fact]

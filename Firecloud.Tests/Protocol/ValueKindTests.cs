@@ -57,12 +57,30 @@ public class ValueKindTests
     {
         Operation[] invalid =
         [
-            PutHash with { Value = [] },
-            PutHash with { Value = [255, 255, 255, 255] },
-            PutHash with { Value = [.. Bytes, .. Bytes] },
-            PutHash with { ValueKind = (ValueKind)2 },
-            Operation.Delete() with { ValueKind = ValueKind.Hash },
-            Operation.FromUpdate(new Update { Change = UpdateChange.Append }, Bytes) with { ValueKind = ValueKind.Hash },
+            PutHash with
+            {
+                Value = [],
+            },
+            PutHash with
+            {
+                Value = [255, 255, 255, 255],
+            },
+            PutHash with
+            {
+                Value = [.. Bytes, .. Bytes],
+            },
+            PutHash with
+            {
+                ValueKind = (ValueKind)2,
+            },
+            Operation.Delete() with
+            {
+                ValueKind = ValueKind.Hash,
+            },
+            Operation.FromUpdate(new Update { Change = UpdateChange.Append }, Bytes) with
+            {
+                ValueKind = ValueKind.Hash,
+            },
         ];
         var codec = new Codec(memberCount: 4, shardCount: 1);
         var batch = new RequestBatch(1, 1, [.. invalid.Append(PutHash).Select(o => Make.Request(1, o))]);

@@ -3,8 +3,8 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Ranges;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Watch;
 using Firecloud.Simulator.Simulation;
@@ -71,7 +71,10 @@ public sealed class WatchHubTests
     public void WatchHub_reads_only_the_keys_in_the_filter_of_a_watch()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
-        var filter = new RangeScope([[.. "a:"u8], [.. "b:"u8]]).GetWatchFilter([]);
+        var filter = new RangeScope([
+            [.. "a:"u8],
+            [.. "b:"u8],
+        ]).GetWatchFilter([]);
         var encoded = RandomMessages.Codec.Encode(new WatchRequest([], 0, 0, null) { Filter = filter });
         var request = (WatchRequest)RandomMessages.Codec.Decode(encoded);
         Assert.Null(bench.Send(request));

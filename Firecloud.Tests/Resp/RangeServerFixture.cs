@@ -44,7 +44,10 @@ public sealed class RangeServerFixture : IAsyncLifetime
     internal async Task<RespTestClient> ResetAsync(params string[] keys)
     {
         var client = await ConnectAsync();
-        var responses = await client.PipelineAsync([["FLUSHALL"], .. keys.Select(key => new[] { "SET", key, "v" })]);
+        var responses = await client.PipelineAsync([
+            ["FLUSHALL"],
+            .. keys.Select(key => new[] { "SET", key, "v" }),
+        ]);
         Assert.All(responses, response => Assert.Equal("+OK", response));
         return client;
     }

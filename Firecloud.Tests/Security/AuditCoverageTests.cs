@@ -71,7 +71,11 @@ public sealed partial class AuditCoverageTests
         var (resp, web) = (await cluster.StartRespServerAsync(0), await cluster.StartWebServerAsync(0));
         using var inbox = Subscribe(cluster);
         await using var client = await RespTestClient.ConnectAsync(resp.Address.Port);
-        await client.PipelineAsync(["SET", "a", "1"], ["FIRECLOUD.DELPREFIX", "a", "LIMIT", "5"], ["FIRECLOUD.DELPREFIX", "a", "x"]);
+        await client.PipelineAsync(
+            ["SET", "a", "1"],
+            ["FIRECLOUD.DELPREFIX", "a", "LIMIT", "5"],
+            ["FIRECLOUD.DELPREFIX", "a", "x"]
+        );
         Assert.Equal("ran FIRECLOUD.DELPREFIX a LIMIT 5", ReadNextAuditEntry(inbox));
         Assert.Equal("was refused FIRECLOUD.DELPREFIX a x", ReadNextAuditEntry(inbox));
         using var http = new HttpClient();

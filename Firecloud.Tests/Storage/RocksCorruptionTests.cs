@@ -42,12 +42,7 @@ public sealed class RocksCorruptionTests : IDisposable
     public async Task Store_detects_a_record_that_is_stored_under_the_wrong_key()
     {
         await FillAsync(2);
-        _fixture.ModifyDatabase(db =>
-            db.Put(
-                GetRowKey(StoreFixture.KeyOf(0)),
-                db.Get(GetRowKey(StoreFixture.KeyOf(1)))
-            )
-        );
+        _fixture.ModifyDatabase(db => db.Put(GetRowKey(StoreFixture.KeyOf(0)), db.Get(GetRowKey(StoreFixture.KeyOf(1)))));
         using var store = _fixture.Open();
         Assert.Throws<StoreCorruptedException>(() =>
             store.Get(StoreFixture.ShardOf(StoreFixture.KeyOf(0)), StoreFixture.KeyOf(0))

@@ -67,10 +67,28 @@ public sealed class StoreConformanceTests : IDisposable
     public async Task GetRange_returns_the_keys_of_an_interval_in_byte_order_before_and_after_a_sync(string kind)
     {
         var store = _fixture.Open(kind);
-        byte[][] keys = [[0], [0, 0], [0, 0xFF], [1], [0x7F], [0x80], [0xFF], [0xFF, 0], [0xFF, 0xFF]];
+        byte[][] keys =
+        [
+            [0],
+            [0, 0],
+            [0, 0xFF],
+            [1],
+            [0x7F],
+            [0x80],
+            [0xFF],
+            [0xFF, 0],
+            [0xFF, 0xFF],
+        ];
         foreach (var key in keys)
             StoreFixture.Put(store, new Key(key), StoreFixture.Value(1, key.Length == 1 ? "a" : null));
-        byte[]?[] bounds = [[], [0, 1], [0xFF, 0xFF, 0], .. keys, null];
+        byte[]?[] bounds =
+        [
+            [],
+            [0, 1],
+            [0xFF, 0xFF, 0],
+            .. keys,
+            null,
+        ];
         var intervals = bounds.OfType<byte[]>().SelectMany(start => bounds.Select(end => new KeyInterval(start, end)));
         for (var syncs = 0; syncs < 3; syncs++)
         {

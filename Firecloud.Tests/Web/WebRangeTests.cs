@@ -88,7 +88,7 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     public async Task Limit_bounds_the_work_of_RESP_and_HTTP_requests_when_the_range_holds_many_tombstones()
     {
         await using var client = await fixture.ResetAsync("zz:live");
-        foreach (var keys in Enumerable.Range(0, 8000).Chunk(1000))
+        foreach (var keys in Enumerable.Range(0, 9000).Chunk(1000))
             await client.PipelineAsync([.. keys.Select(i => new[] { "SET", $"zz:{i}", "v" })]);
         await client.ExecuteAsync("FIRECLOUD.DELPREFIX", "zz:");
         await client.ExecuteAsync("SET", "zz:live", "v");
@@ -122,7 +122,11 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     public async Task Deletion_decodes_a_prefix_that_is_not_valid_UTF8()
     {
         await using var client = await fixture.ResetAsync("%FF");
-        await client.ExecuteAsync([[.. "SET"u8], [0xFF, 1], [1]]);
+        await client.ExecuteAsync([
+            [.. "SET"u8],
+            [0xFF, 1],
+            [1],
+        ]);
         Assert.Equal(1, (int)(await SendAsync("DELETE", "prefix=%FF"))["deleted"]!);
         Assert.Equal("%FF", await ListAsync(""));
     }
@@ -159,7 +163,16 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     {
         await using var client = await fixture.ResetAsync("a1", "b1", "c1");
         using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(30));
-        var (options, keys) = (new WatchOptions { Scope = new RangeScope([[.. "c"u8], [.. "a"u8]]) }, new List<string>());
+        var (options, keys) = (
+            new WatchOptions
+            {
+                Scope = new RangeScope([
+                    [.. "c"u8],
+                    [.. "a"u8],
+                ]),
+            },
+            new List<string>()
+        );
         await foreach (var next in FirecloudClient.For(fixture.Cluster.System(0)).WatchAsync("", options, timeout.Token))
         {
             if (next.Kind == WatchEventKind.Set)

@@ -28,7 +28,11 @@ internal static class GoldenRangeMessages
             (
                 "range response: refused",
                 RangeResponse.Refused(
-                    OperationResult.Refused(RefusalCode.NoQuorum, "no") with { VotesReachable = 2, VotesNeeded = 3 }
+                    OperationResult.Refused(RefusalCode.NoQuorum, "no") with
+                    {
+                        VotesReachable = 2,
+                        VotesNeeded = 3,
+                    }
                 ),
                 "0124 0000000000000000 02 01 026E6F 0203"
             ),

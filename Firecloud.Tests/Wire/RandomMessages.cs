@@ -120,8 +120,14 @@ internal sealed class RandomMessages(Random random)
                 random.Next(),
                 (RangePageContent)random.Next(1, 4)
             ),
-            MessageKind.RangePage =>
-                new RangePage(Member(), Epoch(), NextUInt64(), CrashVector(), RandomArray(ScanEntry), NextBool()),
+            MessageKind.RangePage => new RangePage(
+                Member(),
+                Epoch(),
+                NextUInt64(),
+                CrashVector(),
+                RandomArray(ScanEntry),
+                NextBool()
+            ),
             MessageKind.ChangesRequest => new ChangesRequest(
                 Member(),
                 Epoch(),

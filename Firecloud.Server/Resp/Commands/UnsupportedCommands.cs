@@ -93,7 +93,7 @@ internal static class UnsupportedCommands
         ),
         (
             "Sorted sets",
-            "Only strings and hashes are supported, and keys are unordered. Store the sorted set as a single value, or sort in the client.",
+            "Only strings and hashes are supported. Encode the score in the keys and read them in order with FIRECLOUD.RANGE, or store the sorted set as a single value.",
             [
                 "ZADD",
                 "ZREM",

@@ -1,6 +1,5 @@
 // The mutants of the protocol. Each class disables one safety rule, so that tests can verify that the simulator detects the
 // resulting violation. Mutant.All registers the mutants by name.
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;

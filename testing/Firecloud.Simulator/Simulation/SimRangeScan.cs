@@ -104,8 +104,7 @@ internal sealed class SimRangeScan(Simulation simulation, RangeWorkload workload
     }
 
     // The client abandons a request only if its node has failed. A response that a running node never sends violates liveness.
-    private void PollNode(long calledAt) =>
-        Schedule(PollIntervalMs, () =>
+    private void PollNode(long calledAt) => Schedule(PollIntervalMs, () =>
         {
             if (_awaited is null || _calledAt != calledAt)
                 return;

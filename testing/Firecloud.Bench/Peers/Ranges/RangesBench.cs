@@ -79,7 +79,11 @@ internal static class RangesBench
                     await MeasureAsync(client, contender.Title, keys, plan.Time, seed, stop);
             }
             loaded = keys;
-            List<RangeRound>[] measured = [[], []];
+            List<RangeRound>[] measured =
+            [
+                [],
+                [],
+            ];
             for (var round = 0; round < plan.Rounds; round++)
             {
                 for (var i = 0; i < contenders.Length; i++)
