@@ -15,7 +15,12 @@ namespace Firecloud.Storage;
 /// <param name="options">The options of the store.</param>
 internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksStoreOptions options)
 {
-    private readonly ReadOptions _boundedReadOptions = new();
+    private const int MinLongRangeRecords = 64;
+
+    private readonly ReadOptions _shortRangeOptions = new();
+
+    // A long range bypasses the block cache, so that it does not evict frequently used blocks.
+    private readonly ReadOptions _longRangeOptions = new ReadOptions().SetFillCache(false).SetReadaheadSize(32 << 10);
     private readonly ReadOptions _uncachedReadOptions = new ReadOptions().SetFillCache(false);
 
     /// <summary>Enumerates the records of an interval. Only one enumeration may be in progress at a time.</summary>
@@ -106,15 +111,30 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
                 + (hasRecord ? "has a record but no index row." : "has an index row but no record.")
         );
 
+    // Most ranges are short, so the options for long ranges apply only after the first records.
     private IEnumerable<(Key Key, StoredRecord Stored)> ReadRecords(KeyInterval interval, bool isReverse)
+    {
+        var (count, last) = (0, default(Key));
+        foreach (var row in ReadRecords(interval, isReverse, _shortRangeOptions).Take(MinLongRangeRecords))
+        {
+            (count, last) = (count + 1, row.Key);
+            yield return row;
+        }
+        if (count < MinLongRangeRecords || interval.After(last.Span, isReverse) is not { } rest)
+            yield break;
+        foreach (var row in ReadRecords(rest, isReverse, _longRangeOptions))
+            yield return row;
+    }
+
+    private IEnumerable<(Key Key, StoredRecord Stored)> ReadRecords(KeyInterval interval, bool isReverse, ReadOptions readOptions)
     {
         if (interval.IsEmpty)
             yield break;
         // The bounds keep RocksDB from stepping over the deletion markers of purged keys outside the interval.
-        _boundedReadOptions
+        readOptions
             .SetIterateLowerBound(RocksLayout.RecordKey(interval.Start))
             .SetIterateUpperBound(interval.End is null ? [(byte)RocksTable.Record + 1] : RocksLayout.RecordKey(interval.End));
-        using var iterator = db.NewIterator(readOptions: _boundedReadOptions);
+        using var iterator = db.NewIterator(readOptions: readOptions);
         _ = isReverse ? iterator.SeekToLast() : iterator.SeekToFirst();
         for (; iterator.Valid(); _ = isReverse ? iterator.Prev() : iterator.Next())
         {

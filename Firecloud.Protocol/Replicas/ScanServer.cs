@@ -17,6 +17,7 @@ internal static class ScanServer
 
     // The maximum size of the values that are read for a range page that does not include them.
     private const int MaxOmittedValueBytes = 1 << 20;
+    private const int ShortPageEntries = 32;
     private const int EntryOverheadBytes = 32;
     private const int MaxLeaves = 4096;
     private const int KeyBatchSize = 32;
@@ -116,6 +117,9 @@ internal static class ScanServer
             hasMore = entries.Count == maxRecords || pageBytes >= maxBytes || valueBytes >= MaxOmittedValueBytes;
             if (hasMore)
                 break;
+            // Most pages are either very short or full, so the list grows in one step.
+            if (entries.Count == ShortPageEntries)
+                entries.Capacity = maxRecords;
             entries.Add(CreateEntry(key, stored, request.Content == RangePageContent.Values));
             keyBytes += key.Length + EntryOverheadBytes;
             valueBytes += (stored.Record.Value?.Length ?? 0) + (stored.Record.Previous?.Length ?? 0);
