@@ -15,6 +15,7 @@ public sealed record FirecloudClientOptions
         new(MaxPending: 16384, AttemptTimeoutMs: 1500, BackoffMs: 20, QuorumGraceMs: 300)
         {
             MaxBatches = 1,
+            WindowBytes = GatewayLimits.DefaultWindowBytes,
             MaxPendingBytes = AvailableMemory.GetFraction(128 << 20, divisor: 8),
         };
 

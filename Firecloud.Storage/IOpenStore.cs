@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Storage;
@@ -19,6 +20,9 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// never decreases and can be read from any thread.
     /// </summary>
     ulong SyncedBatch => 0;
+
+    /// <summary>Sets the table in which the store records the sizes of the large values that it writes or reads.</summary>
+    LargeValueSizes LargeValues { set; }
 
     /// <summary>Makes all previous writes durable.</summary>
     /// <returns>

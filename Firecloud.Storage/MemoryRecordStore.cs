@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 
@@ -57,6 +58,9 @@ internal sealed class MemoryRecordStore : IOpenStore
 
     /// <inheritdoc/>
     public long Count { get; private set; }
+
+    /// <inheritdoc/>
+    public LargeValueSizes LargeValues { private get; set; } = new();
 
     /// <inheritdoc/>
     public bool IsDirty => false;
@@ -171,6 +175,7 @@ internal sealed class MemoryRecordStore : IOpenStore
         var slot = leaf.Find(key);
         Invariant.That(before.Version == (slot < 0 ? RecordVersion.None : _heap.VersionAt(leaf[slot])));
         var metadata = RecordMetadata.From(key, after);
+        LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
         Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);
         if (after.Record.Exists && slot < 0)
             Add(leaf, key, after);

@@ -7,6 +7,7 @@
 //
 // A failed sync makes the store permanently unusable, because RocksDB may or may not have kept the batch.
 using System.Runtime.InteropServices;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
@@ -115,6 +116,9 @@ internal sealed class RocksRecordStore : IOpenStore
     public long Count => EnsureUsable(_count);
 
     /// <inheritdoc/>
+    public LargeValueSizes LargeValues { private get; set; } = new();
+
+    /// <inheritdoc/>
     public bool IsDirty => !EnsureUsable(_pending).IsEmpty;
 
     /// <summary>
@@ -158,6 +162,7 @@ internal sealed class RocksRecordStore : IOpenStore
         if (stored.Record is null)
             stored = StoredRecord.None;
         RecordsRead++;
+        LargeValues.Set(key, stored.Record.Value?.Length ?? 0);
         _cache.Set(key, stored);
         return stored;
     }
@@ -304,7 +309,7 @@ internal sealed class RocksRecordStore : IOpenStore
         Invariant.That(_scrub is null);
         if (_scrubBytesPerSecond == 0)
             return null;
-        return _scrub = new RocksScrub(EnsureUsable(_directory), _scrubBytesPerSecond, onFailure, passInterval);
+        return _scrub = new RocksScrub(EnsureUsable(_directory), LargeValues, _scrubBytesPerSecond, onFailure, passInterval);
     }
 
     /// <summary>Returns the value of a RocksDB property. Tests and benchmarks use this method.</summary>
@@ -372,7 +377,9 @@ internal sealed class RocksRecordStore : IOpenStore
         var countDelta = (after.Record.Exists ? 1 : 0) - (before.Exists ? 1 : 0);
         _keyCountByLeaf[leafIndex] += countDelta;
         _count += countDelta;
-        _trees[shard].Replace(key.Leaf, before.Digest, RecordMetadata.From(key, after).Digest);
+        var metadata = RecordMetadata.From(key, after);
+        _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);
+        LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
         ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_pending.Records, key, out var hasPendingEntry);
         var wasTombstone = before.IsTombstone || (hasPendingEntry && entry.WasTombstone);
         entry = hasPendingEntry

@@ -5,6 +5,9 @@
 // from deleting compacted files. RocksDB verifies the block checksums, and this class verifies the checksum of each value and
 // that the records and the key index contain the same keys. The scrub does not cover cached blocks, obsolete entries or the
 // write-ahead log.
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Storage;
 
 /// <summary>
@@ -19,6 +22,7 @@ internal sealed class RocksScrub : IDisposable
     private static readonly TimeSpan DefaultPassInterval = TimeSpan.FromHours(1);
 
     private readonly RocksDirectory _directory;
+    private readonly LargeValueSizes _largeValues;
     private readonly long _bytesPerSecond;
     private readonly TimeSpan _passInterval;
     private readonly Action<Exception> _onFailure;
@@ -29,7 +33,7 @@ internal sealed class RocksScrub : IDisposable
     private long _completedPasses;
 
     /// <summary>Starts the scrub immediately on a low-priority thread.</summary>
-    internal RocksScrub(RocksDirectory directory, long bytesPerSecond, Action<Exception> onFailure, TimeSpan? passInterval = null)
+    internal RocksScrub(RocksDirectory directory, LargeValueSizes largeValues, long bytesPerSecond, Action<Exception> onFailure, TimeSpan? passInterval = null)
     {
         (_directory, _bytesPerSecond, _onFailure, _passInterval) = (
             directory,
@@ -37,6 +41,7 @@ internal sealed class RocksScrub : IDisposable
             onFailure,
             passInterval ?? DefaultPassInterval
         );
+        _largeValues = largeValues;
         _thread = new Thread(Run)
         {
             IsBackground = true,
@@ -87,6 +92,9 @@ internal sealed class RocksScrub : IDisposable
                 break;
             }
             _directory.VerifyChecksum(key, value);
+            // After a restart, the scrub is usually the first reader of a large value.
+            if (value.Length >= LargeValueSizes.MinBytes && key[0] == (byte)RocksTable.Record)
+                _largeValues.Set(new Key(key[1..]), value.Length);
             bytes += key.Length + value.Length;
             cost += key.Length + value.Length + (_directory.Keys.Verify(key) ? LookupCostBytes : 0);
         }

@@ -57,17 +57,18 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _meter = new OperationMeter(node.Counters);
         _startupRequests = new StartupRequestBuffer(NowMs);
         var fastPath = FrameFastPath.For(Context.System);
-        _replies = new ReplyQueue(fastPath.HasCapacity, (gateway, batch) =>
+        _replies = new ReplyQueue(fastPath.HasCapacity, (recipient, batch) =>
         {
             _traces.End(batch);
             batch = _node.TestHooks?.FilterReplies(batch) ?? batch;
             // The transport applies backpressure only to frames that are sent through its own wrapper of an actor reference.
             // The gateway's reference may come directly from Akka, so wrap it first.
-            _node.EncodeToSend(batch).SendTo(fastPath.Wrap(gateway), Self);
+            _node.EncodeToSend(batch).SendTo(fastPath.Wrap(recipient), Self);
         });
         _ownership = new OwnershipTracker(node.Configuration.Shards);
         var settings = node.Settings;
-        var limits = new CoordinatorLimits(settings.Gateway, settings.Proposer, settings.MaxGateways, settings.FrameSize)
+        var gateway = settings.Gateway with { LargeValues = node.LargeValues };
+        var limits = new CoordinatorLimits(gateway, settings.Proposer, settings.MaxGateways, settings.FrameSize)
         {
             TickMs = settings.TickMs,
             AnnounceIntervalMs = settings.AnnounceMs,
@@ -306,7 +307,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _node.Counters.CountBadFrame();
             return;
         }
-        var isTrusted = isMember || UdpTransport.FindPeer(Context.System, address) is { Client: null };
+        var peer = isMember ? null : UdpTransport.FindPeer(Context.System, address);
+        var requester = new Requester(address, address.Host, IsTrusted: isMember || peer is { Client: null })
+        {
+            Principal = isMember ? null : peer?.Client ?? "members",
+        };
         if (batch.Requests.Any(r => Validate(r.Key, r.Operation, isMember) is not null))
         {
             batch = batch with
@@ -329,7 +334,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 _replies.Send(sender, new ReplyBatch(_node.Self, replies));
         }
         _traces.StartOwnerActivities(batch);
-        _coordinator.OnRequests(batch, new ReplyTarget(sender), new Requester(address, address.Host, isTrusted));
+        _coordinator.OnRequests(batch, new ReplyTarget(sender), requester);
     }
 
     // Validates the key and value sizes. Only members and local callers may use the keys reserved for cluster metadata. The
@@ -374,7 +379,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _node.Counters.RequestsPending = _coordinator.Gateway.PendingCount;
         if (_meter.TakeSummary(now) is { } operations)
             _node.Counters.Operations = operations;
-        if (now - _lastActivityMs > IdleAfterMs && _coordinator.Gateway.PendingCount == 0)
+        if (now - _lastActivityMs > IdleAfterMs && _coordinator.Gateway.PendingCount == 0 && !_coordinator.HasClientRequests)
             _ticker.IsBusy = false;
         if (now - _lastAnnounceMs < _node.Settings.AnnounceMs)
             return;

@@ -51,6 +51,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     public ReplicaActor(NodeContext node, Func<IOpenStore> openStore)
     {
         (_node, _store) = (node, openStore());
+        _store.LargeValues = node.LargeValues;
         _movedAsideDirectories = node.Settings.Storage.GetMovedAsideDirectories();
         var frame = node.Settings.FrameSize;
         var limits = new ReplicaLimits(

@@ -210,6 +210,7 @@ internal sealed class NodeSettings
         {
             MaxBatches = reader.ReadInt("gateway.max-batches", 1, 1000),
             MaxPendingBytes = reader.ReadMemoryLimit("gateway.memory", 128 << 20),
+            WindowBytes = reader.ReadBytes("gateway.window", 64 << 10, 1 << 30),
         };
 
     private static Configuration ReadConfiguration(ConfigReader reader)

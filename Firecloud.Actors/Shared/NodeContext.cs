@@ -2,6 +2,7 @@ using System.Reflection;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Remoting;
@@ -50,6 +51,8 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
     public volatile bool IsWarmingUp;
 
     public NodeCounters Counters { get; } = new();
+
+    public LargeValueSizes LargeValues { get; } = new();
 
     public TimeProvider Time => time;
 
@@ -138,6 +141,9 @@ internal sealed class NodeContext
     public ulong Boot { get; }
 
     public NodeCounters Counters => _shared.Counters;
+
+    /// <summary>Gets the sizes of the large values in the local store, which determine the cost of requests.</summary>
+    public LargeValueSizes LargeValues => _shared.LargeValues;
 
     /// <summary>Gets the hooks of a node in a test cluster, or null for any other node.</summary>
     public INodeTestHooks? TestHooks { get; init; }

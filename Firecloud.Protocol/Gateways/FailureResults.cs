@@ -5,6 +5,12 @@ namespace Firecloud.Protocol.Gateways;
 /// <summary>Creates the results of failed requests, which tell the caller whether the request may have been applied.</summary>
 internal static class FailureResults
 {
+    /// <summary>The result of a request that was cancelled before it started.</summary>
+    public static readonly OperationResult Cancelled = OperationResult.Refused(
+        RefusalCode.Cancelled,
+        "The request was cancelled. Nothing was written."
+    );
+
     /// <summary>Returns an unknown outcome if an earlier attempt may have been applied, and a refusal otherwise.</summary>
     public static OperationResult Create(PendingRequest pending, RefusalCode reason, string message) =>
         pending.MayHaveRun

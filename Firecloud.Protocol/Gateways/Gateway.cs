@@ -24,18 +24,17 @@ internal sealed class Gateway
 {
     private const int MaxHops = 3;
     private const int MaxDoublings = 4;
-    private const int LargeValueBytes = 64 << 10;
 
     private readonly GatewayLimits _limits;
     private readonly ulong _gatewayId;
     private readonly Random _jitter;
     private readonly Rules _rules;
     private readonly Dictionary<RequestId, PendingRequest> _pending = [];
+    private readonly GatewayQueue _queue;
     private readonly ShardKnowledge _shards;
     private readonly int _self;
     private readonly BatchWindow[] _windows; // Indexed by the coordinator's member index.
     private Configuration _configuration;
-    private long _pendingBytes;
     private ulong _lastNumber;
     private MemberSet _reachable;
 
@@ -71,6 +70,7 @@ internal sealed class Gateway
         _gatewayId = gatewayId;
         _limits = limits;
         _jitter = jitter;
+        _queue = new GatewayQueue(limits, Start, Deliver);
         _shards = new ShardKnowledge(configuration.Shards);
         _reachable = _responsive = configuration.Votes.AllMembers;
         Outbox = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new List<Request>())];
@@ -80,7 +80,7 @@ internal sealed class Gateway
     /// <summary>Gets the requests that are waiting to be sent, indexed by the coordinator's member index.</summary>
     public List<Request>[] Outbox { get; }
 
-    public int PendingCount => _pending.Count;
+    public int PendingCount => _queue.Count;
 
     /// <summary>Gets or sets a callback that receives each request and its result before the caller is notified.</summary>
     public RequestCompletedHandler? RequestCompleted { get; set; }
@@ -141,32 +141,17 @@ internal sealed class Gateway
     /// </param>
     public void RaiseFloors(RecordVersion floor) => _shards.RaiseFloors(floor);
 
+    /// <summary>Starts a request as soon as it fits into the window. See <see cref="GatewayQueue"/>.</summary>
     public void Submit(PendingRequest pending)
     {
-        if (GetBusyReason() is { } reason)
-        {
-            Deliver(pending, FailureResults.Busy(reason));
-            return;
-        }
-        if (!pending.TryMarkSent())
-            return;
-        pending.Id = pending.RetryOf?.Id ?? new RequestId(_gatewayId, ++_lastNumber);
-        pending.Shard = pending.Key.Shard(_configuration.Shards);
-        pending.Attempt = pending.RetryOf is null ? 1 : 2;
-        pending.Floor = pending.RetryOf?.Floor ?? RecordVersion.None;
         pending.DeadlineMs = _nowMs + pending.TimeoutMs - pending.QueuedMs;
-        if (!_pending.TryAdd(pending.Id, pending))
-        {
-            Deliver(pending, FailureResults.AlreadyInProgress());
-            return;
-        }
-        _pendingBytes += pending.Operation.SizeInBytes;
-        Send(pending);
+        _queue.Submit(pending);
     }
 
     /// <summary>Cancels a pending request. The result is unknown if an attempt may already have been applied.</summary>
     public void Cancel(PendingRequest pending)
     {
+        _queue.Refuse(pending, FailureResults.Cancelled);
         if (IsPending(pending))
             Abandon(pending, RefusalCode.Cancelled, "The request was cancelled.");
     }
@@ -189,6 +174,7 @@ internal sealed class Gateway
     /// <param name="reason">The human-readable reason, as a complete sentence.</param>
     public void Close(string reason)
     {
+        _queue.Close(OperationResult.Refused(RefusalCode.NotReady, $"{reason} Nothing was written, so it is safe to retry."));
         foreach (var pending in _pending.Values.ToArray())
             Abandon(pending, RefusalCode.NotReady, reason);
     }
@@ -234,13 +220,11 @@ internal sealed class Gateway
             case ReplyStatus.Unknown:
                 Finish(pending, FailureResults.DedupEntryEvicted());
                 break;
+            case ReplyStatus.Busy:
+                OnBusy(pending, from);
+                break;
             default:
                 BackOff(pending);
-                // Back off exponentially if the value is large. Resending large values immediately would add to the coordinator's
-                // overload.
-                var isLarge = reply.Status == ReplyStatus.Busy && pending.Operation.SizeInBytes > LargeValueBytes;
-                if (isLarge)
-                    pending.RetryAtMs += _jitter.Next(_limits.BackoffMs << Math.Min(++pending.BusyRejections, MaxDoublings));
                 break;
         }
     }
@@ -280,6 +264,7 @@ internal sealed class Gateway
         _quorumLostMs ??= nowMs;
         foreach (var window in _windows)
             window.OnTick(nowMs);
+        _queue.OnTick(nowMs);
         foreach (var pending in _pending.Values.ToArray())
         {
             if (pending.DeadlineMs <= nowMs)
@@ -296,12 +281,35 @@ internal sealed class Gateway
         }
     }
 
-    private string? GetBusyReason() =>
-        _pending.Count >= _limits.MaxPending
-            ? $"The gateway has reached its limit of {_pending.Count} pending requests (firecloud.gateway.max-pending)."
-        : _pendingBytes >= _limits.MaxPendingBytes
-            ? $"The pending requests use {_pendingBytes} bytes, but the limit is {_limits.MaxPendingBytes} (firecloud.gateway.memory)."
-        : null;
+    private void Start(PendingRequest pending)
+    {
+        if (!pending.TryMarkSent())
+        {
+            _queue.Release(pending);
+            return;
+        }
+        pending.Id = pending.RetryOf?.Id ?? new RequestId(_gatewayId, ++_lastNumber);
+        pending.Shard = pending.Key.Shard(_configuration.Shards);
+        pending.Attempt = pending.RetryOf is null ? 1 : 2;
+        pending.Floor = pending.RetryOf?.Floor ?? RecordVersion.None;
+        if (_pending.TryAdd(pending.Id, pending))
+        {
+            Send(pending);
+            return;
+        }
+        _queue.Release(pending);
+        Deliver(pending, FailureResults.AlreadyInProgress());
+    }
+
+    private void OnBusy(PendingRequest pending, int from)
+    {
+        BackOff(pending);
+        // Back off exponentially, because immediate retries would add to the coordinator's overload.
+        pending.RetryAtMs += _jitter.Next(_limits.BackoffMs << Math.Min(++pending.BusyRejections, MaxDoublings));
+        // An attempt that is still in flight at the deadline has an unknown outcome, so a refusal now is more useful.
+        if (!pending.MayHaveRun && pending.DeadlineMs - pending.RetryAtMs < Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs))
+            Finish(pending, FailureResults.Busy($"{GetMemberName(from)} is overloaded."));
+    }
 
     private void OnDone(PendingRequest pending, Reply reply)
     {
@@ -341,6 +349,7 @@ internal sealed class Gateway
         var forwardMode = _responsive == _configuration.Votes.AllMembers ? RequestMode.Any : RequestMode.Forward;
         pending.MayBeReordered |= forwardMode != RequestMode.Any;
         var orderingMode = pending.MayBeReordered ? RequestMode.RequireHigherBallot : RequestMode.Any;
+        var waitMode = _self < 0 && pending.DeadlineMs - _nowMs < _limits.AttemptTimeoutMs ? RequestMode.NoWait : RequestMode.Any;
         Outbox[to]
             .Add(
                 new Request(
@@ -350,7 +359,7 @@ internal sealed class Gateway
                     pending.Attempt,
                     pending.FirstAttemptBallot,
                     pending.Floor,
-                    pending.Mode | forwardMode | orderingMode
+                    pending.Mode | forwardMode | orderingMode | waitMode
                 )
                 {
                     TraceParent = pending.TraceParent,
@@ -465,10 +474,11 @@ internal sealed class Gateway
     private void Finish(PendingRequest pending, in OperationResult result)
     {
         if (_pending.Remove(pending.Id))
-            _pendingBytes -= pending.Operation.SizeInBytes;
+            _queue.Release(pending);
         if (result.Kind == ResultKind.Refused)
             pending.MarkNotApplied();
         Deliver(pending, result);
+        _queue.StartWaiting(_nowMs);
     }
 
     private bool IsPending(PendingRequest request) => _pending.TryGetValue(request.Id, out var current) && current == request;

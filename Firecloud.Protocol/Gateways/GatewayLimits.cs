@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Fairness;
+
 namespace Firecloud.Protocol.Gateways;
 
 /// <summary>The capacity limits and timeouts of a gateway.</summary>
@@ -15,6 +17,15 @@ namespace Firecloud.Protocol.Gateways;
 /// </param>
 internal sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int BackoffMs, int QuorumGraceMs)
 {
+    /// <summary>The default of <c>firecloud.gateway.window</c>, which remote clients also use.</summary>
+    public const long DefaultWindowBytes = 2 << 20;
+
+    /// <summary>Gets the estimated number of bytes in flight at which further requests wait in a fair queue.</summary>
+    public long WindowBytes { get; init; } = long.MaxValue;
+
+    /// <summary>Gets the sizes of the large values in the local store, or null if this process has no store.</summary>
+    public LargeValueSizes? LargeValues { get; init; }
+
     /// <summary>
     /// Gets the maximum number of unacknowledged batches per coordinator. Further requests are queued and later sent as one
     /// batch.

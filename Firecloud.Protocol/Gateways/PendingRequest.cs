@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -14,7 +15,7 @@ namespace Firecloud.Protocol.Gateways;
 /// The request timeout, in milliseconds. A request that times out is refused, or has an unknown outcome if it may have been
 /// applied.
 /// </param>
-internal abstract class PendingRequest(Key key, Operation operation, int timeoutMs)
+internal abstract class PendingRequest(Key key, Operation operation, int timeoutMs) : IScheduledRequest
 {
     // The next two fields are large structs that few requests use, so they are boxed to keep each request small.
     private readonly StrongBox<(RequestId, RecordVersion)>? _retryOf;
@@ -58,6 +59,19 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// </summary>
     internal bool IsInternal { get; set; }
 
+    /// <summary>Gets or sets the flow to which the request is charged. It must not change after submission.</summary>
+    public Flow Flow
+    {
+        get => field ?? (IsInternal ? Flow.Internal : Flow.Local);
+        set;
+    }
+
+    /// <inheritdoc/>
+    public Charge Charge { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether the request is waiting in the gateway's queue.</summary>
+    internal bool IsWaiting { get; set; }
+
     internal RequestId Id { get; set; }
 
     internal int Shard { get; set; }
@@ -78,10 +92,7 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// <summary>Gets or sets the number of attempts that timed out.</summary>
     internal int TimedOutAttempts { get; set; }
 
-    /// <summary>
-    /// Gets or sets the number of times that a busy coordinator rejected the request. Only rejections of large requests are
-    /// counted.
-    /// </summary>
+    /// <summary>Gets or sets the number of times that a busy coordinator rejected the request.</summary>
     internal int BusyRejections { get; set; }
 
     /// <summary>Gets or sets the number of redirects that the current attempt has followed.</summary>

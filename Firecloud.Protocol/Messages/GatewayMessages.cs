@@ -67,6 +67,11 @@ internal enum RequestMode : byte
     /// The gateway sets this flag when attempts may have taken different routes and can arrive out of order.
     /// </summary>
     RequireHigherBallot = 8,
+
+    /// <summary>
+    /// A busy coordinator must refuse the request instead of queuing it, because the client's deadline could pass in the queue.
+    /// </summary>
+    NoWait = 32,
 }
 
 /// <summary>The status of a coordinator's reply to a request.</summary>

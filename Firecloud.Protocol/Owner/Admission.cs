@@ -32,15 +32,16 @@ internal sealed class Admission(Proposer proposer)
     /// Admits or rejects a request. If the request's ballot is far above the highest known ballot, the reply is delayed until a
     /// quorum has been asked whether that ballot is real.
     /// </summary>
-    /// <param name="request">The request to check.</param>
-    /// <param name="gateway">The gateway that sent the request.</param>
-    public void Submit(Request request, GatewayPeer gateway)
+    /// <param name="origin">The request to check.</param>
+    public void Submit(RemoteRequest origin)
     {
-        if (!TryAdmit(request, gateway))
+        var (request, gateway) = (origin.Request, origin.Gateway);
+        if (!TryAdmit(origin))
             return;
         var owner = GetOwner(request);
         var (ballot, seen) = (owner.Ballot, owner.HighestSeen);
-        proposer.Submit(request, CanForward(request) ? new ForwardableRequest(gateway, request) : gateway);
+        origin.IsForwardable = CanForward(request);
+        proposer.Submit(request, origin);
         if (gateway.From.IsTrusted)
             return;
         // Count a request towards the takeover rate limit only if it changed the ballot. Otherwise, unsuccessful requests could
@@ -51,11 +52,15 @@ internal sealed class Admission(Proposer proposer)
             _lastTakeoverMs[(owner, true)] = _context.NowMs;
     }
 
-    private bool TryAdmit(Request request, GatewayPeer gateway)
+    /// <summary>Replies that the node is busy. The gateway then retries the same attempt.</summary>
+    public void RefuseAsBusy(RemoteRequest origin) => _context.Outbox.Reply(origin, CreateReply(origin.Request, ReplyStatus.Busy));
+
+    private bool TryAdmit(RemoteRequest origin)
     {
+        var (request, gateway) = (origin.Request, origin.Gateway);
         if (request.ValidationError is { } error)
         {
-            Refuse(request, gateway, error);
+            Refuse(origin, error);
             return false;
         }
         var owner = GetOwner(request);
@@ -65,12 +70,12 @@ internal sealed class Admission(Proposer proposer)
             && _context.Reachability.HasQuorum
         )
         {
-            VerifyBallot(request, gateway, owner, minBallot);
+            VerifyBallot(origin, owner, minBallot);
             return false;
         }
         if (!gateway.From.IsTrusted && ExceedsTakeoverRate(request, owner, minBallot))
         {
-            _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Busy)); // The gateway retries the same attempt.
+            RefuseAsBusy(origin);
             return false;
         }
         // If the first attempt of a write arrives after its retry, the write could be applied twice. First attempts are therefore
@@ -91,7 +96,7 @@ internal sealed class Admission(Proposer proposer)
             Ballot = owner.Ballot,
             Chosen = owner.NextVersion(),
         };
-        _context.Outbox.Reply(gateway, reply);
+        _context.Outbox.Reply(origin, reply);
         return false;
     }
 
@@ -103,8 +108,7 @@ internal sealed class Admission(Proposer proposer)
         foreach (var verification in _verifications.Where(d => d.ConfirmCall.IsDone))
         {
             Refuse(
-                verification.Request,
-                verification.Gateway,
+                verification.Origin,
                 $"The request refers to ballot round {verification.RequestedBallot.Round} of its shard, "
                     + $"but a quorum knows of no round above {verification.ProbeBallot.Round}. "
                     + "The client's cached cluster state is invalid. Restart the client."
@@ -115,7 +119,7 @@ internal sealed class Admission(Proposer proposer)
         foreach (var verification in _verifications.Where(IsObsolete))
         {
             _context.Calls.Remove(verification.ConfirmCall);
-            proposer.Refuse(verification.Request, verification.Gateway);
+            proposer.Refuse(verification.Origin.Request, verification.Origin);
         }
         _verifications.RemoveAll(d => d.ConfirmCall.IsDone || IsObsolete(d));
     }
@@ -147,13 +151,14 @@ internal sealed class Admission(Proposer proposer)
     // Checks whether a request's unusually high ballot was really issued, because this node may have missed recent ballots. The
     // node takes over the shard and asks the replicas to confirm its own, lower ballot. If a quorum confirms the lower ballot,
     // no quorum has promised the higher one, so the request is rejected as invalid.
-    private void VerifyBallot(Request request, GatewayPeer gateway, ShardOwner owner, Ballot requestedBallot)
+    private void VerifyBallot(RemoteRequest origin, ShardOwner owner, Ballot requestedBallot)
     {
+        var (request, gateway) = (origin.Request, origin.Gateway);
         if (!owner.IsOwner && _context.Reachability.ShouldRedirect(owner, request))
         {
             // Redirect the client instead of forwarding its request. The shard owner trusts requests that a member forwards, so
             // it would not verify the ballot that the client supplied.
-            _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Redirect) with { Ballot = owner.HighestSeen });
+            _context.Outbox.Reply(origin, CreateReply(request, ReplyStatus.Redirect) with { Ballot = owner.HighestSeen });
             return;
         }
         // To verify the requested ballot, this node must take over the shard. Apply the rate limit for takeovers, so that an
@@ -163,7 +168,7 @@ internal sealed class Admission(Proposer proposer)
             || (!gateway.From.IsTrusted && !owner.IsOwner && !CanTakeOver(owner, isRemoteOwner: false))
         )
         {
-            _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Busy));
+            RefuseAsBusy(origin);
             return;
         }
         if (!gateway.From.IsTrusted && !owner.IsOwner)
@@ -171,8 +176,7 @@ internal sealed class Admission(Proposer proposer)
         owner.BecomeOwner();
         _verifications.Add(
             new BallotVerification(
-                request,
-                gateway,
+                origin,
                 owner,
                 requestedBallot,
                 owner.HighestSeen,
@@ -191,8 +195,8 @@ internal sealed class Admission(Proposer proposer)
 
     private ShardOwner GetOwner(Request request) => proposer.GetOwner(request.Key.Shard(_context.Configuration.Shards));
 
-    private void Refuse(Request request, GatewayPeer gateway, string reason) =>
-        _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Invalid) with { Reason = reason });
+    private void Refuse(RemoteRequest origin, string reason) =>
+        _context.Outbox.Reply(origin, CreateReply(origin.Request, ReplyStatus.Invalid) with { Reason = reason });
 
     private Reply CreateReply(Request request, ReplyStatus status) =>
         new()
@@ -204,8 +208,7 @@ internal sealed class Admission(Proposer proposer)
         };
 
     private sealed record BallotVerification(
-        Request Request,
-        GatewayPeer Gateway,
+        RemoteRequest Origin,
         ShardOwner Owner,
         Ballot RequestedBallot,
         Ballot ProbeBallot,

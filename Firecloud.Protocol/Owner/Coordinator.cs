@@ -62,6 +62,7 @@ internal sealed class Coordinator
     private readonly GatewayTable _gateways;
     private readonly HashSet<GatewayPeer> _gatewaysWithReplies = [];
     private readonly ForwardedRequests _forwardedRequests;
+    private readonly ClientRequestQueue _clientRequests;
     private Configuration _configuration;
     private ProposerContext _context;
     private Admission _admission;
@@ -97,6 +98,7 @@ internal sealed class Coordinator
         _context = Proposer.Context;
         _admission = new Admission(Proposer);
         Gateway = new Gateway(configuration, self, _gatewayId, limits.Gateway, jitter, _rules);
+        _clientRequests = new ClientRequestQueue(limits.Gateway, r => _admission.Submit(r), r => _admission.RefuseAsBusy(r));
         _gateways = new GatewayTable(limits.MaxGateways);
         _forwardedRequests = new ForwardedRequests(limits.Proposer.MaxInFlightCalls);
     }
@@ -107,6 +109,9 @@ internal sealed class Coordinator
     public Proposer Proposer { get; private set; }
 
     public Gateway Gateway { get; }
+
+    /// <summary>Gets a value indicating whether a request of a remote client is waiting or in flight.</summary>
+    public bool HasClientRequests => !_clientRequests.IsIdle;
 
     /// <summary>
     /// Gets or sets a value indicating whether the node has joined a cluster. While false, requests from remote gateways are
@@ -149,10 +154,13 @@ internal sealed class Coordinator
         peer.LastUsedMs = _context.NowMs;
         foreach (var request in batch.Requests)
         {
+            var remote = new RemoteRequest(peer, request, _context.NowMs);
             if (!IsReady)
-                Proposer.Refuse(request, peer);
+                Proposer.Refuse(request, remote);
+            else if (from.Principal is null || request.ValidationError is not null)
+                _admission.Submit(remote);
             else
-                _admission.Submit(request, peer);
+                _clientRequests.Submit(remote);
         }
     }
 
@@ -255,6 +263,7 @@ internal sealed class Coordinator
     {
         Gateway.OnTick(nowMs);
         Proposer.OnTick(nowMs);
+        _clientRequests.OnTick(nowMs);
     }
 
     /// <summary>
@@ -334,38 +343,42 @@ internal sealed class Coordinator
                 Proposer.Submit(request, LocalOrigin.Instance);
             foreach (var (origin, reply) in Drain(replies))
             {
-                if (origin is LocalOrigin)
-                    Gateway.OnReply(_self, reply);
-                else if (origin is ForwardableRequest forwardable)
-                    ReplyOrForward(forwardable, reply);
+                if (origin is RemoteRequest remote)
+                    ReplyOrForward(remote, reply);
                 else
-                    QueueReply((GatewayPeer)origin, reply);
+                    Gateway.OnReply(_self, reply);
             }
+            _clientRequests.StartWaiting(_context.NowMs);
         }
     }
 
     // Forwards a request to the shard owner if the reply is a redirect, because the gateway may be unable to reach the owner. Any
     // other reply is returned to the gateway. A forwarded request travels in this node's batches, so it may overtake the
     // gateway's other requests.
-    private void ReplyOrForward(ForwardableRequest forwardable, Reply reply)
+    private void ReplyOrForward(RemoteRequest remote, Reply reply)
     {
-        var owner = _configuration.GetOwner(reply.Shard, reply.Ballot, _context.Reachability.Responsive);
-        if (reply.Status != ReplyStatus.Redirect || owner < 0 || !_context.Reachability.Responsive.Contains(owner))
+        var responsive = _context.Reachability.Responsive;
+        var mustForward = remote.IsForwardable && reply.Status == ReplyStatus.Redirect;
+        var owner = mustForward ? _configuration.GetOwner(reply.Shard, reply.Ballot, responsive) : -1;
+        if (owner < 0 || !responsive.Contains(owner))
         {
-            QueueReply(forwardable.Gateway, reply);
+            _clientRequests.Release(remote);
+            QueueReply(remote.Gateway, reply);
             return;
         }
-        var request = forwardable.Request with { Mode = (forwardable.Request.Mode | RequestMode.AsOwner) & ~RequestMode.Forward };
+        var request = remote.Request with { Mode = (remote.Request.Mode | RequestMode.AsOwner) & ~RequestMode.Forward };
         // Clear the ballot and the minimum version before forwarding a get, which needs neither. This node has not validated
         // these fields, and the shard owner would trust them.
         if (request.Operation.IsGet)
             request = request with { FirstAttemptBallot = Ballot.None, Floor = RecordVersion.None };
         if (owner == _self)
         {
-            Proposer.Submit(request, forwardable.Gateway);
+            remote.IsForwardable = false;
+            Proposer.Submit(request, remote);
             return;
         }
-        _forwardedRequests.Add(forwardable, owner);
+        _clientRequests.Release(remote);
+        _forwardedRequests.Add(new ForwardedRequest(remote.Gateway, remote.Request), owner);
         Gateway.Outbox[owner].Add(request);
     }
 

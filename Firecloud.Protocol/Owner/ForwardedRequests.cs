@@ -3,10 +3,10 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Owner;
 
-/// <summary>A request that may need forwarding, because its gateway may be unable to reach the shard owner.</summary>
+/// <summary>A request that this node has forwarded, because its gateway may be unable to reach the shard owner.</summary>
 /// <param name="Gateway">The gateway that receives the reply.</param>
-/// <param name="Request">The request to forward.</param>
-internal sealed record ForwardableRequest(GatewayPeer Gateway, Request Request) : IRequestOrigin;
+/// <param name="Request">The request.</param>
+internal sealed record ForwardedRequest(GatewayPeer Gateway, Request Request);
 
 /// <summary>
 /// Tracks the requests that this node has forwarded to shard owners, so that replies can be relayed to the original gateways.
@@ -17,18 +17,18 @@ internal sealed record ForwardableRequest(GatewayPeer Gateway, Request Request) 
 /// </param>
 internal sealed class ForwardedRequests(int limit)
 {
-    private readonly Dictionary<(RequestId Id, int Attempt), (ForwardableRequest ForwardableRequest, int Owner)> _requests = [];
+    private readonly Dictionary<(RequestId Id, int Attempt), (ForwardedRequest ForwardedRequest, int Owner)> _requests = [];
     private readonly Queue<(RequestId, int)> _insertionOrder = new();
 
-    public void Add(ForwardableRequest forwardable, int owner)
+    public void Add(ForwardedRequest forwarded, int owner)
     {
-        var attempt = (forwardable.Request.Id, forwardable.Request.Attempt);
+        var attempt = (forwarded.Request.Id, forwarded.Request.Attempt);
         // Discard the operation, because it may contain a large value that is not needed to relay the reply.
-        forwardable = forwardable with { Request = forwardable.Request with { Operation = Operation.Get } };
-        if (_requests.TryAdd(attempt, (forwardable, owner)))
+        forwarded = forwarded with { Request = forwarded.Request with { Operation = Operation.Get } };
+        if (_requests.TryAdd(attempt, (forwarded, owner)))
             _insertionOrder.Enqueue(attempt);
         else
-            _requests[attempt] = (forwardable, owner);
+            _requests[attempt] = (forwarded, owner);
         while (_insertionOrder.Count > limit)
             _requests.Remove(_insertionOrder.Dequeue());
     }
@@ -36,7 +36,7 @@ internal sealed class ForwardedRequests(int limit)
     public bool TryTake(Reply reply, out GatewayPeer gateway)
     {
         var taken = _requests.Remove((reply.Id, reply.Attempt), out var found);
-        gateway = taken ? found.ForwardableRequest.Gateway : null!;
+        gateway = taken ? found.ForwardedRequest.Gateway : null!;
         return taken;
     }
 
@@ -45,11 +45,11 @@ internal sealed class ForwardedRequests(int limit)
     /// executed them, but its replies will not arrive.
     /// </summary>
     /// <param name="reachable">The reachable members.</param>
-    public IReadOnlyList<ForwardableRequest> TakeLost(MemberSet reachable)
+    public IReadOnlyList<ForwardedRequest> TakeLost(MemberSet reachable)
     {
-        var lost = _requests.Values.Where(r => !reachable.Contains(r.Owner)).Select(r => r.ForwardableRequest).ToArray();
-        foreach (var forwardable in lost)
-            _requests.Remove((forwardable.Request.Id, forwardable.Request.Attempt));
+        var lost = _requests.Values.Where(r => !reachable.Contains(r.Owner)).Select(r => r.ForwardedRequest).ToArray();
+        foreach (var forwarded in lost)
+            _requests.Remove((forwarded.Request.Id, forwarded.Request.Attempt));
         return lost;
     }
 }

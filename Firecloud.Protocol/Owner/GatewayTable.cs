@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -15,7 +16,14 @@ namespace Firecloud.Protocol.Owner;
 /// True if the peer has authenticated as a cluster member. Members are exempt from the limits on how far and how often a client
 /// may raise a ballot.
 /// </param>
-internal readonly record struct Requester(object? Address, string? Host, bool IsTrusted);
+internal readonly record struct Requester(object? Address, string? Host, bool IsTrusted)
+{
+    /// <summary>
+    /// Gets the principal to which the requests of a client are charged, or null for a member. A member has already charged its
+    /// requests to its own clients.
+    /// </summary>
+    public string? Principal { get; init; }
+}
 
 /// <summary>The state that a coordinator keeps for a remote gateway, which belongs to another node or to a client.</summary>
 /// <param name="id">The random ID of the gateway.</param>
@@ -26,12 +34,14 @@ internal readonly record struct Requester(object? Address, string? Host, bool Is
 /// gateway had been evicted from the table by then.
 /// </param>
 internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo, ulong trackedSinceSequence)
-    : IBatchSender,
-        IRequestOrigin
+    : IBatchSender
 {
     public ulong Id { get; } = id;
 
     public Requester From { get; } = from;
+
+    /// <summary>Gets the flow of the gateway's requests, which is closed when the gateway is evicted from the table.</summary>
+    public Flow Flow { get; } = new(from.Principal ?? "");
 
     /// <summary>
     /// Gets the value of the coordinator's version counter at the time when it started tracking this gateway. Requests sent
@@ -128,6 +138,7 @@ internal sealed class GatewayTable(int limit)
         var largest = _byHost.Values.MaxBy(g => g.Count)!;
         var oldest = largest.First!.Value;
         largest.RemoveFirst();
+        oldest.Flow.Close();
         _byId.Remove(new GatewayKey(oldest.From.Address, oldest.Id));
         if (largest.Count == 0)
             _byHost.Remove(GetGroup(oldest.From));

@@ -1,8 +1,8 @@
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>
-/// The source of a request, which determines where the coordinator sends the reply. An origin is a <see cref="LocalOrigin"/>, a
-/// <see cref="GatewayPeer"/> or a <see cref="ForwardableRequest"/>.
+/// The source of a request, which determines where the coordinator sends the reply. An origin is a <see cref="LocalOrigin"/> or a
+/// <see cref="RemoteRequest"/>.
 /// </summary>
 internal interface IRequestOrigin;
 

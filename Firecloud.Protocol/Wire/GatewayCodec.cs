@@ -29,7 +29,7 @@ internal static class GatewayCodec
     private const int MaxTraceParentLength = 55;
 
     private const byte SupportedModes = (byte)(
-        RequestMode.AsOwner | RequestMode.MustOwn | RequestMode.Forward | RequestMode.RequireHigherBallot
+        RequestMode.AsOwner | RequestMode.MustOwn | RequestMode.Forward | RequestMode.RequireHigherBallot | RequestMode.NoWait
     );
 
     public static void Write(ByteWriter writer, RequestBatch batch)

@@ -72,7 +72,7 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     /// </summary>
     public Task<OperationResult> RunAsync(Key key, Operation operation)
     {
-        var call = new PendingCall(key, operation, Server.Node.Settings.RequestTimeoutMs);
+        var call = new PendingCall(key, operation, Server.Node.Settings.RequestTimeoutMs) { Flow = Session.Flow };
         Server.Node.Submit(call);
         return call.Task.WaitAsync(Server.Stopping);
     }
@@ -80,7 +80,7 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     private RespRequest SubmitOrRefuse(byte[] key, Operation operation, string? violation)
     {
         var name = key.Length == 0 ? PlaceholderKey : new Key(key);
-        var request = new RespRequest(Connection.Batch, Spec, name, operation, Server.Node.Settings.RequestTimeoutMs);
+        var request = new RespRequest(Connection.Batch, Spec, name, operation, Server.Node.Settings.RequestTimeoutMs) { Flow = Session.Flow };
         if (violation is not null)
             request.Refuse(violation);
         else if (TransactionRequests is not null)

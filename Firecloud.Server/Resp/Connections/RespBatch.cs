@@ -173,6 +173,7 @@ internal sealed class RespRequest : PendingRequest
             var operation = Operation.Increment(request._delta);
             next = new RespRequest(_batch, _spec, Key, operation, TimeoutMs)
             {
+                Flow = Flow,
                 Coalesced = request,
                 Next = next,
                 _delta = 0,

@@ -159,6 +159,7 @@ internal sealed class RespConnection
                 CommandAudit.Log(call, RespErrors.ConnectionClosedInFlight);
             // Release the client's memory and subscriptions explicitly. Garbage collection is not enough, because the node still
             // references the batch while any of its operations is in flight.
+            Session.Flow.Close();
             Notifications.MarkDisconnected();
             Server.Watches.UnsubscribeAll(Notifications);
             MemoryAccount.Release();

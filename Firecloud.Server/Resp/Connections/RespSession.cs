@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Net;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Transport.Timing;
 
@@ -41,7 +42,18 @@ internal sealed class RespSession(TimeProvider time)
     public string LibraryVersion { get; set; } = "";
 
     /// <summary>The user of the connection, or null if the client has not authenticated.</summary>
-    public Principal? User { get; set; }
+    public Principal? User
+    {
+        get;
+        set => (field, Flow) = (value, null!);
+    }
+
+    /// <summary>Gets the flow to which the connection's work is charged. Before a login, the principal is the address.</summary>
+    public Flow Flow
+    {
+        get => field ??= new Flow(User?.Name ?? $"{(RemoteEndPoint as IPEndPoint)?.Address}");
+        private set;
+    }
 
     /// <summary>
     /// The principal that applies while the client is not logged in, or null if anonymous access is not allowed.

@@ -1,0 +1,27 @@
+namespace Firecloud.Protocol.Fairness;
+
+/// <summary>
+/// A source of work, such as one connection. Capacity is divided equally among the principals that have work waiting, and each
+/// principal's share is divided equally among its flows. A principal therefore gains nothing by opening more connections.
+/// </summary>
+/// <param name="principal">
+/// The name to which the work is charged: a user, a named client, or a network address before the client has logged in.
+/// </param>
+internal sealed class Flow(string principal)
+{
+    /// <summary>The flow of the work that a node does for the cluster, such as a membership change.</summary>
+    public static readonly Flow Internal = new("(internal)");
+
+    /// <summary>The flow of the application that runs in the same process.</summary>
+    public static readonly Flow Local = new("(local)");
+
+    private volatile bool _isClosed;
+
+    public string Principal => principal;
+
+    /// <summary>Gets a value indicating whether the work that has not started should be discarded.</summary>
+    public bool IsClosed => _isClosed;
+
+    /// <summary>Marks the flow as closed, because nobody waits for its results any more. Any thread may call this.</summary>
+    public void Close() => _isClosed = true;
+}

@@ -1,0 +1,71 @@
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+
+namespace Firecloud.Protocol.Owner;
+
+/// <summary>
+/// Decides when the requests of remote clients start. A client has its own gateway, but the node cannot rely on that gateway's
+/// limits. Holding a request is safe, because it is equivalent to network delay.
+/// </summary>
+/// <param name="limits">The limits of the node's gateway, which apply separately to the remote clients.</param>
+/// <param name="start">Executes a request, for which <see cref="Release"/> must be called later.</param>
+/// <param name="refuse">Replies that the node is busy to a request that has not started.</param>
+internal sealed class ClientRequestQueue(GatewayLimits limits, Action<RemoteRequest> start, Action<RemoteRequest> refuse)
+{
+    private readonly RequestScheduler<RemoteRequest> _scheduler = new(limits.WindowBytes, limits.LargeValues);
+    private long _waitingBytes;
+
+    /// <inheritdoc cref="RequestScheduler{T}.IsIdle"/>
+    public bool IsIdle => _scheduler.IsIdle;
+
+    /// <summary>Starts, queues or refuses a new request.</summary>
+    public void Submit(RemoteRequest request)
+    {
+        if (_scheduler.TryStart(request))
+        {
+            start(request);
+            return;
+        }
+        var maxBytes = limits.MaxPendingBytes / (_scheduler.HasSmallShare(request.Flow.Principal) ? 2 : 4);
+        if ((request.Request.Mode & RequestMode.NoWait) != 0 || _waitingBytes >= maxBytes)
+        {
+            refuse(request);
+            return;
+        }
+        _waitingBytes += SizeOf(request);
+        _scheduler.Enqueue(request);
+    }
+
+    /// <summary>Releases the capacity of a request, if it holds any. Call <see cref="StartWaiting"/> afterwards.</summary>
+    public void Release(RemoteRequest request) => _scheduler.Release(request);
+
+    /// <summary>Starts the waiting requests that fit into the window.</summary>
+    public void StartWaiting(long nowMs)
+    {
+        while (_scheduler.TryStartNext(out var request))
+        {
+            _waitingBytes -= SizeOf(request);
+            (MustNotStart(request, nowMs) ? refuse : start)(request);
+        }
+    }
+
+    /// <summary>Refuses the requests that have waited too long.</summary>
+    public void OnTick(long nowMs)
+    {
+        if (_scheduler.WaitingCount == 0)
+            return;
+        foreach (var request in _scheduler.RemoveWaiting(r => MustNotStart(r, nowMs)))
+        {
+            _waitingBytes -= SizeOf(request);
+            refuse(request);
+        }
+    }
+
+    private static long SizeOf(RemoteRequest request) => request.Operation.SizeInBytes + request.Key.Length;
+
+    // The reply must arrive before the client's attempt times out, or the client would have to treat the write as possibly
+    // applied. A closed flow belongs to an evicted gateway, whose later attempts may already have started in a new flow.
+    private bool MustNotStart(RemoteRequest request, long nowMs) =>
+        request.Flow.IsClosed || nowMs - request.ArrivedMs >= limits.AttemptTimeoutMs / 3;
+}

@@ -1,0 +1,32 @@
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
+
+/// <summary>A request from a remote gateway, from its arrival until its reply is queued or the request is forwarded.</summary>
+/// <param name="gateway">The gateway that receives the reply.</param>
+/// <param name="request">The request.</param>
+/// <param name="arrivedMs">The time at which the request arrived, on a monotonic clock in milliseconds.</param>
+internal sealed class RemoteRequest(GatewayPeer gateway, Request request, long arrivedMs) : IRequestOrigin, IScheduledRequest
+{
+    public GatewayPeer Gateway => gateway;
+
+    public Request Request => request;
+
+    public long ArrivedMs => arrivedMs;
+
+    /// <summary>
+    /// Gets or sets a value indicating whether a redirect must be followed by forwarding the request, because its gateway may be
+    /// unable to reach the shard owner. Only an admitted request may be forwarded, because the owner trusts this node.
+    /// </summary>
+    public bool IsForwardable { get; set; }
+
+    public Flow Flow => gateway.Flow;
+
+    public Key Key => request.Key;
+
+    public Operation Operation => request.Operation;
+
+    public Charge Charge { get; set; }
+}
