@@ -4,6 +4,7 @@ using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -80,6 +81,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 
     /// <summary>Gets the node's wall-clock time, in Unix milliseconds.</summary>
     internal long UnixMs => _context.Time.UnixMs();
+
+    /// <summary>Gets the limiter of the key scans that this node runs.</summary>
+    internal ScanLimiter ScanLimiter { get; } = new();
 
     /// <summary>Gets the diagnostic counters of the node.</summary>
     internal NodeCounters Counters => _context.Counters;
@@ -205,10 +209,16 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <param name="request">The request, which the node validates.</param>
     /// <param name="user">The user for whom the keys are read.</param>
     /// <param name="cancellationToken">A token that ends the wait for the response.</param>
-    internal Task<RangeResponse> ReadRangeAsync(RangeRequest request, Principal user, CancellationToken cancellationToken)
+    /// <param name="flow">The flow to which the read is charged, or null for a new flow of the user.</param>
+    internal Task<RangeResponse> ReadRangeAsync(
+        RangeRequest request,
+        Principal user,
+        CancellationToken cancellationToken,
+        Flow? flow = null
+    )
     {
         var scope = user.Prefixes.Count == 0 ? RangeScope.Unrestricted : new RangeScope(user.Prefixes);
-        var local = new LocalRangeRequest(request, scope, user.Name);
+        var local = new LocalRangeRequest(request, scope, flow ?? new Flow(user.Name));
         _context.Peers[_context.Self].Ranges.Tell(local, ActorRefs.NoSender);
         return local.Completion.Task.WaitAsync(cancellationToken);
     }

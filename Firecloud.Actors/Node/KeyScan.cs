@@ -7,6 +7,7 @@
 // returned twice.
 using Akka.Actor;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -26,7 +27,8 @@ internal sealed class KeyScanException(in OperationResult result) : Exception(re
 
 /// <summary>Enumerates the keys of the cluster in the order of their shard and Merkle tree leaf.</summary>
 /// <param name="node">The local node, which sends the scan requests to the members.</param>
-internal sealed class KeyScan(FirecloudNode node)
+/// <param name="flow">The flow to which the scan and its gets are charged.</param>
+internal sealed class KeyScan(FirecloudNode node, Flow flow)
 {
     private const int BatchSize = 64;
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(2);
@@ -53,7 +55,7 @@ internal sealed class KeyScan(FirecloudNode node)
     /// </param>
     /// <param name="filter">A predicate that selects the keys to return.</param>
     /// <param name="cancellationToken">A token that cancels the scan.</param>
-    /// <exception cref="KeyScanException">The members that respond do not form a quorum.</exception>
+    /// <exception cref="KeyScanException">The node is busy, or the members that respond do not form a quorum.</exception>
     public async Task<KeyPage> ReadAsync(
         long cursor,
         int count,
@@ -65,21 +67,56 @@ internal sealed class KeyScan(FirecloudNode node)
         var leafCount = GetLeafCount(node);
         if (cursor < 0 || cursor >= leafCount)
             return new KeyPage([], 0);
+        var timeoutMs = node.Settings.RequestTimeoutMs;
+        var turn = node.ScanLimiter.TryEnterAsync(flow, TimeSpan.FromMilliseconds(timeoutMs), cancellationToken);
+        if (!await turn.ConfigureAwait(false))
+        {
+            throw new KeyScanException(
+                FailureResults.Busy(
+                    $"The scan could not start within {timeoutMs} ms, because the node runs only {ScanLimiter.MaxRunning} "
+                        + "scans at a time."
+                )
+            );
+        }
+        (List<Key> Found, List<Key> Undecided, long Cursor) page;
+        try
+        {
+            page = await ReadLeavesAsync(cursor, count, maxPages, filter, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            node.ScanLimiter.Exit();
+        }
+        return await GetPageAsync(page.Found, page.Undecided, page.Cursor, cancellationToken).ConfigureAwait(false);
+    }
+
+    // Cancellation takes effect only between requests, so that the limiter also bounds the requests of cancelled scans.
+    private async Task<(List<Key> Found, List<Key> Undecided, long Cursor)> ReadLeavesAsync(
+        long cursor,
+        int count,
+        int maxPages,
+        Predicate<Key> filter,
+        CancellationToken cancellationToken
+    )
+    {
+        cancellationToken.ThrowIfCancellationRequested();
         var scan = new Scan(
             node.Configuration,
             from: new ScanPosition((int)(cursor / MerkleTree.LeafCount), (int)(cursor % MerkleTree.LeafCount), null),
             order: ScanOrder.Leaf
         );
-        await AddVotingMembersAsync(scan, cancellationToken).ConfigureAwait(false);
+        foreach (var member in await GetReachableQuorumAsync().ConfigureAwait(false))
+            scan.AddMember(member);
         var (found, undecided, examinedCount, lastLeafIndex) = (new List<Key>(), new List<Key>(), 0, cursor - 1);
         while (true)
         {
+            cancellationToken.ThrowIfCancellationRequested();
             var keys = scan.TakeKeys(BatchSize);
             foreach (var key in keys)
             {
                 var leafIndex = GetLeafIndex(key.Key);
                 if (leafIndex > lastLeafIndex && examinedCount >= count)
-                    return await GetPageAsync(found, undecided, leafIndex, cancellationToken).ConfigureAwait(false);
+                    return (found, undecided, leafIndex);
                 (lastLeafIndex, examinedCount) = (leafIndex, examinedCount + 1);
                 if (ReservedKeys.Contains(key.Key) || !filter(key.Key))
                     continue;
@@ -89,15 +126,15 @@ internal sealed class KeyScan(FirecloudNode node)
                     found.Add(key.Key);
             }
             if (scan.IsDone)
-                return await GetPageAsync(found, undecided, 0, cancellationToken).ConfigureAwait(false);
+                return (found, undecided, 0);
             if (keys.Count == BatchSize)
                 continue;
             // The scan can return only at a leaf boundary, because a cursor cannot represent a partially read leaf.
             var nextCursor = ((long)scan.Position.Shard * MerkleTree.LeafCount) + scan.Position.Leaf;
             if (scan.Position.Key is null && nextCursor > cursor && (examinedCount >= count || maxPages <= 0))
-                return await GetPageAsync(found, undecided, nextCursor, cancellationToken).ConfigureAwait(false);
+                return (found, undecided, nextCursor);
             maxPages--;
-            await FetchPagesAsync(scan, cancellationToken).ConfigureAwait(false);
+            await FetchPagesAsync(scan).ConfigureAwait(false);
         }
     }
 
@@ -106,13 +143,14 @@ internal sealed class KeyScan(FirecloudNode node)
 
     private long GetLeafIndex(Key key) => GetLeafIndex(key, node.Configuration.Shards);
 
-    private async Task AddVotingMembersAsync(Scan scan, CancellationToken cancellationToken)
+    // Returns the reachable voting members, or throws if they do not form a quorum.
+    private async Task<MemberSet> GetReachableQuorumAsync()
     {
+        MemberSet members;
         try
         {
-            var status = await node.StatusAsync(RequestTimeout).WaitAsync(cancellationToken).ConfigureAwait(false);
-            foreach (var member in status.Members.Where(m => m.Reachable && m.Voting))
-                scan.AddMember(member.Node);
+            var status = await node.StatusAsync(RequestTimeout).ConfigureAwait(false);
+            members = [.. status.Members.Where(m => m.Reachable && m.Voting).Select(m => m.Node)];
         }
         catch (AskTimeoutException)
         {
@@ -123,15 +161,10 @@ internal sealed class KeyScan(FirecloudNode node)
                 )
             );
         }
-        EnsureQuorum(scan);
-    }
-
-    private void EnsureQuorum(Scan scan)
-    {
-        if (scan.HasQuorum)
-            return;
         var votes = node.Configuration.Votes;
-        var reachableVotes = votes.CountVotes(scan.Members);
+        if (votes.IsQuorum(members))
+            return members;
+        var reachableVotes = votes.CountVotes(members);
         throw new KeyScanException(
             OperationResult.Refused(
                 RefusalCode.NoQuorum,
@@ -144,29 +177,38 @@ internal sealed class KeyScan(FirecloudNode node)
         );
     }
 
-    private async Task FetchPagesAsync(Scan scan, CancellationToken cancellationToken)
+    private async Task FetchPagesAsync(Scan scan)
     {
         var members = Enumerable
             .Range(0, node.Configuration.Members.Count)
             .Where(m => scan.Members.Contains(m) && scan.NeedsPage(m))
             .ToArray();
-        var pages = await Task.WhenAll(members.Select(m => GetPageAsync(m, scan.GetNextPosition(m), cancellationToken)))
-            .ConfigureAwait(false);
+        var pages = await Task.WhenAll(members.Select(m => GetPageAsync(m, scan.GetNextPosition(m)))).ConfigureAwait(false);
         for (var i = 0; i < members.Length; i++)
         {
             if (pages[i] is not { } page || !scan.AddPage(page))
                 scan.RemoveMember(members[i]);
         }
-        EnsureQuorum(scan);
+        if (scan.HasQuorum)
+            return;
+        // A member that is slow or busy is still reachable, so only the node's view of the members can show a lost quorum.
+        await GetReachableQuorumAsync().ConfigureAwait(false);
+        throw new KeyScanException(
+            OperationResult.Refused(
+                RefusalCode.TimedOut,
+                $"A quorum is reachable, but too few members returned their keys within {RequestTimeout.TotalSeconds:0} s. "
+                    + "Nothing was changed, and it is safe to try again."
+            )
+        );
     }
 
-    private async Task<ScanResponse?> GetPageAsync(int member, ScanPosition after, CancellationToken cancellationToken)
+    private async Task<ScanResponse?> GetPageAsync(int member, ScanPosition after)
     {
         try
         {
             var nonce = Interlocked.Increment(ref _nonce);
             var request = new ScanRequest(node.Configuration.Epoch, nonce, after, WithValues: false, ScanOrder.Leaf);
-            return await node.ScanPageAsync(member, request, RequestTimeout).WaitAsync(cancellationToken).ConfigureAwait(false);
+            return await node.ScanPageAsync(member, request, RequestTimeout).ConfigureAwait(false);
         }
         catch (AskTimeoutException)
         {
@@ -182,10 +224,11 @@ internal sealed class KeyScan(FirecloudNode node)
         CancellationToken cancellationToken
     )
     {
+        var timeoutMs = node.Settings.RequestTimeoutMs;
         foreach (var chunk in undecided.Chunk(BatchSize))
         {
             var gets = chunk
-                .Select(key => new PendingCall(key, Operation.Get, node.Settings.RequestTimeoutMs) { IsInternal = true })
+                .Select(key => new PendingCall(key, Operation.Get, timeoutMs) { IsInternal = true, Flow = flow })
                 .ToArray();
             node.Submit(gets);
             foreach (var get in gets)

@@ -1,9 +1,11 @@
 using Akka.Actor;
 using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
+using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
@@ -12,8 +14,8 @@ namespace Firecloud.Actors.Node;
 /// <summary>A range read from a server in the node's own process.</summary>
 /// <param name="Request">The request to execute.</param>
 /// <param name="Scope">The keys that the user may read.</param>
-/// <param name="Client">The identity by which requests are queued fairly.</param>
-internal sealed record LocalRangeRequest(RangeRequest Request, RangeScope Scope, object Client)
+/// <param name="Flow">The flow to which the read is charged.</param>
+internal sealed record LocalRangeRequest(RangeRequest Request, RangeScope Scope, Flow Flow)
 {
     public TaskCompletionSource<RangeResponse> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 }
@@ -42,7 +44,7 @@ internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
         switch (message)
         {
             case LocalRangeRequest local:
-                _reader.OnRequest(local.Request, local.Scope, new ReplyTarget(local), local.Client, now);
+                _reader.OnRequest(local.Request, local.Scope, new ReplyTarget(local), local.Flow, now);
                 break;
             case RangePage page:
                 _reader.OnPage(page, now, _node.Time.UnixMs());
@@ -82,8 +84,12 @@ internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
         else if (_node.TestHooks?.FilterRangeRequest() is { } refusal)
             _reader.Responses.Add((new ReplyTarget(Sender), RangeResponse.Refused(refusal)));
         else
-            _reader.OnRequest((RangeRequest)message, RangeScope.Unrestricted, new ReplyTarget(Sender), Sender.Path.Address, now);
+            _reader.OnRequest((RangeRequest)message, RangeScope.Unrestricted, new ReplyTarget(Sender), CreateFlow(), now);
     }
+
+    // A client without a name is charged by its address.
+    private Flow CreateFlow() =>
+        new(UdpTransport.FindPeer(Context.System, Sender.Path.Address)?.Client ?? Sender.Path.Address.ToString());
 
     private void SendOutput()
     {
@@ -93,7 +99,10 @@ internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
         if (_reader.Gets.Count > 0)
         {
             var self = Self;
-            PendingRequest[] gets = [.. _reader.Gets.Select(get => new PendingGet(get, self) { IsInternal = true })];
+            PendingRequest[] gets =
+            [
+                .. _reader.Gets.Select(get => new PendingGet(get, self) { IsInternal = true, Flow = get.Read.Flow }),
+            ];
             _node.Peers[_node.Self].Coordinator.Tell(gets, Self);
             _reader.Gets.Clear();
         }

@@ -28,7 +28,12 @@ internal sealed class FairQueue<T>
     /// <param name="flow">The source of the item.</param>
     /// <param name="item">The item to add.</param>
     /// <param name="cost">The positive cost of the item, in a unit that all items of the queue share.</param>
-    public void Enqueue(Flow flow, T item, long cost)
+    public void Enqueue(Flow flow, T item, long cost) => Add(flow, item, cost, flowDelay: cost);
+
+    /// <summary>Adds an item ahead of the items of the principal's flows. The principal's share stays the same.</summary>
+    public void EnqueueFirst(string principal, T item, long cost) => Add(new Flow(principal), item, cost, flowDelay: -1);
+
+    private void Add(Flow flow, T item, long cost, long flowDelay)
     {
         if (!_principals.TryGetValue(flow.Principal, out var principal))
         {
@@ -38,7 +43,7 @@ internal sealed class FairQueue<T>
         if (!principal.Flows.TryGetValue(flow, out var items))
         {
             principal.Flows.Add(flow, items = new Queue<(T, long)>());
-            principal.Turns.Add(flow, cost);
+            principal.Turns.Add(flow, flowDelay);
         }
         items.Enqueue((item, cost));
         Adjust(principal, 1, cost);
@@ -126,7 +131,7 @@ internal sealed class FairQueue<T>
         public TEntry Take()
         {
             _entries.TryDequeue(out var entry, out var priority);
-            _virtualTime = priority.Tag;
+            _virtualTime = Math.Max(_virtualTime, priority.Tag);
             return entry!;
         }
 

@@ -1,6 +1,6 @@
 // Every request is charged for the bytes that it will move before it starts (see overload in docs/concepts/architecture.md). A
 // request that does not fit waits in a fair queue. A waiting request has certainly not been applied, so it can be refused
-// honestly, and the queues of the owners, the replicas and the network stay short enough that a started request does not time out.
+// honestly, and the queues of the owners, the replicas and the network stay so short that a started request does not time out.
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
 using Firecloud.Protocol.Model;
@@ -28,14 +28,14 @@ internal readonly record struct Charge(int Bytes, bool IsFromReserve);
 /// <summary>Limits the bytes of the requests in flight, and shares that capacity fairly among principals.</summary>
 /// <typeparam name="T">The type of the requests.</typeparam>
 /// <param name="windowBytes">The number of bytes in flight at which further requests must wait.</param>
+/// <param name="reserveBytes">
+/// The number of bytes that each principal may have in flight in addition to the window, so that its small requests never wait
+/// for the large or numerous requests of others.
+/// </param>
 /// <param name="largeValues">The sizes of the stored values, or null if this process stores none.</param>
-internal sealed class RequestScheduler<T>(long windowBytes, LargeValueSizes? largeValues)
+internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, LargeValueSizes? largeValues)
     where T : class, IScheduledRequest
 {
-    // Each principal may have this fraction of the window in flight in addition to the window, so that its small requests never
-    // wait for the large or numerous requests of others.
-    private const int ReserveDivisor = 32;
-
     private readonly FairQueue<T> _waiting = new();
     private readonly Dictionary<Key, int> _waitingByKey = [];
     private readonly Dictionary<string, long> _reservedBytes = [];
@@ -64,7 +64,7 @@ internal sealed class RequestScheduler<T>(long windowBytes, LargeValueSizes? lar
         }
         // A request must not overtake an earlier one for the same key, which may be an earlier attempt of the same request.
         var reservedBytes = _reservedBytes.GetValueOrDefault(request.Flow.Principal) + bytes;
-        if (reservedBytes > windowBytes / ReserveDivisor || _waitingByKey.ContainsKey(request.Key))
+        if (reservedBytes > reserveBytes || _waitingByKey.ContainsKey(request.Key))
             return false;
         _reservedBytes[request.Flow.Principal] = reservedBytes;
         request.Charge = new Charge(bytes, IsFromReserve: true);
@@ -134,7 +134,7 @@ internal sealed class RequestScheduler<T>(long windowBytes, LargeValueSizes? lar
             { Change: UpdateChange.SetBit } update => update.Offset / 8,
             _ => 0,
         };
-        var bytes = operation.SizeInBytes + request.Key.Length + Math.Max(storedBytes, Math.Min(paddedBytes, windowBytes));
-        return (int)Math.Min(bytes, int.MaxValue);
+        var valueBytes = Math.Max(storedBytes, Math.Min(paddedBytes, Math.Min(windowBytes, int.MaxValue)));
+        return (int)Math.Min(operation.SizeInBytes + request.Key.Length + valueBytes, int.MaxValue);
     }
 }

@@ -82,6 +82,8 @@ internal sealed class Gateway
 
     public int PendingCount => _queue.Count;
 
+    public bool IsIdle => _queue.IsIdle;
+
     /// <summary>Gets or sets a callback that receives each request and its result before the caller is notified.</summary>
     public RequestCompletedHandler? RequestCompleted { get; set; }
 
@@ -307,7 +309,8 @@ internal sealed class Gateway
         // Back off exponentially, because immediate retries would add to the coordinator's overload.
         pending.RetryAtMs += _jitter.Next(_limits.BackoffMs << Math.Min(++pending.BusyRejections, MaxDoublings));
         // An attempt that is still in flight at the deadline has an unknown outcome, so a refusal now is more useful.
-        if (!pending.MayHaveRun && pending.DeadlineMs - pending.RetryAtMs < Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs))
+        var remainingMs = pending.DeadlineMs - pending.RetryAtMs;
+        if (!pending.MayHaveRun && remainingMs < Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs))
             Finish(pending, FailureResults.Busy($"{GetMemberName(from)} is overloaded."));
     }
 

@@ -23,6 +23,12 @@ internal sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int B
     /// <summary>Gets the estimated number of bytes in flight at which further requests wait in a fair queue.</summary>
     public long WindowBytes { get; init; } = long.MaxValue;
 
+    /// <summary>
+    /// Gets the number of bytes that each principal may have in flight in addition to the window. The default is 1/32 of the
+    /// window.
+    /// </summary>
+    public long? ReserveBytes { get; init; }
+
     /// <summary>Gets the sizes of the large values in the local store, or null if this process has no store.</summary>
     public LargeValueSizes? LargeValues { get; init; }
 
@@ -36,4 +42,8 @@ internal sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int B
     /// Gets the approximate maximum total size of pending requests, in bytes. Further requests are refused as busy.
     /// </summary>
     public long MaxPendingBytes { get; init; } = long.MaxValue;
+
+    /// <summary>Creates a scheduler with the window and the reserve of these limits.</summary>
+    public RequestScheduler<T> CreateScheduler<T>()
+        where T : class, IScheduledRequest => new(WindowBytes, ReserveBytes ?? WindowBytes / 32, LargeValues);
 }

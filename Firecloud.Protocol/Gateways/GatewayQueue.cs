@@ -13,12 +13,15 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
     // unknown outcome.
     private const int MaxExecutionReserveMs = 2500;
 
-    private readonly RequestScheduler<PendingRequest> _scheduler = new(limits.WindowBytes, limits.LargeValues);
+    private readonly RequestScheduler<PendingRequest> _scheduler = limits.CreateScheduler<PendingRequest>();
     private long _bytes;
     private bool _isStarting;
 
     /// <summary>Gets the number of requests that are waiting or in flight.</summary>
     public int Count { get; private set; }
+
+    /// <summary>Gets a value indicating whether no request is waiting or in flight, and all capacity is free.</summary>
+    public bool IsIdle => Count == 0 && _bytes == 0 && _scheduler.IsIdle;
 
     /// <summary>Starts, queues or refuses a new request.</summary>
     public void Submit(PendingRequest request)
@@ -26,7 +29,7 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         // A full gateway still serves the principals that have not filled it, up to a hard limit.
         var fullReason = GetFullReason(1);
         var canStart = (fullReason is null || _scheduler.WaitingCount > 0) && _scheduler.TryStart(request);
-        if (!canStart && fullReason is not null && !(_scheduler.HasSmallShare(request.Flow.Principal) && GetFullReason(2) is null))
+        if (!canStart && fullReason is not null && !MayExceedLimits(request.Flow))
         {
             refuse(request, FailureResults.Busy(fullReason));
             return;
@@ -111,6 +114,8 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         Release(request);
         Refuse(request, refusal);
     }
+
+    private bool MayExceedLimits(Flow flow) => _scheduler.HasSmallShare(flow.Principal) && GetFullReason(2) is null;
 
     private string? GetFullReason(int factor) =>
         Count / factor >= limits.MaxPending

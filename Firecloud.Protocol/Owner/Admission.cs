@@ -53,7 +53,8 @@ internal sealed class Admission(Proposer proposer)
     }
 
     /// <summary>Replies that the node is busy. The gateway then retries the same attempt.</summary>
-    public void RefuseAsBusy(RemoteRequest origin) => _context.Outbox.Reply(origin, CreateReply(origin.Request, ReplyStatus.Busy));
+    public void RefuseAsBusy(RemoteRequest origin) =>
+        _context.Outbox.Reply(origin, CreateReply(origin.Request, ReplyStatus.Busy));
 
     private bool TryAdmit(RemoteRequest origin)
     {

@@ -13,7 +13,7 @@ namespace Firecloud.Protocol.Owner;
 /// <param name="refuse">Replies that the node is busy to a request that has not started.</param>
 internal sealed class ClientRequestQueue(GatewayLimits limits, Action<RemoteRequest> start, Action<RemoteRequest> refuse)
 {
-    private readonly RequestScheduler<RemoteRequest> _scheduler = new(limits.WindowBytes, limits.LargeValues);
+    private readonly RequestScheduler<RemoteRequest> _scheduler = limits.CreateScheduler<RemoteRequest>();
     private long _waitingBytes;
 
     /// <inheritdoc cref="RequestScheduler{T}.IsIdle"/>

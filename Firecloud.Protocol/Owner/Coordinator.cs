@@ -98,9 +98,13 @@ internal sealed class Coordinator
         _context = Proposer.Context;
         _admission = new Admission(Proposer);
         Gateway = new Gateway(configuration, self, _gatewayId, limits.Gateway, jitter, _rules);
-        _clientRequests = new ClientRequestQueue(limits.Gateway, r => _admission.Submit(r), r => _admission.RefuseAsBusy(r));
+        _clientRequests = new ClientRequestQueue(limits.Gateway, Start, r => _admission.RefuseAsBusy(r));
         _gateways = new GatewayTable(limits.MaxGateways);
-        _forwardedRequests = new ForwardedRequests(limits.Proposer.MaxInFlightCalls);
+        _forwardedRequests = new ForwardedRequests(
+            limits.Proposer.MaxInFlightCalls,
+            limits.Gateway.AttemptTimeoutMs,
+            _clientRequests.Release
+        );
     }
 
     /// <summary>Gets the epoch of the coordinator's current configuration.</summary>
@@ -155,10 +159,10 @@ internal sealed class Coordinator
         foreach (var request in batch.Requests)
         {
             var remote = new RemoteRequest(peer, request, _context.NowMs);
-            if (!IsReady)
-                Proposer.Refuse(request, remote);
-            else if (from.Principal is null || request.ValidationError is not null)
-                _admission.Submit(remote);
+            // The table's entry decides, not the batch. A sender that has just become a member would otherwise overtake its own
+            // waiting requests.
+            if (!IsReady || peer.From.Principal is null || request.ValidationError is not null)
+                Start(remote);
             else
                 _clientRequests.Submit(remote);
         }
@@ -171,8 +175,8 @@ internal sealed class Coordinator
     {
         foreach (var reply in batch.Replies)
         {
-            if (_forwardedRequests.TryTake(reply, out var peer))
-                QueueReply(peer, reply);
+            if (_forwardedRequests.Take(reply) is { } forwarded)
+                QueueReply(forwarded.Gateway, reply);
             else
                 Gateway.OnReply(batch.From, reply);
         }
@@ -263,7 +267,9 @@ internal sealed class Coordinator
     {
         Gateway.OnTick(nowMs);
         Proposer.OnTick(nowMs);
+        _forwardedRequests.OnTick(nowMs);
         _clientRequests.OnTick(nowMs);
+        _clientRequests.StartWaiting(nowMs);
     }
 
     /// <summary>
@@ -294,6 +300,7 @@ internal sealed class Coordinator
     {
         var output = new CoordinatorOutput();
         _admission.CompleteVerifications();
+        _clientRequests.StartWaiting(_context.NowMs);
         RunLocally();
         Proposer.Flush();
         SendToReplicas(_configuration.Votes.AllMembers, Proposer.Outbox.TakeToAll(_context.NowMs));
@@ -330,6 +337,14 @@ internal sealed class Coordinator
             foreach (var part in Batching.Split(request, _limits.FrameSize))
                 output.ToReplicas.Add((members, part));
         }
+    }
+
+    private void Start(RemoteRequest remote)
+    {
+        if (IsReady)
+            _admission.Submit(remote);
+        else
+            Proposer.Refuse(remote.Request, remote);
     }
 
     // Passes requests and replies directly between the local gateway and the local proposer until both outboxes are empty.
@@ -377,9 +392,8 @@ internal sealed class Coordinator
             Proposer.Submit(request, remote);
             return;
         }
-        _clientRequests.Release(remote);
-        _forwardedRequests.Add(new ForwardedRequest(remote.Gateway, remote.Request), owner);
-        Gateway.Outbox[owner].Add(request);
+        if (_forwardedRequests.TryAdd(remote, owner, _context.NowMs))
+            Gateway.Outbox[owner].Add(request);
     }
 
     private Reply CreateUndecidedReply(Request request) =>

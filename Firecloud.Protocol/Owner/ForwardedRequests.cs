@@ -3,53 +3,79 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Owner;
 
-/// <summary>A request that this node has forwarded, because its gateway may be unable to reach the shard owner.</summary>
-/// <param name="Gateway">The gateway that receives the reply.</param>
-/// <param name="Request">The request.</param>
-internal sealed record ForwardedRequest(GatewayPeer Gateway, Request Request);
-
 /// <summary>
-/// Tracks the requests that this node has forwarded to shard owners, so that replies can be relayed to the original gateways.
+/// Tracks the requests that this node has forwarded to shard owners, so that replies can be relayed to the original gateways. A
+/// client's request keeps its charge while it is tracked, because the owner does not charge the requests of a member.
 /// </summary>
 /// <param name="limit">
 /// The maximum number of tracked requests. Beyond the limit, the oldest entries are evicted and their gateways retry after a
 /// timeout.
 /// </param>
-internal sealed class ForwardedRequests(int limit)
+/// <param name="maxChargeMs">The time after which a request without a reply releases its charge, in milliseconds.</param>
+/// <param name="release">Releases the charge of a request, if it holds one.</param>
+internal sealed class ForwardedRequests(int limit, int maxChargeMs, Action<RemoteRequest> release)
 {
-    private readonly Dictionary<(RequestId Id, int Attempt), (ForwardedRequest ForwardedRequest, int Owner)> _requests = [];
+    private readonly Dictionary<(RequestId Id, int Attempt), (RemoteRequest Remote, int Owner)> _requests = [];
     private readonly Queue<(RequestId, int)> _insertionOrder = new();
+    private readonly Queue<RemoteRequest> _charged = new(); // Oldest first.
 
-    public void Add(ForwardedRequest forwarded, int owner)
+    /// <summary>Starts tracking a request and takes over its charge.</summary>
+    /// <returns>
+    /// False if the request must be dropped, because it repeats a client's attempt that is in flight. The reply to a small copy
+    /// could otherwise release the charge of a large one.
+    /// </returns>
+    public bool TryAdd(RemoteRequest remote, int owner, long nowMs)
     {
-        var attempt = (forwarded.Request.Id, forwarded.Request.Attempt);
-        // Discard the operation, because it may contain a large value that is not needed to relay the reply.
-        forwarded = forwarded with { Request = forwarded.Request with { Operation = Operation.Get } };
-        if (_requests.TryAdd(attempt, (forwarded, owner)))
+        var attempt = (remote.Request.Id, remote.Request.Attempt);
+        if (!_requests.TryGetValue(attempt, out var earlier))
+        {
             _insertionOrder.Enqueue(attempt);
-        else
-            _requests[attempt] = (forwarded, owner);
+        }
+        else if (earlier.Remote.Charge != default)
+        {
+            release(remote);
+            return false;
+        }
+        // Discard the operation, because it may contain a large value that is not needed to relay the reply.
+        var request = remote.Request with { Operation = Operation.Get };
+        var forwarded = new RemoteRequest(remote.Gateway, request, nowMs) { Charge = remote.Charge };
+        remote.Charge = default;
+        _requests[attempt] = (forwarded, owner);
+        if (forwarded.Charge != default)
+            _charged.Enqueue(forwarded);
         while (_insertionOrder.Count > limit)
-            _requests.Remove(_insertionOrder.Dequeue());
+            Take(_insertionOrder.Dequeue());
+        return true;
     }
 
-    public bool TryTake(Reply reply, out GatewayPeer gateway)
-    {
-        var taken = _requests.Remove((reply.Id, reply.Attempt), out var found);
-        gateway = taken ? found.ForwardedRequest.Gateway : null!;
-        return taken;
-    }
+    /// <summary>Removes and returns the request to which a reply belongs, or returns null if it is not tracked.</summary>
+    public RemoteRequest? Take(Reply reply) => Take((reply.Id, reply.Attempt));
 
     /// <summary>
     /// Removes and returns the requests that were forwarded to a shard owner that is now unreachable. That owner may have
     /// executed them, but its replies will not arrive.
     /// </summary>
     /// <param name="reachable">The reachable members.</param>
-    public IReadOnlyList<ForwardedRequest> TakeLost(MemberSet reachable)
+    public IReadOnlyList<RemoteRequest> TakeLost(MemberSet reachable)
     {
-        var lost = _requests.Values.Where(r => !reachable.Contains(r.Owner)).Select(r => r.ForwardedRequest).ToArray();
+        var lost = _requests.Values.Where(r => !reachable.Contains(r.Owner)).Select(r => r.Remote).ToArray();
         foreach (var forwarded in lost)
-            _requests.Remove((forwarded.Request.Id, forwarded.Request.Attempt));
+            Take((forwarded.Request.Id, forwarded.Request.Attempt));
         return lost;
+    }
+
+    /// <summary>Releases the charges of the requests whose replies are overdue. A late reply is still relayed.</summary>
+    public void OnTick(long nowMs)
+    {
+        while (_charged.TryPeek(out var oldest) && (oldest.Charge == default || nowMs - oldest.ArrivedMs >= maxChargeMs))
+            release(_charged.Dequeue());
+    }
+
+    private RemoteRequest? Take((RequestId, int) attempt)
+    {
+        if (!_requests.Remove(attempt, out var found))
+            return null;
+        release(found.Remote);
+        return found.Remote;
     }
 }

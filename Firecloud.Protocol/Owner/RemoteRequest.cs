@@ -4,7 +4,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Owner;
 
-/// <summary>A request from a remote gateway, from its arrival until its reply is queued or the request is forwarded.</summary>
+/// <summary>A request from a remote gateway, from its arrival until its reply is queued.</summary>
 /// <param name="gateway">The gateway that receives the reply.</param>
 /// <param name="request">The request.</param>
 /// <param name="arrivedMs">The time at which the request arrived, on a monotonic clock in milliseconds.</param>

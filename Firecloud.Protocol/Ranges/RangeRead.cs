@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -9,9 +10,9 @@ namespace Firecloud.Protocol.Ranges;
 /// <param name="request">The client's request.</param>
 /// <param name="scope">The keys that the client may read.</param>
 /// <param name="replyTo">The destination of the response.</param>
-/// <param name="client">The identity by which requests are queued fairly.</param>
+/// <param name="flow">The flow to which the read and its gets are charged.</param>
 /// <param name="arrivedMs">The time at which the request arrived, on a monotonic clock in milliseconds.</param>
-internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTarget replyTo, object client, long arrivedMs)
+internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long arrivedMs)
 {
     // A response is sent when any limit is reached, so that its cost is bounded even if the range holds only tombstones.
     private const int MaxRounds = 16;
@@ -31,7 +32,7 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
 
     public ReplyTarget ReplyTo => replyTo;
 
-    public object Client => client;
+    public Flow Flow => flow;
 
     public long ArrivedMs => arrivedMs;
 

@@ -3,9 +3,10 @@
 //
 // A read proceeds in rounds. Each round merges one page from each member of a quorum, and reads the keys that the pages leave
 // undecided with ordinary gets. Only a few rounds wait for pages at a time, because a replica cannot vote while it reads a page.
-// The clients take turns, so a long scan delays another client's read by about one page.
+// The principals take turns, so a long scan delays another principal's read by about one page.
 //
 // Pages may be delayed, duplicated or lost.
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
@@ -47,11 +48,13 @@ internal sealed class RangeReader(
     private const int HedgeDelayMs = 50;
     private const int RetryIntervalMs = 400;
 
+    private static readonly OperationResult Cancelled = OperationResult.Refused(RefusalCode.Cancelled, "The read was cancelled.");
+
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly HashSet<RangeRead> _reads = [];
     private readonly List<RangeRead> _awaitingPages = [];
-    private readonly Dictionary<object, ClientReads> _clients = [];
-    private readonly LinkedList<ClientReads> _turns = new(); // The clients that have a read that is ready for its next round.
+    private readonly Dictionary<string, int> _readsByPrincipal = [];
+    private readonly FairQueue<RangeRead> _ready = new(); // The reads that wait for their next round.
     private Configuration _configuration = configuration;
     private NearestQuorum _nearest = new(configuration.Votes, self);
     private MemberSet _usable;
@@ -77,20 +80,20 @@ internal sealed class RangeReader(
     /// <param name="request">The client's request, which is validated here.</param>
     /// <param name="scope">The keys that the client may read.</param>
     /// <param name="replyTo">The destination of the response.</param>
-    /// <param name="client">The identity by which requests are queued fairly.</param>
+    /// <param name="flow">The flow to which the read is charged. The read ends early if the flow is closed.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
-    public void OnRequest(RangeRequest request, RangeScope scope, ReplyTarget replyTo, object client, long nowMs)
+    public void OnRequest(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long nowMs)
     {
-        if (GetRefusal(request, _clients.GetValueOrDefault(client)?.Count ?? 0) is { } refusal)
+        var principalReads = _readsByPrincipal.GetValueOrDefault(flow.Principal);
+        if (GetRefusal(request, principalReads) is { } refusal)
         {
             Responses.Add((replyTo, RangeResponse.Refused(refusal)));
             return;
         }
         request = request with { TimeoutMs = Math.Min(request.TimeoutMs, MaxTimeoutMs) };
-        var read = new RangeRead(request, scope, replyTo, client, nowMs);
+        var read = new RangeRead(request, scope, replyTo, flow, nowMs);
         _reads.Add(read);
-        _clients.TryAdd(client, new ClientReads());
-        _clients[client].Count++;
+        _readsByPrincipal[flow.Principal] = principalReads + 1;
         Continue(read, nowMs);
     }
 
@@ -151,12 +154,15 @@ internal sealed class RangeReader(
         _awaitingPages.Clear();
     }
 
-    /// <summary>Retries overdue page requests, and ends the reads that have timed out or have no quorum.</summary>
+    /// <summary>Retries overdue page requests, and ends the reads that are abandoned, late or without a quorum.</summary>
     /// <inheritdoc cref="OnPage" path="/param"/>
     public void OnTick(long nowMs, long wallMs)
     {
-        foreach (var read in _reads.Where(r => nowMs >= r.DeadlineMs || HasWaitedForQuorum(r, nowMs)).ToArray())
-            Stop(read, HasQuorum ? CreateTimeout(read) : CreateNoQuorum());
+        var ended = _reads.Where(r => r.Flow.IsClosed || nowMs >= r.DeadlineMs || HasWaitedForQuorum(r, nowMs)).ToArray();
+        foreach (var read in ended)
+            Stop(read, read.Flow.IsClosed ? Cancelled : HasQuorum ? CreateTimeout(read) : CreateNoQuorum());
+        if (ended.Length > 0)
+            _ready.RemoveAll(read => !_reads.Contains(read));
         foreach (var read in _awaitingPages.ToArray())
         {
             if (read.Round is not { } round || nowMs < round.RetryAtMs)
@@ -237,26 +243,21 @@ internal sealed class RangeReader(
 
     private void Enqueue(RangeRead read)
     {
-        var client = _clients[read.Client];
-        if (client.Ready.Count == 0)
-            _turns.AddLast(client);
-        // A read that has buffered entries continues before the client's new reads, which bounds the buffered bytes.
+        // A read that has buffered entries continues before the principal's new reads, which bounds the buffered bytes.
         if (read.HasProgress)
-            client.Ready.AddFirst(read);
+            _ready.EnqueueFirst(read.Flow.Principal, read, cost: 1);
         else
-            client.Ready.AddLast(read);
+            _ready.Enqueue(read.Flow, read, cost: 1);
     }
 
     private void StartRounds(long nowMs)
     {
-        while (HasQuorum && _awaitingPages.Count < MaxRoundsInFlight && _turns.First is { Value: var client })
+        while (HasQuorum && _awaitingPages.Count < MaxRoundsInFlight && _ready.TryDequeue(out var read))
         {
-            _turns.RemoveFirst();
-            var read = client.Ready.First!.Value;
-            client.Ready.RemoveFirst();
-            if (client.Ready.Count > 0)
-                _turns.AddLast(client);
-            StartRound(read, nowMs);
+            if (read.Flow.IsClosed)
+                Stop(read, Cancelled);
+            else
+                StartRound(read, nowMs);
         }
     }
 
@@ -286,11 +287,8 @@ internal sealed class RangeReader(
     {
         _reads.Remove(read);
         _awaitingPages.Remove(read);
-        var client = _clients[read.Client];
-        if (client.Ready.Remove(read) && client.Ready.Count == 0)
-            _turns.Remove(client);
-        if (--client.Count == 0)
-            _clients.Remove(read.Client);
+        if (--_readsByPrincipal[read.Flow.Principal] == 0)
+            _readsByPrincipal.Remove(read.Flow.Principal);
         Responses.Add((read.ReplyTo, response));
     }
 
@@ -305,14 +303,5 @@ internal sealed class RangeReader(
         var (reachable, needed) = (_configuration.Votes.CountVotes(_usable), _configuration.Votes.Quorum);
         var message = $"No quorum: the node can reach only {reachable} of the {needed} required votes. It is safe to retry.";
         return OperationResult.Refused(RefusalCode.NoQuorum, message) with { VotesReachable = reachable, VotesNeeded = needed };
-    }
-
-    private sealed class ClientReads
-    {
-        /// <summary>Gets the reads that wait for their next round.</summary>
-        public LinkedList<RangeRead> Ready { get; } = new();
-
-        /// <summary>Gets or sets the number of the client's reads that are in progress.</summary>
-        public int Count { get; set; }
     }
 }

@@ -15,6 +15,7 @@ using System.Text;
 using Akka.Actor;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -95,7 +96,7 @@ internal sealed class Kv739Server : IAsyncDisposable
             var result =
                 error is not null ? OperationResult.Refused(RefusalCode.BadRequest, error)
                 : request.IsPut ? await PutAsync(request, reply.From)
-                : await RunAsync(new PendingCall(new Key(request.Key), Operation.Get, TimeoutMs));
+                : await RunAsync(new PendingCall(new Key(request.Key), Operation.Get, TimeoutMs), reply.From);
             var hasResult =
                 result is { Kind: ResultKind.Done, ValueKnown: true, ValueKind: ValueKind.String }
                 && Kv739Request.CanEncodeValue(result.Value);
@@ -134,7 +135,7 @@ internal sealed class Kv739Server : IAsyncDisposable
         {
             ExpiresFromNow = true,
         };
-        var claimResult = await RunAsync(new PendingCall(claim, claimOperation, TimeoutMs) { IsInternal = true });
+        var claimResult = await RunAsync(new PendingCall(claim, claimOperation, TimeoutMs) { IsInternal = true }, client);
         if (claimResult.Kind != ResultKind.Done)
             return (claimResult, false);
         var isCopy = claimResult.Outcome != Outcome.Applied;
@@ -149,11 +150,13 @@ internal sealed class Kv739Server : IAsyncDisposable
         }
         var id = new RequestId(XxHash3.HashToUInt64(Encoding.ASCII.GetBytes($"kv739 {client}")), request.Id);
         var put = Operation.Put(request.Value, returnsOld: true);
-        return (await RunAsync(new PendingCall(key, put, TimeoutMs) { RetryOf = (id, floor), IsInternal = true }), isCopy);
+        var write = new PendingCall(key, put, TimeoutMs) { RetryOf = (id, floor), IsInternal = true };
+        return (await RunAsync(write, client), isCopy);
     }
 
-    private Task<OperationResult> RunAsync(PendingCall call)
+    private Task<OperationResult> RunAsync(PendingCall call, IPEndPoint client)
     {
+        call.Flow = new Flow(client.Address.ToString());
         _node.Submit(call);
         return call.Task;
     }

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
@@ -61,7 +62,7 @@ internal sealed class RangeHarness
     }
 
     public void Start(RangeRequest request, string client = "client", RangeScope? scope = null) =>
-        Reader.OnRequest(request, scope ?? RangeScope.Unrestricted, new ReplyTarget(client), client, NowMs);
+        Reader.OnRequest(request, scope ?? RangeScope.Unrestricted, new ReplyTarget(client), new Flow(client), NowMs);
 
     public void Advance(long milliseconds) => Reader.OnTick(NowMs += milliseconds, WallMs);
 

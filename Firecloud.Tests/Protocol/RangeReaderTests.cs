@@ -1,5 +1,8 @@
 // Tests how the range reader handles unreliable pages, missing quorums, deadlines, invalid requests and competing clients.
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using static Firecloud.Tests.Protocol.RangeHarness;
@@ -243,6 +246,18 @@ public class RangeReaderTests
 
         Assert.InRange(_harness.Reader.Responses.FindIndex(r => r.ReplyTo.GetAddress<string>() == "modest"), 0, 4);
         Assert.Equal(2049, _harness.Reader.Responses.Count(r => Describe(r.Response.Entries) == AllKeys));
+        Assert.True(_harness.Reader.IsIdle);
+    }
+
+    [Fact]
+    public void Reader_drops_the_waiting_reads_of_a_closed_flow()
+    {
+        var flow = new Flow("gone");
+        for (var i = 0; i < 10; i++)
+            _harness.Reader.OnRequest(Request(), RangeScope.Unrestricted, new ReplyTarget("gone"), flow, 0);
+        flow.Close();
+        _harness.DeliverAll();
+        Assert.Equal(7, _harness.Reader.Responses.Count(r => r.Response.Refusal?.Reason == RefusalCode.Cancelled));
         Assert.True(_harness.Reader.IsIdle);
     }
 

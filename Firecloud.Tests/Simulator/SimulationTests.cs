@@ -89,6 +89,19 @@ public sealed class SimulationTests
         );
     }
 
+    [Fact]
+    public void Simulation_finds_no_violation_and_refuses_requests_as_busy_when_the_window_is_small()
+    {
+        var busy = 0;
+        for (var seed = 0ul; seed < 300; seed++)
+        {
+            var result = new Simulation(seed, seed % 2 == 0 ? OverloadSwarms.AllFaults : OverloadSwarms.Eviction).Run();
+            Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+            busy += result.Operations.Count(a => a.Result.Reason == Firecloud.Protocol.Model.RefusalCode.Busy);
+        }
+        Assert.True(busy > 20, $"Coverage is too low: {busy} requests were refused as busy.");
+    }
+
     private static bool HasExpired(Firecloud.Protocol.Model.Record record) =>
         record.IsTombstone && record.RecentRequests.Count > 0 && !record.IsUnchangedSince(record.RecentRequests[^1]);
 

@@ -89,7 +89,7 @@ internal static class RangeCommands
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(call.Server.Stopping, call.Connection.Terminated);
         try
         {
-            return await run(call, new UserRanges(call.Server.Node, call.Session.User!, stop.Token));
+            return await run(call, new UserRanges(call.Server.Node, call.Session.User!, stop.Token, call.Session.Flow));
         }
         catch (KeyScanException e)
         {

@@ -6,6 +6,7 @@
 // Merkle tree leaf, and bits 0 to 29 hold a second hash of the anchor.
 using System.IO.Hashing;
 using Firecloud.Actors.Node;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Server.Resp.Commands;
@@ -37,13 +38,14 @@ internal sealed class ScanAnchors(FirecloudNode node)
     /// <summary>Returns the anchor of a cursor, or null if it is not cached and not exactly one key has that cursor.</summary>
     /// <param name="cursor">A cursor for which <see cref="IsAnchorCursor"/> is true.</param>
     /// <param name="isCandidate">A predicate that selects the keys that the scan covers and that its user may read.</param>
+    /// <param name="flow">The flow to which the search is charged.</param>
     /// <param name="cancellationToken">A token that cancels the search.</param>
     /// <exception cref="KeyScanException">The members that respond do not form a quorum.</exception>
-    public async Task<Key?> FindAsync(long cursor, Predicate<Key> isCandidate, CancellationToken cancellationToken)
+    public async Task<Key?> FindAsync(long cursor, Predicate<Key> isCandidate, Flow flow, CancellationToken cancellationToken)
     {
         if (GetCached(cursor) is { } cached && isCandidate(cached))
             return cached;
-        var leaf = await new KeyScan(node).ReadAsync(
+        var leaf = await new KeyScan(node, flow).ReadAsync(
             (cursor - Flag) >> HashBits,
             count: 1,
             maxPages: 0,

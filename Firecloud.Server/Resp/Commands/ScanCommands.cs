@@ -107,6 +107,7 @@ internal static class ScanCommands
             var anchor = await call.Server.ScanAnchors.FindAsync(
                 cursor,
                 key => interval.Contains(key.Span) && user.CanSeeKey(key.Bytes),
+                ranges.Flow,
                 ranges.CancellationToken
             );
             if (anchor is { } start)
@@ -114,7 +115,7 @@ internal static class ScanCommands
             // The position is lost. Starting again in hash order can only repeat keys, and its cursors cannot be lost again.
             cursor = 0;
         }
-        return await new KeyScan(call.Server.Node) { KindFilter = options.MatchesKind }.ReadAsync(
+        return await new KeyScan(call.Server.Node, ranges.Flow) { KindFilter = options.MatchesKind }.ReadAsync(
             cursor,
             options.Count,
             RoundsPerCall,
@@ -141,19 +142,19 @@ internal static class ScanCommands
     {
         var candidates =
             ranges.User.Prefixes.Count == 0
-                ? await ReadRandomLeafAsync(call.Server.Node, ranges.CancellationToken)
+                ? await ReadRandomLeafAsync(call.Server.Node, ranges)
                 : await ReadRandomRangeAsync(call, ranges);
         var key = candidates.Count == 0 ? null : candidates[Random.Shared.Next(candidates.Count)].Bytes;
         return writer => writer.Bulk(key);
     }
 
     // Returns the keys of the first leaf with keys that follows a random position in hash order.
-    private static async Task<IReadOnlyList<Key>> ReadRandomLeafAsync(FirecloudNode node, CancellationToken cancellationToken)
+    private static async Task<IReadOnlyList<Key>> ReadRandomLeafAsync(FirecloudNode node, UserRanges ranges)
     {
-        var (scan, start) = (new KeyScan(node), Random.Shared.NextInt64(KeyScan.GetLeafCount(node)));
+        var (scan, start) = (new KeyScan(node, ranges.Flow), Random.Shared.NextInt64(KeyScan.GetLeafCount(node)));
         for (var (cursor, wrapped) = (start, false); ; )
         {
-            var page = await scan.ReadAsync(cursor, 1, RoundsPerCall, _ => true, cancellationToken);
+            var page = await scan.ReadAsync(cursor, 1, RoundsPerCall, _ => true, ranges.CancellationToken);
             if (page.Keys.Count > 0 || (wrapped && (page.Cursor == 0 || page.Cursor > start)))
                 return page.Keys;
             wrapped |= page.Cursor == 0;

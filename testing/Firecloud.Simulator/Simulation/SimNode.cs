@@ -375,7 +375,10 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             endpoint < simulation.NodeCount
                 || (simulation.Options.Faults & Faults.Restore) != 0
                 || simulation.Network.ScriptedPackets is not null
-        );
+        )
+        {
+            Principal = endpoint < simulation.NodeCount ? null : Hosts[endpoint],
+        };
 
     public void Submit(PendingRequest call)
     {

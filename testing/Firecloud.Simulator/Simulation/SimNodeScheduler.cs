@@ -116,6 +116,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
             Coordinator.Gateway.PendingCount > 0
             || Coordinator.Proposer.Context.Calls.Count > 0
             || Coordinator.Proposer.PendingPurgeCount > 0
+            || (simulation.Options.HasSmallWindow && Coordinator.HasClientRequests)
             || node.IsBusy;
         if (!busy && !_mayAnnounce)
             return;

@@ -207,6 +207,9 @@ internal sealed record SimOptions
     /// </summary>
     public bool EvictsGateways => MaxGateways < 100;
 
+    /// <summary>Gets a value indicating whether requests can be held back because a window is full.</summary>
+    public bool HasSmallWindow => Gateway.WindowBytes < long.MaxValue;
+
     public int FrameSize { get; init; } = 48 << 10;
 
     public static SimOptions Generate(SimRandom random) =>

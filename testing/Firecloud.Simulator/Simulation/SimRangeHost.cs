@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -19,6 +20,8 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
         simulation.Rules
     );
 
+    private int _reads;
+
     public bool IsBusy => !_reader.IsIdle;
 
     /// <summary>
@@ -28,7 +31,7 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
     public void OnRequest(RangeRequest request, SimRangeScan scan)
     {
         request = (RangeRequest)simulation.Network.PassThroughCodec(request);
-        _reader.OnRequest(request, RangeScope.Unrestricted, new ReplyTarget(scan), scan, node.ClockMs);
+        _reader.OnRequest(request, RangeScope.Unrestricted, new ReplyTarget(scan), new Flow($"reader {_reads++}"), node.ClockMs);
         Flush();
     }
 

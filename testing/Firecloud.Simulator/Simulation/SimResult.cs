@@ -75,7 +75,7 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
             return result with { Failure = FailureKind.WatchViolation, Reason = watchError };
         if (!result.IsOk || !healed)
             return result;
-        return simulation.FindLivenessViolation() is { } error
+        return (simulation.FindLivenessViolation() ?? simulation.FindLeakedCharge()) is { } error
             ? result with
             {
                 Failure = FailureKind.LivenessViolation,

@@ -278,8 +278,21 @@ internal sealed partial class Simulation
             return false;
         return NowMs > _healedAtMs + LivenessTimeoutMs
             || !_faults.CanMakeProgress
-            || (_workload.IsFinished && Watcher is not { IsDone: false } && Ranges?.Unfinished is null);
+            || (_workload.IsFinished && Watcher is not { IsDone: false } && Ranges?.Unfinished is null && FindCharged() is null);
     }
+
+    // Returns a healthy endpoint at which a request still waits or holds a part of a small window, or null.
+    private ISimEndpoint? FindCharged() =>
+        Options.HasSmallWindow
+            ? Array.Find(Endpoints, e =>
+                _workload.Healthy[e.Id]
+                && (e.Gateway is { IsIdle: false } || e is SimNode { Coordinator.HasClientRequests: true })
+            )
+            : null;
+
+    /// <summary>Describes a charge that was never released although the cluster has healed, or returns null.</summary>
+    public string? FindLeakedCharge() =>
+        _faults.CanMakeProgress && FindCharged() is { } endpoint ? $"Endpoint {endpoint.Id} never released its window." : null;
 
     private bool Step()
     {

@@ -35,7 +35,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             focused = focused with { Votes = random.Pick(VoteDistributions) };
         // Let each coordinator track more request senders (gateways) than there are nodes. Otherwise, a coordinator could evict a
         // gateway before each of its retries, so that its request would never complete.
-        return this == Swarms.GatewayEviction
+        return this == Swarms.GatewayEviction || this == OverloadSwarms.Eviction
             ? focused
             : focused with
             {

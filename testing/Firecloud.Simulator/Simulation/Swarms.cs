@@ -1,6 +1,7 @@
 // Defines swarms, which are families of run configurations that each stress one mechanism. If every fault is enabled, no single
 // combination occurs often enough to expose bugs (swarm testing, Groce et al. 2012). Half of all seeds rotate through all swarms.
-// Of the others, one in four adds range reads to a random swarm, and the rest use the broad swarm.
+// Of the others, one in four adds range reads to a random swarm, one in four adds a small window, and the rest use the broad
+// swarm.
 //
 // A swarm overrides some of the randomly generated options and keeps the rest. Each mutant specifies the swarm that is most
 // likely to detect it.
@@ -411,12 +412,20 @@ internal static class Swarms
     ];
 
     public static IReadOnlyList<Swarm> All { get; } =
-    [.. WithoutRangeReads, RangeSwarms.AllFaults, RangeSwarms.DivergentPages, RangeSwarms.Expiring];
+    [
+        .. WithoutRangeReads,
+        RangeSwarms.AllFaults,
+        RangeSwarms.DivergentPages,
+        RangeSwarms.Expiring,
+        OverloadSwarms.AllFaults,
+        OverloadSwarms.Eviction,
+    ];
 
     /// <summary>Returns the family of simulation settings that a seed uses by default.</summary>
     public static Swarm ForSeed(ulong seed) =>
         seed % 2 == 1 ? All[(int)(seed / 2 % (ulong)All.Count)]
         : seed % 8 == 2 ? RangeSwarms.AllFaults
+        : seed % 8 == 6 ? OverloadSwarms.AllFaults
         : Broad;
 
     public static Swarm GetByName(string name) =>

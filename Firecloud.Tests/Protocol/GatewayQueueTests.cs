@@ -1,0 +1,96 @@
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Data;
+using Xunit;
+using static Firecloud.Tests.Protocol.GatewayHarness;
+
+namespace Firecloud.Tests.Protocol;
+
+/// <summary>Tests a gateway whose window holds one request.</summary>
+public sealed class GatewayQueueTests
+{
+    private readonly GatewayHarness _harness = new(limits: Limits with { WindowBytes = 1, MaxPending = 10 });
+
+    [Fact]
+    public void Waiting_request_is_refused_without_being_sent_when_its_deadline_is_near()
+    {
+        var (_, waiting) = (Submit(), Submit(timeoutMs: 1000));
+        _harness.TakeSingleRequest();
+        _harness.AdvanceTime(500);
+        Assert.False(waiting.Task.IsCompleted);
+        _harness.AdvanceTime(1);
+        AssertRefused(waiting, RefusalCode.Busy);
+        Assert.Empty(_harness.TakeAllRequests());
+    }
+
+    [Fact]
+    public void Waiting_request_never_starts_when_it_is_cancelled_or_its_flow_is_closed()
+    {
+        var (_, cancelled, closed) = (Submit(), Submit(), Submit());
+        _harness.Gateway.Cancel(cancelled);
+        closed.Flow.Close();
+        _harness.ReplyDone(_harness.TakeSingleRequest());
+        AssertRefused(cancelled, RefusalCode.Cancelled);
+        AssertRefused(closed, RefusalCode.Cancelled);
+        Assert.Empty(_harness.TakeAllRequests());
+        Assert.True(_harness.Gateway.IsIdle);
+    }
+
+    [Fact]
+    public void Close_refuses_waiting_requests_and_reports_sent_writes_as_unknown()
+    {
+        var (sent, waiting) = (Submit(), Submit());
+        _harness.Gateway.Close("The node is shutting down.");
+        AssertUnknown(sent);
+        AssertRefused(waiting, RefusalCode.NotReady);
+        Assert.True(_harness.Gateway.IsIdle);
+    }
+
+    [Fact]
+    public void Full_gateway_serves_a_principal_that_has_not_filled_it()
+    {
+        for (var i = 0; i < 10; i++)
+            Submit();
+        AssertRefused(Submit(), RefusalCode.Busy);
+        var modest = Submit("modest");
+        for (var i = 0; i < 3; i++)
+            _harness.ReplyDone(_harness.TakeSingleRequest());
+        Assert.Equal(ResultKind.Done, GetResult(modest).Kind);
+    }
+
+    [Theory, InlineData(999, true), InlineData(1000, false)]
+    public void Client_sets_NoWait_when_less_than_an_attempt_timeout_remains(int timeoutMs, bool expected)
+    {
+        Submit(timeoutMs: timeoutMs);
+        Assert.Equal(expected, _harness.TakeSingleRequest().Request.Mode.HasFlag(RequestMode.NoWait));
+    }
+
+    [Fact]
+    public void Busy_reply_near_the_deadline_refuses_the_request()
+    {
+        var call = Submit(timeoutMs: 1000);
+        _harness.AdvanceTime(600);
+        _harness.Reply(_harness.TakeSingleRequest(), ReplyStatus.Busy);
+        AssertRefused(call, RefusalCode.Busy);
+    }
+
+    [Fact]
+    public void Busy_reply_does_not_refuse_a_request_when_an_earlier_attempt_may_have_been_applied()
+    {
+        var call = Submit(timeoutMs: 1000);
+        _harness.Reply(_harness.TakeSingleRequest(), ReplyStatus.Deposed);
+        _harness.AdvanceTime(600);
+        _harness.Reply(_harness.TakeSingleRequest(), ReplyStatus.Busy);
+        _harness.AdvanceTime(400);
+        AssertUnknown(call);
+    }
+
+    private PendingCall Submit(string principal = "greedy", int timeoutMs = 5000)
+    {
+        var call = new PendingCall(Make.Key, Make.Put("v"), timeoutMs) { Flow = new Flow(principal) };
+        _harness.Gateway.Submit(call);
+        return call;
+    }
+}

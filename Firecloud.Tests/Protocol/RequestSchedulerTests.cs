@@ -1,0 +1,74 @@
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol;
+
+public sealed class RequestSchedulerTests
+{
+    private readonly LargeValueSizes _sizes = new();
+    private readonly RequestScheduler<PendingRequest> _scheduler;
+
+    public RequestSchedulerTests() => _scheduler = new(windowBytes: 10_000, reserveBytes: 600, _sizes);
+
+    [Fact]
+    public void Each_principal_starts_small_requests_from_its_reserve_when_the_window_is_full()
+    {
+        PendingCall[] started = [Call("a", Make.Put(new string('v', 10_000))), Call("b"), Call("c", principal: "other")];
+        Assert.All(started, call => Assert.True(_scheduler.TryStart(call)));
+        Assert.False(_scheduler.TryStart(Call("d")));
+        foreach (var call in started.Concat(started))
+            _scheduler.Release(call);
+        Assert.True(_scheduler.IsIdle);
+    }
+
+    [Fact]
+    public void Request_does_not_overtake_a_waiting_request_for_the_same_key()
+    {
+        var (running, waiting) = (Call("a", Make.Put(new string('v', 10_000))), Call("b", Make.Put(new string('v', 1000))));
+        Assert.True(_scheduler.TryStart(running));
+        Assert.False(_scheduler.TryStart(waiting));
+        _scheduler.Enqueue(waiting);
+        Assert.False(_scheduler.TryStart(Call("b")));
+        Assert.False(_scheduler.TryStartNext(out _));
+        _scheduler.Release(running);
+        Assert.True(_scheduler.TryStartNext(out var next));
+        Assert.Same(waiting, next);
+    }
+
+    [Fact]
+    public void Small_request_is_charged_for_the_value_that_it_reads_or_pads()
+    {
+        _sizes.Set(new Key("large"), 9000);
+        Assert.InRange(GetCharge(Call("large")), 9000, 9600);
+        Assert.InRange(GetCharge(Call("large", Make.Put("v"))), 1, 600);
+        Assert.InRange(GetCharge(Call("new", SetRange(5000))), 5000, 5600);
+        Assert.InRange(GetCharge(Call("new", SetRange(int.MaxValue))), 10_000, 10_600);
+    }
+
+    [Fact]
+    public void LargeValueSizes_forgets_a_value_when_it_becomes_small()
+    {
+        Assert.Equal(0, _sizes.Get(Make.Key));
+        _sizes.Set(Make.Key, LargeValueSizes.MinBytes);
+        Assert.Equal((LargeValueSizes.MinBytes, 0), (_sizes.Get(Make.Key), _sizes.Get(new Key("another"))));
+        _sizes.Set(Make.Key, LargeValueSizes.MinBytes - 1, LargeValueSizes.MinBytes);
+        Assert.Equal(0, _sizes.Get(Make.Key));
+    }
+
+    private static Operation SetRange(int offset) =>
+        Operation.FromUpdate(new Update { Change = UpdateChange.SetRange, Offset = offset }, [1]);
+
+    private static PendingCall Call(string key, Operation? operation = null, string principal = "user") =>
+        new(new Key(key), operation ?? Operation.Get, 5000) { Flow = new Flow(principal) };
+
+    private int GetCharge(PendingCall call)
+    {
+        Assert.True(_scheduler.TryStart(call));
+        var bytes = call.Charge.Bytes;
+        _scheduler.Release(call);
+        return bytes;
+    }
+}
