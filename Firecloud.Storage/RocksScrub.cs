@@ -33,7 +33,13 @@ internal sealed class RocksScrub : IDisposable
     private long _completedPasses;
 
     /// <summary>Starts the scrub immediately on a low-priority thread.</summary>
-    internal RocksScrub(RocksDirectory directory, LargeValueSizes largeValues, long bytesPerSecond, Action<Exception> onFailure, TimeSpan? passInterval = null)
+    internal RocksScrub(
+        RocksDirectory directory,
+        LargeValueSizes largeValues,
+        long bytesPerSecond,
+        Action<Exception> onFailure,
+        TimeSpan? passInterval = null
+    )
     {
         (_directory, _bytesPerSecond, _onFailure, _passInterval) = (
             directory,

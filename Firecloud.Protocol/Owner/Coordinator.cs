@@ -98,7 +98,7 @@ internal sealed class Coordinator
         _context = Proposer.Context;
         _admission = new Admission(Proposer);
         Gateway = new Gateway(configuration, self, _gatewayId, limits.Gateway, jitter, _rules);
-        _clientRequests = new ClientRequestQueue(limits.Gateway, Start, r => _admission.RefuseAsBusy(r));
+        _clientRequests = new ClientRequestQueue(limits.Gateway, _rules, Start, r => _admission.RefuseAsBusy(r));
         _gateways = new GatewayTable(limits.MaxGateways);
         _forwardedRequests = new ForwardedRequests(
             limits.Proposer.MaxInFlightCalls,

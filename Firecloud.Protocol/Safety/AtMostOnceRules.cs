@@ -61,6 +61,12 @@ internal class AtMostOnceRules
         || (request.Floor.Ballot == request.FirstAttemptBallot && request.Floor.Sequence > trackedSinceSequence);
 
     /// <summary>
+    /// Returns true if an attempt that has waited for the window may start. The later attempts of an evicted gateway wait in a
+    /// new queue, so they may already have executed. Mutation tests cover this rule with the mutant StartAfterGatewayEviction.
+    /// </summary>
+    public virtual bool MayStartAfterWaiting(bool isGatewayEvicted) => !isGatewayEvicted;
+
+    /// <summary>
     /// Creates the record for a blind write, which does not read the previous record. The new record starts a new deduplication
     /// list, and marks the entries of all previous versions as possibly missing.
     /// </summary>

@@ -99,12 +99,12 @@ public class GatewayResultTests
         var sent = _bench.Submit(Make.Put("v"), timeoutMs: 400);
         _bench.TakeSingleRequest();
         var rejected = _bench.Submit(Make.Put("v"), timeoutMs: 400);
-        _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.Busy);
+        _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.NotReady);
         var get = _bench.Submit(Operation.Get, timeoutMs: 400);
         _bench.AdvanceTime(399);
         Assert.False(sent.Task.IsCompleted || get.Task.IsCompleted);
         foreach (var resent in _bench.TakeAllRequests().Where(s => s.Request.Id.Number == 2))
-            _bench.Reply(resent, ReplyStatus.Busy);
+            _bench.Reply(resent, ReplyStatus.NotReady);
         _bench.AdvanceTime(1);
         GatewayHarness.AssertUnknown(sent);
         GatewayHarness.AssertRefused(rejected, RefusalCode.TimedOut);

@@ -58,7 +58,15 @@ public class NodeSettingsTests
             (1024, 1 << 20, 5000),
             (settings.Limits.MaxKeyBytes, settings.Limits.MaxValueBytes, settings.RequestTimeoutMs)
         );
-        Assert.Equal(new GatewayLimits(16384, 1500, 20, 300) { MaxBatches = 1, MaxPendingBytes = 128 << 20, WindowBytes = GatewayLimits.DefaultWindowBytes }, settings.Gateway);
+        Assert.Equal(
+            new GatewayLimits(16384, 1500, 20, 300)
+            {
+                MaxBatches = 1,
+                MaxPendingBytes = 128 << 20,
+                WindowBytes = GatewayLimits.DefaultWindowBytes,
+            },
+            settings.Gateway
+        );
         Assert.Equal(settings.Gateway, FirecloudClientOptions.GatewayLimits);
         Assert.Equal(new Member("b", 2), settings.Address);
     }

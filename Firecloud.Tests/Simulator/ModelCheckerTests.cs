@@ -26,6 +26,7 @@ public sealed class ModelCheckerTests
         ["BlindWriteOvertakesPrepare"] = "a blind write in the model waits for the Prepare of its key",
         ["ExecuteDuplicateRequests"] = "the model assumes that the transport delivers a request at most once",
         ["IgnoreGatewayEviction"] = "the model never evicts a gateway",
+        ["StartAfterGatewayEviction"] = "the model never evicts a gateway",
         ["ExecuteBelowFloor"] = "the ballot of a floor in the model never exceeds the highest ballot that its coordinator knows",
         ["ExpireWithoutTombstone"] = "the model has no expiry",
         ["ExpireByReaderClock"] = "the model has no expiry",

@@ -80,7 +80,10 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     private RespRequest SubmitOrRefuse(byte[] key, Operation operation, string? violation)
     {
         var name = key.Length == 0 ? PlaceholderKey : new Key(key);
-        var request = new RespRequest(Connection.Batch, Spec, name, operation, Server.Node.Settings.RequestTimeoutMs) { Flow = Session.Flow };
+        var request = new RespRequest(Connection.Batch, Spec, name, operation, Server.Node.Settings.RequestTimeoutMs)
+        {
+            Flow = Session.Flow,
+        };
         if (violation is not null)
             request.Refuse(violation);
         else if (TransactionRequests is not null)

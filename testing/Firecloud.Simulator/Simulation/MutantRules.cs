@@ -194,6 +194,11 @@ internal static class MutantRules
         public override bool WasSentSince(Request request, ulong trackedSinceSequence) => true;
     }
 
+    internal sealed class StartAfterGatewayEviction : AtMostOnceRules
+    {
+        public override bool MayStartAfterWaiting(bool isGatewayEvicted) => true;
+    }
+
     internal sealed class FirstAttemptUnderAnyBallot : AtMostOnceRules
     {
         public override bool IsFirstAttempt(Request request, Ballot currentBallot, bool isReordered) =>

@@ -49,6 +49,10 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         {
             PreferredSwarm = Swarms.GatewayEviction,
         },
+        new("StartAfterGatewayEviction", () => new Rules { AtMostOnce = new StartAfterGatewayEviction() })
+        {
+            PreferredSwarm = OverloadSwarms.Eviction,
+        },
         new("FirstAttemptUnderAnyBallot", () => new Rules { AtMostOnce = new FirstAttemptUnderAnyBallot() }),
         new("RetryBelowFirstAttemptBallot", () => new Rules { AtMostOnce = new RetryBelowFirstAttemptBallot() }),
         new("IgnoreOvertakenFirstAttempt", () => new Rules { AtMostOnce = new IgnoreOvertakenFirstAttempt() }),

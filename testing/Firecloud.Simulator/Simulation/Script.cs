@@ -22,7 +22,7 @@ internal sealed class Script
     private ulong _serial;
     private long _time;
 
-    public Script(Rules rules)
+    public Script(Rules rules, long windowBytes = long.MaxValue)
     {
         var options = new SimOptions
         {
@@ -32,6 +32,7 @@ internal sealed class Script
             AntiEntropyIntervalMs = 100,
             Proposer = new(1000, 1000, 100, 100, 20, 0, 0),
         };
+        options = options with { Gateway = options.Gateway with { WindowBytes = windowBytes } };
         Simulation = new Simulation(1, options, rules);
         Simulation.Network.ScriptedPackets = _pendingPackets;
         Simulation.Endpoints[Client] = new ScriptClient(this);

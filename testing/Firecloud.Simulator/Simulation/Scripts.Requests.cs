@@ -112,6 +112,28 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
+    // The first attempt of a put waits for the window behind other requests of its gateway. The gateway is then evicted, so the
+    // retry joins a new queue and overtakes the first attempt.
+    private static void WaitingRequestOvertaken(Script s)
+    {
+        s.Call(3, GetAndPut(101));
+        s.DeliverAll();
+        var (ballot, owner) = (s.At(3).Promised, s.At(3).Node);
+        for (var i = 0; i < 10; i++)
+            s.Call(3, Operation.Get, key: 1);
+        var put = s.StartDelayedCall(Put(202));
+        s.DeliverAttempt(put, 3, attempt: 1, ballot);
+        for (var i = 0; i < s.Simulation.Options.MaxGateways; i++)
+            owner.Deliver(Script.Client, new RequestBatch(AnotherGateway + (ulong)i, 1, []), owner.Configuration.Epoch);
+        s.DeliverAttempt(put, 3, attempt: 2, ballot);
+        s.Deliver(_ => !put.HasReturned);
+        for (var i = 0; i < 4; i++) // These writes evict the put from the deduplication list.
+            s.CallWithBallot(3, Put(303 + i), ballot, s.Floor);
+        s.DeliverAll();
+        s.Read(0);
+        s.DeliverAll();
+    }
+
     // The first attempt of a write reaches the shard owner after its retry. The attempts are forwarded by different nodes, so the
     // owner cannot detect the reordering from per-sender sequence numbers.
     private static void ForwardedRequestOvertaken(Script s)

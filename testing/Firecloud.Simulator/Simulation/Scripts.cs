@@ -33,6 +33,7 @@ internal static partial class Scripts
             ["ExecuteDuplicateRequests"] = DuplicateRequest,
             ["ExecuteReorderedRequests"] = RequestOvertaken,
             ["IgnoreGatewayEviction"] = RequestOvertakenAfterGatewayEviction,
+            ["StartAfterGatewayEviction"] = WaitingRequestOvertaken,
             ["IgnoreOvertakenFirstAttempt"] = ForwardedRequestOvertaken,
             ["RetryBelowFirstAttemptBallot"] = RetryUnderALowerBallot,
             ["FirstAttemptUnderAnyBallot"] = AttemptUnderAnotherBallot,
@@ -54,7 +55,7 @@ internal static partial class Scripts
 
     public static SimResult Run(string name, Rules rules)
     {
-        var script = new Script(rules);
+        var script = ByName[name] == WaitingRequestOvertaken ? new Script(rules, windowBytes: 1) : new Script(rules);
         ByName[name](script);
         return script.GetResult() with { Reason = string.Join('\n', script.Log) };
     }
