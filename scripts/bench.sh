@@ -20,7 +20,8 @@ usage: scripts/bench.sh --quick                     compare puts and gets with e
        scripts/bench.sh lane                                                            measure the peak throughput of one shard owner thread, without network or disk
        scripts/bench.sh transport [--seconds S] [--rounds N] [--pairs N] [--depth N] [--datagram BYTES]   compare Firecloud's transport with Akka's TCP transport and raw UDP
        scripts/bench.sh loss [--seconds S]                                              measure puts with 5% packet loss
-       scripts/bench.sh overload [--seconds S]                                          measure 64 KiB puts with more callers than the cluster can serve
+       scripts/bench.sh overload [--only A,B] [--seconds S] [--rounds N]                compare the goodput at 10 times the capacity with the peak
+       scripts/bench.sh abuse [--only A,B] [--seconds S]                                measure a second user's latency under each known attack
        scripts/bench.sh store [--keys N] [--bytes N] [--folder F]                       measure the disk usage, memory usage, open time and syncs of one store
        scripts/bench.sh durable [--seconds S]                                           compare puts on four nodes with in-memory and on-disk storage
 Run benchmarks on an otherwise idle machine. --quick, peers, targets and growth compare Firecloud with each of these servers that is
@@ -28,21 +29,47 @@ installed: etcd-server, redis-server and nats-server (Debian packages), and garn
 TEXT
 }
 
+# Prints the lowest and the highest protocol version in the source of a commit, or of the working tree if no commit is given.
+# Prints nothing if the source does not declare a range.
+protocol_versions() {
+    git grep -h 'VersionRange Supported' "$@" -- Firecloud.Transport 2> /dev/null \
+        | sed -nE 's/.*new\(([0-9]+), ([0-9]+)\).*/\1 \2/p' || true
+}
+
+# Exits if the client of this build cannot connect to the nodes of the given commit.
+require_common_protocol() {
+    local min max old_min old_max
+    read -r min max <<< "$(protocol_versions)"
+    read -r old_min old_max <<< "$(protocol_versions "$1")"
+    if [[ -z "$min" || -z "$old_min" ]] || ((old_min <= max && min <= old_max)); then return; fi
+    cat >&2 << TEXT
+Cannot compare with $1, because the two builds have no protocol version in common.
+That commit supports versions $old_min to $old_max, and this build supports versions $min to $max. The benchmark uses the client of this build for both.
+Choose a commit with a common version, or run 'scripts/bench.sh peers' in a checkout of each commit and compare the results.
+This command lists the commits that changed the versions: git log --oneline -G'VersionRange Supported' -- Firecloud.Transport
+TEXT
+    exit 2
+}
+
 case "${1:-}" in
     -h|--help) usage; exit 0 ;;
     --quick) shift; set -- peers --quick "$@" ;;
-    transport|loss|overload|store|durable|watch|lane|peers|versions|telemetry|targets|growth|ranges|replace|clients) ;;
+    transport|loss|overload|abuse|store|durable|watch|lane|peers|versions|telemetry|targets|growth|ranges|replace|clients) ;;
     *) echo "'${1:-}' is not a known benchmark." >&2; usage >&2; exit 2 ;;
 esac
 
+if [[ "$1" == versions ]]; then
+    [[ $# -ge 2 && "$2" != -* ]] || { echo "Specify the commit to compare with: scripts/bench.sh versions COMMIT" >&2; exit 2; }
+    require_common_protocol "$2"
+fi
+
 require_sdk
 case "$1" in
-    peers|versions|telemetry|targets|growth|ranges|replace|clients|watch)
+    peers|versions|telemetry|targets|growth|ranges|replace|clients|watch|overload|abuse)
         ensure_build
         export FIRECLOUD_DLL="$dll" ;;
 esac
 if [[ "$1" == versions ]]; then
-    [[ $# -ge 2 && "$2" != -* ]] || { echo "Specify the commit to compare with: scripts/bench.sh versions COMMIT" >&2; exit 2; }
     FIRECLOUD_DLL_BEFORE="$(build_of_commit "$2")/Firecloud.Host.dll"
     export FIRECLOUD_DLL_BEFORE
     shift 2

@@ -116,6 +116,53 @@ public sealed class LoadTests
         Assert.Equal(44, window.AllLatencies().TotalCount);
     }
 
+    [Fact]
+    public async Task OpenLoopGenerator_counts_every_refusal_when_calls_fail_synchronously_behind_the_schedule()
+    {
+        // The rate is unreachable, so a call is always due. Sending it from the previous completion would overflow the stack.
+        var outcomes = new OutcomeCounts();
+        using var window = new MeasurementWindow { Outcomes = outcomes };
+        var store = new RefusingStore(expectedCalls: 200_000);
+        var callers = new OpenLoopGenerator([store], new Workload { Rate = 1e12, IsOverload = true }, window, seed: 1);
+
+        callers.Start();
+        await store.ReachedExpectedCalls;
+        await callers.StopAsync();
+
+        Assert.Equal(store.Calls, outcomes["BUSY"]);
+        Assert.Equal(store.Calls, outcomes.Total);
+    }
+
+    [Fact]
+    public void OutcomeCounts_groups_errors_by_their_first_word()
+    {
+        var outcomes = new OutcomeCounts();
+        foreach (var outcome in (string[])["-UNKNOWN SET may have been applied", OutcomeCounts.Ok, "UNKNOWN"])
+            outcomes.Add(outcome);
+
+        Assert.Equal("2 UNKNOWN, 1 OK", outcomes.ToString());
+        Assert.Equal(0, outcomes[OutcomeCounts.NoQuorum]);
+    }
+
+    private sealed class RefusingStore(int expectedCalls) : IConnection
+    {
+        private readonly TaskCompletionSource _reached = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public long Calls { get; private set; }
+
+        public Task ReachedExpectedCalls => _reached.Task;
+
+        public void Send(Call call)
+        {
+            if (++Calls == expectedCalls)
+                _reached.SetResult();
+            call.FailureReason = "-BUSY The node is overloaded.";
+            call.Complete(succeeded: false);
+        }
+
+        public ValueTask DisposeAsync() => ValueTask.CompletedTask;
+    }
+
     private sealed class ManualStore : IConnection
     {
         public List<Call> PendingCalls { get; } = [];

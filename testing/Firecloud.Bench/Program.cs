@@ -1,6 +1,7 @@
 // The command-line entry point of the benchmarks. Comparisons run all stores on the local machine, in alternating order.
 using System.CommandLine;
 using Firecloud.Bench.Cluster;
+using Firecloud.Bench.Fairness;
 using Firecloud.Bench.Peers;
 using Firecloud.Bench.Peers.Ranges;
 using Firecloud.Bench.Storage;
@@ -10,8 +11,9 @@ using Firecloud.TestSupport.Processes;
 
 var root = new RootCommand("Benchmarks Firecloud and compares it with other stores.");
 root.Subcommands.Add(TransportBench.Command());
-root.Subcommands.Add(StressBench.LossCommand());
-root.Subcommands.Add(StressBench.OverloadCommand());
+root.Subcommands.Add(LossBench.Command());
+root.Subcommands.Add(OverloadBench.Command());
+root.Subcommands.Add(AbuseBench.Command());
 root.Subcommands.Add(StoreBench.Command());
 root.Subcommands.Add(DurableBench.Command());
 root.Subcommands.Add(ComparisonBench.Command());

@@ -24,6 +24,9 @@ internal readonly record struct Measurement(
     /// <summary>Gets the 99th percentile latency of gets only, in microseconds.</summary>
     public double GetP99 { get; init; }
 
+    /// <summary>Gets the number of calls per second that an open loop really started, or 0 for a closed loop.</summary>
+    public double OfferedPerSecond { get; init; }
+
     /// <summary>Combines runs by taking the median of each metric independently. The counts of failed calls are summed.</summary>
     public static Measurement Median(IReadOnlyCollection<Measurement> runs)
     {
@@ -53,11 +56,12 @@ internal static class LoadRun
         Workload workload,
         TimeSpan warmUp,
         TimeSpan time,
-        int seed
+        int seed,
+        OutcomeCounts? outcomes = null
     )
     {
         var connections = await peer.ConnectAsync(workload.Clients, new Dataset(workload.Bytes));
-        using var window = new MeasurementWindow();
+        using var window = new MeasurementWindow { Outcomes = outcomes };
         var callers =
             workload.Rate > 0
                 ? (ILoadGenerator)new OpenLoopGenerator(connections, workload, window, seed)
@@ -68,6 +72,7 @@ internal static class LoadRun
         window.Open();
         await Task.Delay(time);
         window.Close();
+        var offered = (callers as OpenLoopGenerator)?.StartedPerSecond ?? 0;
         (servers, client) = (GetCpuSeconds(peer) - servers, Environment.CpuUsage.TotalTime - client);
         await callers.StopAsync();
         foreach (var connection in connections)
@@ -85,6 +90,7 @@ internal static class LoadRun
         )
         {
             GetP99 = Percentile(window.ReadLatencies(), 99),
+            OfferedPerSecond = offered,
         };
 
         double LatencyAt(double percent) => Percentile(times, percent);
@@ -93,5 +99,5 @@ internal static class LoadRun
     private static double Percentile(LongHistogram times, double percent) =>
         times.TotalCount == 0 ? 0 : times.GetValueAtPercentile(percent);
 
-    private static double GetCpuSeconds(IBenchmarkStore peer) => peer.Servers.Sum(s => s.CpuSeconds);
+    private static double GetCpuSeconds(IBenchmarkStore peer) => peer.Servers.Where(s => s.IsRunning).Sum(s => s.CpuSeconds);
 }

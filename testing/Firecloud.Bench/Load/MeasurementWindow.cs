@@ -16,6 +16,12 @@ internal sealed class MeasurementWindow : IDisposable
     private long _opened;
     private double _seconds;
 
+    /// <summary>
+    /// Gets the counters for the outcomes of all calls, or null to count none. Calls that complete outside the window are
+    /// included, because a call that times out often completes after the window has closed.
+    /// </summary>
+    public OutcomeCounts? Outcomes { get; init; }
+
     public void Open()
     {
         _opened = Stopwatch.GetTimestamp();
@@ -28,9 +34,11 @@ internal sealed class MeasurementWindow : IDisposable
         _seconds = Stopwatch.GetElapsedTime(_opened).TotalSeconds;
     }
 
-    /// <summary>Records a completed call if the window is open.</summary>
+    /// <summary>Records a completed call if the window is open. The outcome is counted in any case.</summary>
     public void RecordCall(Call call, bool succeeded)
     {
+        Outcomes?.Add(succeeded ? OutcomeCounts.Ok : call.FailureReason ?? OutcomeCounts.Closed);
+        call.FailureReason = null;
         if (!_open)
             return;
         var counts = _counts.Value!;

@@ -10,6 +10,11 @@ namespace Firecloud.Bench.Load;
 /// </summary>
 internal sealed class OpenLoopGenerator : ILoadGenerator, ICaller
 {
+    // True while the current thread sends a call. A call that completes synchronously must not send the next call, because the
+    // recursion would be unbounded when the load is behind its schedule.
+    [ThreadStatic]
+    private static bool _isSending;
+
     private readonly Lock _lock = new();
     private readonly Dictionary<Call, IConnection> _connections = [];
     private readonly Stack<Call> _free = [];
@@ -38,6 +43,9 @@ internal sealed class OpenLoopGenerator : ILoadGenerator, ICaller
         _pacer = new Thread(Run) { IsBackground = true, Name = "pacer" };
     }
 
+    /// <summary>Gets the mean rate at which calls have started. It is below the schedule if all clients were busy.</summary>
+    public double StartedPerSecond => Volatile.Read(ref _startedCount) / Stopwatch.GetElapsedTime(_start).TotalSeconds;
+
     public void Start()
     {
         _start = Stopwatch.GetTimestamp();
@@ -61,14 +69,21 @@ internal sealed class OpenLoopGenerator : ILoadGenerator, ICaller
         bool hasNextOperation;
         lock (_lock)
         {
-            hasNextOperation = TryAssignDueOperation(call);
+            hasNextOperation = !_isSending && TryAssignDueOperation(call);
             if (!hasNextOperation)
                 _free.Push(call);
             if (_stopping && _free.Count == _connections.Count)
                 _stopped.TrySetResult();
         }
         if (hasNextOperation)
-            _connections[call].Send(call);
+            Send(call);
+    }
+
+    private void Send(Call call)
+    {
+        _isSending = true;
+        _connections[call].Send(call);
+        _isSending = false;
     }
 
     private void Run()
@@ -84,7 +99,9 @@ internal sealed class OpenLoopGenerator : ILoadGenerator, ICaller
                     call = _free.Pop();
             }
             if (call is not null)
-                _connections[call].Send(call);
+                Send(call);
+            else if (_workload.IsOverload)
+                Thread.Sleep(1);
             else
                 Pause();
         }

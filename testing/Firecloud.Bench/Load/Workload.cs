@@ -43,6 +43,12 @@ internal sealed record Workload
     /// </summary>
     public double Rate { get; init; }
 
+    /// <summary>
+    /// Gets a value indicating whether the rate exceeds the capacity of the store. The open loop then starts its calls in bursts
+    /// once per millisecond, which needs less CPU time but distorts short latencies.
+    /// </summary>
+    public bool IsOverload { get; init; }
+
     /// <summary>Gets the label of the operation mix: put, insert, get, 95/5, 50/50 or cas.</summary>
     public string Mix =>
         ReadFraction switch

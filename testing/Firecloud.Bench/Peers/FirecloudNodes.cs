@@ -61,12 +61,7 @@ internal sealed class FirecloudNodes : IAsyncDisposable
         bool monitored = false
     )
     {
-        var variable = baseline ? BaselineHostVariable : HostVariable;
-        var host = Environment.GetEnvironmentVariable(variable);
-        if (!File.Exists(host))
-            throw new SetupException(
-                $"{variable} is set to '{host}', but that file does not exist. Run the benchmarks with scripts/bench.sh."
-            );
+        var host = GetHostDll(baseline ? BaselineHostVariable : HostVariable);
         var servers = new FirecloudNodes(host, directory, onDisk, monitored);
         try
         {
@@ -82,6 +77,18 @@ internal sealed class FirecloudNodes : IAsyncDisposable
             await servers.DisposeAsync();
             throw;
         }
+    }
+
+    /// <summary>Returns the path of the Firecloud.Host build that an environment variable names.</summary>
+    /// <exception cref="SetupException">The file does not exist.</exception>
+    public static string GetHostDll(string variable)
+    {
+        var host = Environment.GetEnvironmentVariable(variable);
+        if (!File.Exists(host))
+            throw new SetupException(
+                $"{variable} is set to '{host}', but that file does not exist. Run the benchmarks with scripts/bench.sh."
+            );
+        return host;
     }
 
     /// <summary>Waits until a SET has succeeded on each RESP port.</summary>

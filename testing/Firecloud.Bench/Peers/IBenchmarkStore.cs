@@ -33,6 +33,7 @@ internal static class Readiness
     public static async Task WaitAsync(string storeName, IEnumerable<ServerProcess> servers, Func<Task<bool>> ready)
     {
         var clock = Stopwatch.StartNew();
+        Exception? lastError = null;
         while (true)
         {
             try
@@ -40,15 +41,17 @@ internal static class Readiness
                 if (await ready())
                     return;
             }
-            catch (Exception e) when (e is not SetupException && clock.Elapsed < MaxWait)
+            catch (Exception e) when (e is not SetupException)
             {
                 // Errors are expected while the servers start, so the check is retried.
+                lastError = e;
             }
             if (servers.FirstOrDefault(s => !s.IsRunning) is { } exited)
                 throw new SetupException($"{storeName}: a server process exited.\n{exited.LogTail}");
             if (clock.Elapsed > MaxWait)
                 throw new SetupException(
-                    $"{storeName}: the servers were not ready within {MaxWait.TotalSeconds} s.\n{servers.FirstOrDefault()?.LogTail}"
+                    $"{storeName}: the servers were not ready within {MaxWait.TotalSeconds} s. {lastError?.Message}\n"
+                        + servers.FirstOrDefault()?.LogTail
                 );
             await Task.Delay(50);
         }

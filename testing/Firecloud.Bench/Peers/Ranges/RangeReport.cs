@@ -28,17 +28,6 @@ internal sealed record RangeRound(List<double> Reads, List<double> Watches, Dict
 /// <summary>The rounds of Firecloud and etcd with the same number of keys.</summary>
 internal sealed record RangeComparison(int Keys, List<RangeRound> Ours, List<RangeRound> Theirs);
 
-/// <summary>A limit for a result of the range benchmark.</summary>
-/// <param name="Description">The description of the measured quantity.</param>
-/// <param name="Value">The result, or null if the run did not include the required numbers of keys.</param>
-/// <param name="Threshold">The minimum or maximum acceptable value.</param>
-/// <param name="IsUpperBound">True if the threshold is a maximum.</param>
-internal sealed record RangeTarget(string Description, double? Value, double Threshold, bool IsUpperBound = true)
-{
-    /// <summary>Gets a value indicating whether the target is met, or null if it was not measured.</summary>
-    public bool? IsMet => Value is { } value ? (IsUpperBound ? value <= Threshold : value >= Threshold) : null;
-}
-
 /// <summary>Builds the tables of the range benchmark. A ratio to etcd is the median of the ratios of the rounds.</summary>
 internal static class RangeReport
 {
@@ -70,9 +59,9 @@ internal static class RangeReport
         return table;
     }
 
-    public static List<RangeTarget> Targets(IReadOnlyList<RangeComparison> results)
+    public static List<MeasuredTarget> Targets(IReadOnlyList<RangeComparison> results)
     {
-        var targets = new List<RangeTarget>();
+        var targets = new List<MeasuredTarget>();
         foreach (var result in results)
         {
             var size = Invariant($"{result.Keys:n0} keys");
@@ -88,26 +77,6 @@ internal static class RangeReport
 
         double? MedianRead(int keys) =>
             results.FirstOrDefault(r => r.Keys == keys) is { } found ? Spread.FromValues(Reads(50)(found.Ours)).Median : null;
-    }
-
-    public static Table ToTable(IEnumerable<RangeTarget> targets)
-    {
-        var table = new Table("target", "limit", "measured", "result");
-        foreach (var target in targets)
-        {
-            table.Add(
-                target.Description,
-                $"{(target.IsUpperBound ? "at most" : "at least")} {Spread.Format(target.Threshold)}",
-                target.Value is { } value ? Spread.Format(value) : "",
-                target.IsMet switch
-                {
-                    true => "met",
-                    false => "MISSED",
-                    null => "not measured",
-                }
-            );
-        }
-        return table;
     }
 
     private static Func<List<RangeRound>, IEnumerable<double>> Reads(int percent) =>

@@ -99,7 +99,7 @@ internal static class RangesBench
         }
         var targets = RangeReport.Targets(results);
         Console.WriteLine(RangeReport.Measurements(results).ToText());
-        Console.WriteLine(RangeReport.ToTable(targets).ToText());
+        Console.WriteLine(MeasuredTarget.ToTable(targets).ToText());
         Console.WriteLine(FormattableString.Invariant($"{plan.Rounds} rounds; {ReportDirectory.Machine}"));
         return targets.Any(t => t.IsMet == false) ? 1 : 0;
     }

@@ -12,7 +12,7 @@ namespace Firecloud.Bench.Peers.Resp;
 internal sealed class RespConnection : IConnection
 {
     private readonly RespLoop _loop;
-    private readonly Socket _socket = new(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
+    private readonly Socket _socket;
     private readonly RespCommands _commands;
     private readonly RespDialect _dialect;
     private readonly int _valueBytes;
@@ -28,15 +28,30 @@ internal sealed class RespConnection : IConnection
     private bool _broken;
 
     public RespConnection(RespLoop loop, int port, RespDialect dialect, Dataset data)
+        : this(loop, Connect(port), dialect, data) { }
+
+    /// <summary>Takes ownership of a connected socket, for example one that has logged in.</summary>
+    public RespConnection(RespLoop loop, Socket socket, RespDialect dialect, Dataset data)
     {
         (_loop, _dialect, _valueBytes, _commands) = (loop, dialect, data.Bytes, new RespCommands(dialect, data));
         _repliesLeft = 0;
-        _socket.Connect(new IPEndPoint(IPAddress.Loopback, port));
+        _socket = socket;
         _socket.Blocking = false;
         _loop.Register(this);
     }
 
     public int Handle => (int)_socket.Handle;
+
+    /// <summary>Gets a value indicating whether the connection has failed or the server has closed it.</summary>
+    public bool IsBroken => Volatile.Read(ref _broken);
+
+    /// <summary>Opens a blocking socket to a local port.</summary>
+    public static Socket Connect(int port)
+    {
+        var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
+        socket.Connect(new IPEndPoint(IPAddress.Loopback, port));
+        return socket;
+    }
 
     public void Send(Call call)
     {

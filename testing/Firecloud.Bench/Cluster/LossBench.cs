@@ -1,18 +1,12 @@
-// Measures a four-node cluster under packet loss and under overload.
+// Measures a four-node cluster under packet loss.
 using System.CommandLine;
-using System.Diagnostics;
 using System.Globalization;
 
 namespace Firecloud.Bench.Cluster;
 
-internal static class StressBench
+internal static class LossBench
 {
-    // The key count is small so that memory usage reflects queued requests rather than stored data.
-    private const int LargeValueKeyCount = 500;
-
-    private static readonly int[] Callers = [8, 16, 32, 64];
-
-    public static Command LossCommand()
+    public static Command Command()
     {
         var seconds = CreateSecondsOption();
         var command = new Command("loss", "Compare put throughput with and without 5% packet loss in each direction.")
@@ -20,20 +14,6 @@ internal static class StressBench
             seconds,
         };
         command.SetAction((parsed, _) => LossAsync(TimeSpan.FromSeconds(parsed.GetValue(seconds))));
-        return command;
-    }
-
-    public static Command OverloadCommand()
-    {
-        var seconds = CreateSecondsOption();
-        var command = new Command(
-            "overload",
-            "Find the peak throughput of 64 KiB puts, then overload the cluster with 256 concurrent callers."
-        )
-        {
-            seconds,
-        };
-        command.SetAction((parsed, _) => OverloadAsync(TimeSpan.FromSeconds(parsed.GetValue(seconds))));
         return command;
     }
 
@@ -73,34 +53,6 @@ internal static class StressBench
             );
         }
         return 0;
-    }
-
-    private static async Task<int> OverloadAsync(TimeSpan time)
-    {
-        await using var cluster = await InProcessServers.StartAsync(clients: 4);
-        var peak = 0.0;
-        foreach (var callers in Callers)
-        {
-            var result = await ClosedLoop.RunAsync(cluster.Clients, callers, LargeValueKeyCount, 64 << 10, time);
-            PrintResult(callers, result);
-            peak = Math.Max(peak, result.PerSecond);
-        }
-        var overloaded = await ClosedLoop.RunAsync(cluster.Clients, 256, LargeValueKeyCount, 64 << 10, time * 2);
-        PrintResult(256, overloaded);
-        var after = await ClosedLoop.RunAsync(cluster.Clients, 16, LargeValueKeyCount, 64 << 10, time);
-        PrintResult(16, after);
-        PrintLine(
-            $"256 callers reached {overloaded.PerSecond / peak:f2} of the peak throughput; nodes were reported unreachable {cluster.UnreachableEvents} times; 16 callers then reached {after.PerSecond / peak:f2} of the peak"
-        );
-        return 0;
-    }
-
-    private static void PrintResult(int callers, LoadResult result)
-    {
-        using var process = Process.GetCurrentProcess();
-        PrintLine(
-            $"{callers, 3} callers: {result.PerSecond, 7:n0} puts/s, median {result.MedianMs:f1} ms, p99 {result.P99Ms:f1} ms, {result.FailedCount} failed, {process.WorkingSet64 >> 20} MiB"
-        );
     }
 
     private static void PrintLine(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));

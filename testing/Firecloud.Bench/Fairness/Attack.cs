@@ -1,0 +1,214 @@
+using Firecloud.Bench.Load;
+
+namespace Firecloud.Bench.Fairness;
+
+/// <summary>An input with which one client tries to take the service from the others.</summary>
+/// <param name="Name">The name for the option --only.</param>
+/// <param name="Probes">The requests of the second user that are measured.</param>
+/// <param name="RunAsync">
+/// Runs the attack until the attacker is stopped. The function encodes any large input before it returns its task, so that this
+/// work does not delay the second user.
+/// </param>
+internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> RunAsync)
+{
+    private const int MiB = 1 << 20;
+    private const string LastOffset = "1048575";
+
+    private static readonly Probe[] SameNode = [Probe.Get(Attacker.Node), Probe.Put(Attacker.Node)];
+    private static readonly Probe[] OtherNode = [Probe.Get(Attacker.Node + 1), Probe.Put(Attacker.Node + 1)];
+    private static readonly Probe[] Http = [Probe.HttpGet, Probe.HttpPut, Probe.Livez];
+
+    /// <summary>
+    /// All attacks. Attacks that write large values come late, because they cause compactions. Password guessing comes last,
+    /// because the node may refuse logins afterwards.
+    /// </summary>
+    public static readonly Attack[] All =
+    [
+        new("names", SameNode, SetLongNamesAsync),
+        new("keys", [.. OtherNode, Probe.Livez], MatchLongPatternAsync),
+        new("lcs", SameNode, a => FloodAsync(a, User.Reader, 8, Repeat(100, _ => ["LCS", "app:a", "app:b"]))),
+        new("psubscribe", [.. SameNode, Probe.Invalidation], SubscribeToLongPatternsAsync),
+        new("scans", SameNode, a => FloodAsync(a, User.Reader, 150, [["SCAN", "0", "COUNT", "1000"]])),
+        new("http-connections", Http, HoldConnectionsAsync),
+        new("http-bodies", Http, SendSlowBodiesAsync),
+        new("http-watchers", [.. Http, Probe.HttpWatch], AbandonWatchesAsync),
+        new("multi", SameNode, RunLargeTransactionsAsync),
+        new("setrange", OtherNode, CreateLargeValuesAsync),
+        new("puts", SameNode, PutLargeValuesAsync),
+        new("passwords", SameNode, GuessPasswordsAsync),
+    ];
+
+    /// <summary>Gets the commands that write the keys that the attacks read.</summary>
+    public static IEnumerable<string[]> Preload =>
+        [
+            ["SET", "app:a", RandomText(1024)],
+            ["SET", "app:b", RandomText(1024)],
+            .. Repeat(10_000, i => ["SET", $"app:key:{i}", "value"]),
+        ];
+
+    private static Task SetLongNamesAsync(Attacker attacker)
+    {
+        var name = new string('n', 30 * MiB);
+        return FloodAsync(
+            attacker,
+            User.Reader,
+            60,
+            [["CLIENT", "SETNAME", name], ["CLIENT", "SETINFO", "LIB-NAME", name], ["CLIENT", "SETINFO", "LIB-VER", name]]
+        );
+    }
+
+    private static Task MatchLongPatternAsync(Attacker attacker)
+    {
+        var keys = new Pipeline([["KEYS", $"*[{new string('z', MiB)}]"]]);
+        return attacker.RepeatAsync(16, async _ =>
+        {
+            await using var client = await attacker.LogInAsync(User.Reader);
+            using var disconnect = CancellationTokenSource.CreateLinkedTokenSource(attacker.Stop);
+            disconnect.CancelAfter(TimeSpan.FromSeconds(1));
+            try
+            {
+                await attacker.SendAsync(client, keys, disconnect.Token);
+            }
+            catch (OperationCanceledException)
+            {
+                attacker.Outcomes.Add("abandoned");
+            }
+        });
+    }
+
+    // Each pattern matches 500 bytes at every position of a key before it fails. Each pattern has its own command, so that the
+    // attacker obtains as many subscriptions as the node allows.
+    private static Task SubscribeToLongPatternsAsync(Attacker attacker)
+    {
+        var patterns = new Pipeline(Repeat(1024, i => ["PSUBSCRIBE", $"__keyspace@0__:*{new string('a', 500)}b{i}"]));
+        var writes = new Pipeline(Repeat(50, i => ["SET", $"app:{new string('a', 1000)}{i}", "x"]));
+        return Task.WhenAll(
+            attacker.RepeatAsync(1, async _ =>
+            {
+                await using var subscriber = await attacker.LogInAsync(User.Reader);
+                await attacker.SendAsync(subscriber, patterns, attacker.Stop);
+                while (await subscriber.ReadAsync(attacker.Stop) is { } message)
+                    attacker.Outcomes.Add(Attacker.GetOutcome(message));
+                attacker.Outcomes.Add(OutcomeCounts.Closed);
+            }),
+            attacker.RepeatAsync(1, async _ =>
+            {
+                await using var writer = await attacker.LogInAsync(User.Writer);
+                await attacker.SendAsync(writer, writes, attacker.Stop);
+            })
+        );
+    }
+
+    private static Task RunLargeTransactionsAsync(Attacker attacker)
+    {
+        var steps = Repeat(2 * 512, i => i % 2 == 0 ? ["SETRANGE", "app:k", LastOffset, "x"] : ["STRLEN", "app:k"]);
+        return FloodAsync(attacker, User.Writer, 16, [["MULTI"], .. steps, ["EXEC"]]);
+    }
+
+    private static Task CreateLargeValuesAsync(Attacker attacker) =>
+        FloodAsync(attacker, User.Writer, 1, Repeat(1000, i => ["SETRANGE", $"app:r{i}", LastOffset, "x"]));
+
+    private static Task PutLargeValuesAsync(Attacker attacker)
+    {
+        var value = RandomText(MiB);
+        Pipeline[] puts = [.. Enumerable.Range(0, 200).Select(i => new Pipeline([["SET", $"app:p{i}", value]]))];
+        return attacker.FloodAsync(User.Writer, puts.Length, i => puts[i]);
+    }
+
+    private static Task HoldConnectionsAsync(Attacker attacker) =>
+        attacker.RepeatAsync(256, async worker =>
+        {
+            using var connection = await attacker.OpenHttpAsync(address: worker);
+            attacker.Outcomes.Add("connected");
+            attacker.Outcomes.Add(await connection.ReadOutcomeAsync(attacker.Stop));
+        });
+
+    // Each body arrives at about 20 KB/s, which is above the minimum rate that the HTTP server requires.
+    private static Task SendSlowBodiesAsync(Attacker attacker) =>
+        attacker.RepeatAsync(16, async worker =>
+        {
+            var part = new byte[2048];
+            using var connection = await attacker.OpenHttpAsync();
+            await connection.SendHeadersAsync($"PUT /api/v1/keys/app:slow{worker}", User.Writer, MiB, attacker.Stop);
+            attacker.Outcomes.Add("started");
+            var response = connection.ReadOutcomeAsync(attacker.Stop);
+            for (var sent = 0; sent < MiB && !response.IsCompleted; sent += part.Length)
+            {
+                await connection.SendAsync(part, attacker.Stop);
+                await Task.Delay(100, attacker.Stop);
+            }
+            attacker.Outcomes.Add(await response);
+        });
+
+    // The attacker abandons every watch that it obtains (32 with the default limits), including any slot that the node frees.
+    private static async Task AbandonWatchesAsync(Attacker attacker)
+    {
+        var connections = new List<HttpConnection>();
+        await attacker.RepeatAsync(1, async _ =>
+        {
+            while (await TryAbandonWatchAsync())
+                attacker.Outcomes.Add("vanished");
+        });
+        foreach (var connection in connections)
+            connection.Dispose();
+
+        async Task<bool> TryAbandonWatchAsync()
+        {
+            var connection = await attacker.OpenHttpAsync();
+            connections.Add(connection);
+            await connection.SendHeadersAsync("GET /api/v1/watch?prefix=app:idle", User.Reader, 0, attacker.Stop);
+            var outcome = await connection.ReadOutcomeAsync(attacker.Stop);
+            if (outcome == OutcomeCounts.Ok)
+            {
+                connection.Vanish();
+                return true;
+            }
+            attacker.Outcomes.Add(outcome);
+            connection.Dispose();
+            return false;
+        }
+    }
+
+    // A refusal rules out a password if the node would have accepted the right password in its place. Each batch therefore ends
+    // with the right password. If the node refuses that one too, only the WRONGPASS replies have ruled out a password.
+    private static Task GuessPasswordsAsync(Attacker attacker)
+    {
+        const int batchSize = 100;
+        const string wrongPassword = "WRONGPASS";
+        var (next, hidden) = (0, 0L);
+        attacker.RuledOutPasswords = 0;
+        return attacker.RepeatAsync(1, async _ =>
+        {
+            try
+            {
+                await using var client = await attacker.LogInAsync(User.Reader);
+                while (true)
+                {
+                    var wrongBefore = attacker.Outcomes[wrongPassword];
+                    var guesses = Repeat(batchSize, _ => ["AUTH", User.Admin.Name, $"guess-{next++}"]);
+                    var batch = new Pipeline([.. guesses, User.Admin.AuthCommand]);
+                    var last = await attacker.SendAsync(client, batch, attacker.Stop);
+                    if (last.IsError)
+                        continue;
+                    hidden += batchSize - (attacker.Outcomes[wrongPassword] - wrongBefore);
+                    await client.ExecuteAsync(User.Reader.AuthCommand, attacker.Stop);
+                }
+            }
+            finally
+            {
+                attacker.RuledOutPasswords = hidden + attacker.Outcomes[wrongPassword];
+            }
+        });
+    }
+
+    private static Task FloodAsync(Attacker attacker, User user, int connections, IEnumerable<string[]> commands)
+    {
+        var pipeline = new Pipeline(commands);
+        return attacker.FloodAsync(user, connections, _ => pipeline);
+    }
+
+    private static IEnumerable<string[]> Repeat(int count, Func<int, string[]> getCommand) =>
+        Enumerable.Range(0, count).Select(getCommand);
+
+    private static string RandomText(int length) => Random.Shared.GetString("abcdefghijklmnopqrstuvwxyz0123456789", length);
+}
