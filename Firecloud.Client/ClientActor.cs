@@ -390,6 +390,9 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private void OnTick()
     {
         var now = NowMs;
+        var multiplier = PeerDirectory.For(Context.System).TimeoutMultiplier;
+        _reachability.OnTick(now, (int)TickInterval.TotalMilliseconds, multiplier);
+        _gateway?.TimeoutMultiplier = multiplier;
         _gateway?.OnTick(now);
         if (_gateway is not null && GetWarmingUpMembers() != _warmingUp)
             UpdateRouting();

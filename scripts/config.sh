@@ -21,5 +21,8 @@ FIRECLOUD_SETTINGS="${FIRECLOUD_SETTINGS:-}"
 # The directory for PID files, logs and generated settings. The servers' data directories are under data/.
 FIRECLOUD_STATE="${FIRECLOUD_STATE:-$root/.firecloud}"
 
+# The number of seconds without any progress of the starting servers after which launch.sh stops them and fails.
+FIRECLOUD_LAUNCH_TIMEOUT="${FIRECLOUD_LAUNCH_TIMEOUT:-30}"
+
 # The repository directory on remote machines. Servers on remote machines are started and stopped over passwordless ssh.
 FIRECLOUD_REMOTE_FOLDER="${FIRECLOUD_REMOTE_FOLDER:-$root}"

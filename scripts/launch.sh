@@ -4,8 +4,8 @@
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 
-timeout_seconds=30
 started=()
+status_pid=""
 
 write_config() {
     local i list=() counts=("${votes[@]}")
@@ -59,6 +59,7 @@ start() {
 # Kills the servers that this script started, and fails. A new cluster cannot bootstrap unless all of its servers start.
 abort_launch() {
     local i
+    if [[ -n "$status_pid" ]]; then kill "$status_pid" 2> /dev/null || true; fi
     for i in "${started[@]}"; do
         if [[ -n "$(pid_of "$i")" ]]; then kill -9 "$(pid_of "$i")"; fi
         rm -f "$(pid_file "$i")"
@@ -69,19 +70,57 @@ abort_launch() {
 # Prints a server's fatal error message, or the last line of its log if there is no such message.
 exit_message() { grep -a '^firecloud: ' "$(log_file "$1")" || tail -n 1 "$(log_file "$1")"; }
 
-# Retries a command until it succeeds. Aborts the launch if a started server has exited or the timeout expires.
-wait_until() {
-    local i deadline=$((SECONDS + timeout_seconds))
-    until "$@" > /dev/null 2>&1; do
-        for i in "${started[@]}"; do
-            [[ -n "$(pid_of "$i")" ]] || abort_launch "Server $i did not start. $(exit_message "$i")"
+# Prints the CPU time that a process has used, in an unspecified unit.
+cpu_time() {
+    if [[ -d /proc/self ]]; then sed 's/.*) //' "/proc/$1/stat" | cut -d ' ' -f 12,13; else ps -o time= -p "$1"; fi
+}
+
+# Prints a text that changes whenever a started server makes progress. Until a server has logged its state (F203 to F205), any use of
+# the CPU is progress. Afterwards, only a new membership or storage event is progress, because a waiting server also uses the CPU.
+progress() {
+    local i
+    for i in "${started[@]}"; do
+        if ! grep -aq 'F20[345]' "$(log_file "$i")"; then cpu_time "$(pid_of "$i")" || true; fi
+        { grep -ao 'F2[0-9][0-9].*' "$(log_file "$i")" || true; } | sort -u | wc -l
+    done 2> /dev/null
+}
+
+# wait_for_status MAX_CODE ARGUMENT... repeats `firecloud status ARGUMENT...` until its exit code is at most MAX_CODE. Aborts the launch
+# if a started server has exited, or if no server has made progress for FIRECLOUD_LAUNCH_TIMEOUT seconds.
+wait_for_status() {
+    local i code current previous="" begin=$SECONDS progress_at=$SECONDS sampled_at=$SECONDS timeout
+    local max_timeout=$((FIRECLOUD_LAUNCH_TIMEOUT > 4 ? FIRECLOUD_LAUNCH_TIMEOUT / 2 : 2))
+    while true; do
+        # The timeout grows, because on a starved machine the status command is slow too.
+        timeout=$((SECONDS - begin < 2 ? 2 : SECONDS - begin > max_timeout ? max_timeout : SECONDS - begin))
+        FIRECLOUD_NODES="${FIRECLOUD_NODES:-${servers[*]}}" dotnet "$dll" status "${@:2}" --timeout "${timeout}000" > /dev/null 2>&1 9>&- &
+        status_pid=$!
+        while true; do
+            sleep 0.1
+            if ((SECONDS > sampled_at)); then
+                sampled_at=$SECONDS
+                for i in "${started[@]}"; do
+                    [[ -n "$(pid_of "$i")" ]] || abort_launch "Server $i did not start. $(exit_message "$i")"
+                done
+                current="$(progress)"
+                if [[ "$current" != "$previous" ]]; then previous="$current" progress_at=$SECONDS; fi
+            fi
+            kill -0 "$status_pid" 2> /dev/null || break
         done
-        if ((SECONDS > deadline)); then abort_launch "The servers did not respond within $timeout_seconds s. See the logs in $FIRECLOUD_STATE."; fi
-        sleep 0.2
+        code=0
+        wait "$status_pid" || code=$?
+        status_pid=""
+        if ((code <= $1)); then return; fi
+        if ((timeout == max_timeout && SECONDS - progress_at > FIRECLOUD_LAUNCH_TIMEOUT)); then
+            abort_launch "The servers did not respond and made no progress for $FIRECLOUD_LAUNCH_TIMEOUT s (FIRECLOUD_LAUNCH_TIMEOUT)." \
+                "See the logs in $FIRECLOUD_STATE."
+        fi
     done
 }
 
 [[ $# -le 1 ]] || fail "usage: scripts/launch.sh [INDEX]"
+[[ "$FIRECLOUD_LAUNCH_TIMEOUT" =~ ^[1-9][0-9]*$ ]] \
+    || fail "FIRECLOUD_LAUNCH_TIMEOUT is '$FIRECLOUD_LAUNCH_TIMEOUT'. Set it to a positive number of seconds."
 index=""
 if [[ $# == 1 ]]; then index="$(index_of "$1")"; fi
 require_sdk
@@ -98,12 +137,11 @@ done
 if [[ -n "${FIRECLOUD_HERE:-}" ]]; then exit; fi
 if [[ -n "$index" ]]; then
     # A single server may have to wait for the others before it can serve, so any response is enough. Exit code 3 means no response.
-    is_responding() { local code=0; firecloud status --node "${servers[$index]}" --timeout 2000 || code=$?; ((code <= 1)); }
-    wait_until is_responding
+    wait_for_status 1 --node "${servers[$index]}"
     firecloud status --node "${servers[$index]}" || true
     exit
 fi
-wait_until firecloud status --timeout 2000
+wait_for_status 0
 summary="${#servers[@]} servers are running"
 if [[ ${#servers[@]} == 1 ]]; then summary="The server is running"; fi
 if [[ ${#started[@]} -gt 0 ]]; then print_line "$summary. Logs: $FIRECLOUD_STATE"; fi

@@ -14,6 +14,7 @@ using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Common;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
@@ -371,6 +372,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void OnTick()
     {
         var now = NowMs;
+        _coordinator.Gateway.TimeoutMultiplier = PeerDirectory.For(Context.System).TimeoutMultiplier;
         _coordinator.OnTick(now);
         ReleaseStartupRequests();
         _node.Counters.ShardsOwned = _coordinator.Proposer.OwnedShardCount;

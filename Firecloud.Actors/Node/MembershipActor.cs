@@ -293,6 +293,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     private void ResetUnresponsiveSessions()
     {
+        _reachability.OnTick(NowMs, _node.Settings.HeartbeatIntervalMs, PeerDirectory.For(Context.System).TimeoutMultiplier);
         var unresponsive = _reachability.TakeUnresponsive(NowMs);
         foreach (var member in unresponsive)
         {

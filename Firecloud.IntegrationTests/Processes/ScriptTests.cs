@@ -27,6 +27,8 @@ public sealed class ScriptTests : IAsyncLifetime
     private readonly string _stateDirectory = Directory.CreateTempSubdirectory("firecloud-").FullName;
     private string[] _servers = [.. FreePorts.Udp(4).Select(p => $"127.0.0.1:{p}")];
 
+    private string _launchTimeoutSeconds = "30";
+
     private readonly int[] _respPorts = FreePorts.Tcp(4);
 
     public Task InitializeAsync() => Task.CompletedTask;
@@ -71,6 +73,28 @@ public sealed class ScriptTests : IAsyncLifetime
         AssertOutput(0, "The server is running", await RunAsync("launch.sh"));
         AssertOutput(0, "done", await RunAsync("firecloud", "put", "greeting", "hello"));
         AssertOutput(0, "hello", await RunAsync("firecloud", "get", "greeting"));
+    }
+
+    [Fact]
+    public async Task Launch_script_waits_beyond_its_timeout_while_a_starved_server_makes_progress()
+    {
+        (_servers, _launchTimeoutSeconds) = ([_servers[0]], "3");
+        var launch = RunAsync("launch.sh");
+        // The throttle ends before the server responds or soon after, so that the status command itself does not time out.
+        await using (new ProcessThrottle(await WaitForServerProcessAsync(launch)))
+            await Task.WhenAny(launch, Task.Delay(TimeSpan.FromSeconds(5)));
+        AssertOutput(0, "The server is running", await launch);
+    }
+
+    [Fact]
+    public async Task Launch_script_fails_when_no_server_makes_progress()
+    {
+        (_servers, _launchTimeoutSeconds) = ([_servers[0]], "1");
+        var launch = RunAsync("launch.sh");
+        var processId = await WaitForServerProcessAsync(launch);
+        await Command.RunAsync(Command.Program("kill", "-STOP", processId.ToString(CultureInfo.InvariantCulture)));
+        AssertOutput(1, "made no progress for 1 s", await launch);
+        Assert.Empty(Directory.GetFiles(_stateDirectory, "*.pid"));
     }
 
     [Fact]
@@ -126,6 +150,18 @@ public sealed class ScriptTests : IAsyncLifetime
         Assert.Contains(text, finished.Output + finished.Errors, StringComparison.Ordinal);
     }
 
+    private async Task<int> WaitForServerProcessAsync(Task<ProcessResult> launch)
+    {
+        var file = Path.Combine(_stateDirectory, "node-0.pid");
+        while (!launch.IsCompleted)
+        {
+            if (File.Exists(file) && int.TryParse(await File.ReadAllTextAsync(file), CultureInfo.InvariantCulture, out var id))
+                return id;
+            await Task.Delay(20);
+        }
+        throw new InvalidOperationException($"The script started no server: {await launch}");
+    }
+
     private Task<ProcessResult> RunAsync(string script, params string[] arguments)
     {
         var info = Command.Program("bash", [Path.Combine(Command.Root, "scripts", script), .. arguments]);
@@ -134,6 +170,7 @@ public sealed class ScriptTests : IAsyncLifetime
         SetVariable(info, "FIRECLOUD_HTTP_PORTS", "none");
         SetVariable(info, "FIRECLOUD_STATE", _stateDirectory);
         SetVariable(info, "FIRECLOUD_DLL", Command.HostDll);
+        SetVariable(info, "FIRECLOUD_LAUNCH_TIMEOUT", _launchTimeoutSeconds);
         SetVariable(info, "RULES", Path.Combine(_stateDirectory, "rules"));
         SetVariable(info, "PATH", $"{_stateDirectory}:{Environment.GetEnvironmentVariable("PATH")}");
         foreach (var other in new[] { "FIRECLOUD_VOTES", "FIRECLOUD_SETTINGS", "FIRECLOUD_NODES", "FIRECLOUD_HERE" })

@@ -23,6 +23,8 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     private MemberSet _linksDown;
     private MemberSet _responding;
     private MemberSet _suspected;
+    private long? _nextTickMs;
+    private int _multiplier = 1;
 
     /// <summary>Gets the members that respond, including the local node.</summary>
     public MemberSet Reachable => _responding.With(self);
@@ -77,6 +79,24 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     }
 
     /// <summary>
+    /// Records a run of the caller's periodic timer. The time by which the timer is late does not count towards the response
+    /// timeout, because responses may be waiting in the caller's mailbox.
+    /// </summary>
+    /// <param name="nowMs">The current time in milliseconds.</param>
+    /// <param name="intervalMs">The interval of the timer in milliseconds.</param>
+    /// <param name="multiplier">The factor for the response timeout, which exceeds 1 while processes are starved.</param>
+    public void OnTick(long nowMs, int intervalMs, int multiplier)
+    {
+        var lateMs = Math.Max(0, nowMs - (_nextTickMs ?? nowMs));
+        (_nextTickMs, _multiplier) = (nowMs + intervalMs, multiplier);
+        foreach (ref var sentMs in _oldestPendingRequestMs.AsSpan())
+        {
+            if (sentMs != NoPendingRequest)
+                sentMs = Math.Min(sentMs + lateMs, nowMs);
+        }
+    }
+
+    /// <summary>
     /// Returns the members that do not respond although their link is up, which indicates a stale Akka association. The method
     /// marks these members as unreachable, and the caller must reset their sessions. A member is returned at most once per
     /// timeout.
@@ -97,5 +117,5 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     }
 
     // The two ends of a link use different timeouts, so that they do not both reset the session at the same moment.
-    private int GetTimeoutMs(int member) => self > member ? timeoutMs + timeoutMs / 2 : timeoutMs;
+    private long GetTimeoutMs(int member) => (long)_multiplier * (self > member ? timeoutMs + timeoutMs / 2 : timeoutMs);
 }

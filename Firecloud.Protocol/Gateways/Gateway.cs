@@ -82,6 +82,9 @@ internal sealed class Gateway
 
     public int PendingCount => _queue.Count;
 
+    /// <summary>Gets or sets the factor for failure detection timeouts, which exceeds 1 while processes are starved.</summary>
+    public int TimeoutMultiplier { get; set; } = 1;
+
     /// <summary>Gets or sets a callback that receives each request and its result before the caller is notified.</summary>
     public RequestCompletedHandler? RequestCompleted { get; set; }
 
@@ -339,11 +342,9 @@ internal sealed class Gateway
         }
         pending.Target = to;
         // Double the timeout after each attempt without a reply. Otherwise, a slow coordinator's reply would always arrive after
-        // its attempt had been superseded.
-        pending.RetryAtMs =
-            _nowMs
-            + ((long)_limits.AttemptTimeoutMs << Math.Min(pending.TimedOutAttempts, MaxDoublings))
-            + _jitter.Next(_limits.BackoffMs);
+        // its attempt had been superseded. Starvation adds only one doubling, so that a retry still fits before the deadline.
+        var doublings = Math.Min(pending.TimedOutAttempts + (TimeoutMultiplier > 1 ? 1 : 0), MaxDoublings);
+        pending.RetryAtMs = _nowMs + ((long)_limits.AttemptTimeoutMs << doublings) + _jitter.Next(_limits.BackoffMs);
         // If some member is unreachable or suspected, the gateway may be unable to follow a redirect to the owner, so the
         // coordinator must forward the request instead.
         var forwardMode = _responsive == _configuration.Votes.AllMembers ? RequestMode.Any : RequestMode.Forward;
@@ -434,7 +435,8 @@ internal sealed class Gateway
         // Keep retrying if the request may have been applied, because its outcome can be determined once the quorum returns. Also
         // keep retrying if the silent members have not been declared unreachable yet, because they may respond soon.
         var lastQuorumMs = Math.Max(_quorumLostMs ?? _lastDoneMs, _lastDoneMs);
-        if (pending.MayHaveRun || pending.IsQuorumSuspected || canReachQuorum || _nowMs - lastQuorumMs < _limits.QuorumGraceMs)
+        var isInGracePeriod = _nowMs - lastQuorumMs < (long)_limits.QuorumGraceMs * TimeoutMultiplier;
+        if (pending.MayHaveRun || pending.IsQuorumSuspected || canReachQuorum || isInGracePeriod)
         {
             BackOff(pending);
             return;

@@ -241,12 +241,12 @@ internal sealed class Coordinator
 
     /// <summary>
     /// Advances the clock before an input is processed. After a process pause, the coordinator gives up all shards, because other
-    /// nodes may have taken them over in the meantime.
+    /// nodes may have taken them over in the meantime. A starved node tolerates longer pauses, because the other nodes do too.
     /// </summary>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
     public void Wake(long nowMs)
     {
-        if (nowMs > _lastInputMs && nowMs - _lastInputMs > _limits.TickMs + PauseThresholdMs)
+        if (nowMs > _lastInputMs && nowMs - _lastInputMs > _limits.TickMs + (PauseThresholdMs * Gateway.TimeoutMultiplier))
             Proposer.StepDownAll();
         _lastInputMs = _context.Calls.NowMs = nowMs;
     }

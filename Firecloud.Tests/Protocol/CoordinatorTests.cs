@@ -218,6 +218,20 @@ public class CoordinatorTests
         Assert.Equal(0, node.Proposer.OwnedShardCount);
     }
 
+    [Fact]
+    public void Coordinator_keeps_its_shards_through_longer_pauses_while_starved()
+    {
+        var node = CreateNode(0);
+        node.Gateway.TimeoutMultiplier = 4;
+        node.Wake(1000);
+        node.Submit(new PendingCall(Make.Key, Make.Put("v"), 5000));
+        node.Flush();
+        node.Wake(3000);
+        Assert.Equal(1, node.Proposer.OwnedShardCount);
+        node.Wake(5200);
+        Assert.Equal(0, node.Proposer.OwnedShardCount);
+    }
+
     // An idle node receives only timer ticks, so the tick interval must not be mistaken for a process pause.
     [Fact]
     public void Coordinator_does_not_treat_a_long_tick_interval_as_a_process_pause()

@@ -197,6 +197,18 @@ public class GatewayAttemptTests
         Assert.Equal(3, _bench.TakeSingleRequest().Request.Attempt);
     }
 
+    [Fact]
+    public void Gateway_waits_twice_as_long_for_an_attempt_while_starved()
+    {
+        _bench.Gateway.TimeoutMultiplier = 16;
+        _bench.Submit(Make.Put("v"), timeoutMs: 60_000);
+        _bench.TakeSingleRequest();
+        _bench.AdvanceTime(1900);
+        Assert.Empty(_bench.TakeAllRequests());
+        _bench.AdvanceTime(200);
+        Assert.Equal(2, _bench.TakeSingleRequest().Request.Attempt);
+    }
+
     // A gateway that cannot reach every member lets other members forward its requests to the shard owner. Forwarding can reorder
     // attempts, so a retry must use a higher ballot than the first attempt.
     [Fact]

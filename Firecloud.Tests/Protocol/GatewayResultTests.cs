@@ -234,6 +234,24 @@ public class GatewayResultTests
     }
 
     [Fact]
+    public void Gateway_waits_longer_for_a_quorum_while_starved()
+    {
+        var bench = new GatewayHarness(self: 0);
+        bench.Gateway.TimeoutMultiplier = 4;
+        bench.Gateway.SetReachable([0]);
+        var call = bench.Submit(Make.Put("v"), timeoutMs: 60_000);
+        var waitedMs = 0;
+        for (; waitedMs < 2000 && !call.Task.IsCompleted; waitedMs += 50)
+        {
+            foreach (var sent in bench.TakeAllRequests())
+                bench.Reply(sent, ReplyStatus.NoQuorum, votes: 2);
+            bench.AdvanceTime(50);
+        }
+        GatewayHarness.AssertRefused(call, RefusalCode.NoQuorum);
+        Assert.InRange(waitedMs, 1200, 1350);
+    }
+
+    [Fact]
     public void Gateway_refuses_a_request_with_NoQuorum_when_the_quorum_stays_unreachable()
     {
         var bench = new GatewayHarness(self: 0);

@@ -85,6 +85,20 @@ public class ReachabilityViewTests
         Assert.False(_node.IsReachable(2));
     }
 
+    [Theory]
+    [InlineData(0, 1, TimeoutMs)]
+    [InlineData(5000, 1, 5000 + TimeoutMs)]
+    [InlineData(0, 4, 4 * TimeoutMs)]
+    public void ReachabilityView_waits_longer_for_a_response_when_processes_run_late(int lateMs, int multiplier, int expectedMs)
+    {
+        _node.SetLinkState(2, true);
+        _node.OnTick(0, intervalMs: 200, multiplier);
+        _node.OnRequestSent(2, 0);
+        _node.OnTick(200 + lateMs, intervalMs: 200, multiplier);
+        Assert.Equal(MemberSet.Empty, _node.TakeUnresponsive(expectedMs - 1));
+        Assert.Equal(MemberSet.Of(2), _node.TakeUnresponsive(expectedMs));
+    }
+
     [Fact]
     public void Unresponsive_member_is_reported_again_only_after_another_full_timeout()
     {

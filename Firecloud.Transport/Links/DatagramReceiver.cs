@@ -22,6 +22,8 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
     private long _datagrams;
     private long _bytes;
     private volatile bool _isProcessing;
+    private long _datagramsAtLastCheck;
+    private bool _hadPendingAtLastCheck;
 
     public long Datagrams => Interlocked.Read(ref _datagrams);
 
@@ -32,6 +34,21 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
 
     /// <summary>Gets whether any datagrams are unread or are still being processed. This property is thread-safe.</summary>
     public bool HasPending => _isProcessing || socket.HasPending;
+
+    /// <summary>
+    /// Returns true if datagrams were waiting at the previous call and the receive thread has not started on any since. Only the
+    /// timer thread calls this method.
+    /// </summary>
+    public bool CheckStalled()
+    {
+        var datagrams = Datagrams;
+        var isUnchanged = datagrams == _datagramsAtLastCheck;
+        // The socket is polled only if the thread has made no progress, which saves a system call under load.
+        var hasPending = isUnchanged && HasPending;
+        var isStalled = hasPending && _hadPendingAtLastCheck;
+        (_datagramsAtLastCheck, _hadPendingAtLastCheck) = (datagrams, hasPending);
+        return isStalled;
+    }
 
     /// <summary>Starts the receive thread, which runs until the socket is closed.</summary>
     public void Start() => new Thread(ReceiveLoop) { IsBackground = true, Name = "firecloud-udp-receive" }.Start();

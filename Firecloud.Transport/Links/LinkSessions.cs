@@ -204,5 +204,5 @@ internal sealed class LinkSessions : ISessionOwner
 
     /// <inheritdoc/>
     public bool CanDeclareUnreachable(long silentUs) =>
-        !_node.HasPendingDatagrams || silentUs > 2 * _node.Settings.UnreachableAfterUs;
+        !_node.HasPendingDatagrams || silentUs > 2 * _node.Settings.UnreachableAfterUs * _node.GetTimeoutMultiplier(_peer.Member);
 }

@@ -12,6 +12,10 @@ namespace Firecloud.Transport.Links;
 /// <param name="settings">The transport settings, which list the cluster members.</param>
 internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log, UdpSettings settings)
 {
+    /// <summary>The timeout multiplier at which the process is reported as starved.</summary>
+    private const int StarvedMultiplier = 8;
+
+    private bool _isStarvationLogged;
     private long _internalErrors;
     private long _suspicions;
     private volatile bool _isStopped;
@@ -59,6 +63,21 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
         if (change.Suspected)
             Interlocked.Increment(ref _suspicions);
         system.EventStream.Publish(change);
+    }
+
+    /// <summary>Logs once per period of starvation. Only the timer thread calls this method.</summary>
+    /// <param name="multiplier">The current value of <see cref="Timing.LocalHealth.Multiplier"/>.</param>
+    public void OnLocalHealth(int multiplier)
+    {
+        if (multiplier == 1)
+            _isStarvationLogged = false;
+        if (multiplier < StarvedMultiplier || _isStarvationLogged || _isStopped)
+            return;
+        _isStarvationLogged = true;
+        log.Warning(
+            "F127 This process is repeatedly paused, so failure detection is {Multiplier} times slower. Check the CPU limit and the load of the machine.",
+            multiplier
+        );
     }
 
     public void OnRouteChanged(RouteChanged change)

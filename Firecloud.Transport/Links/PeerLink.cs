@@ -284,8 +284,7 @@ internal sealed class PeerLink
     {
         lock (_gate)
         {
-            if (pauseUs > 0)
-                _sessions.Current?.CompensateForPause(pauseUs);
+            _sessions.Current?.AllowForLateness(pauseUs, _node.GetTimeoutMultiplier(_peer.Member), nowUs);
             _sessions.Current?.OnTimer(nowUs);
             _sessions.PendingAssociations.OnTimer(nowUs);
             var isUnused =

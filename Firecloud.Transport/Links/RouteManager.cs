@@ -39,6 +39,12 @@ internal sealed class RouteManager(UdpNode node, MemberTable members, Router rou
     /// <summary>Gets the number of route changes.</summary>
     public long Changes => Interlocked.Read(ref _changes);
 
+    /// <inheritdoc cref="Router.HighestMultiplier"/>
+    public int HighestMultiplier => router.HighestMultiplier;
+
+    /// <inheritdoc cref="LinkStates.GetReportedMultiplier"/>
+    public int GetReportedMultiplier(int member) => router.GetReportedMultiplier(member);
+
     /// <summary>Processes a received link probe. Only the receive thread calls this method.</summary>
     /// <param name="header">The header of the probe.</param>
     /// <param name="secret">The secret that authenticated the probe, or null if no secret is configured.</param>
@@ -84,6 +90,7 @@ internal sealed class RouteManager(UdpNode node, MemberTable members, Router rou
             if (router.DeadlineUs > nowUs && pauseUs == 0)
                 return router.DeadlineUs;
             SampleSendRate(nowUs);
+            router.LocalMultiplier = node.Health.Multiplier;
             var isDue = router.OnTimer(nowUs, pauseUs, node.HasPendingDatagrams);
             if (isDue)
                 length = router.WriteProbe(datagram[DatagramHeader.Size..], nowUs);

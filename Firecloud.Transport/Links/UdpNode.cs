@@ -106,6 +106,8 @@ internal sealed class UdpNode
 
     public Alarm Alarm { get; } = new();
 
+    public LocalHealth Health { get; } = new(MonotonicClock.NowUs);
+
     public LinkTable Links { get; }
 
     public PeerDiscovery Discovery { get; }
@@ -146,6 +148,10 @@ internal sealed class UdpNode
     public bool HasPendingDatagrams => _receiver.HasPending;
 
     public bool IsStopped => _isClosing || Alarm.IsOff;
+
+    /// <summary>Returns the factor for the timeouts that detect the failure of a peer. This method is thread-safe.</summary>
+    /// <param name="member">The peer's member ID, or -1 if the peer is not a member and therefore reports no multiplier.</param>
+    public int GetTimeoutMultiplier(int member) => Math.Max(Health.Multiplier, Routes?.GetReportedMultiplier(member) ?? 1);
 
     /// <summary>Replaces the list of cluster members. Existing sessions are kept, and all routes are recomputed.</summary>
     /// <param name="names">The lowercase "host:port" names, indexed by member ID. An unused ID has an empty name.</param>
@@ -244,12 +250,12 @@ internal sealed class UdpNode
     {
         while (!Alarm.IsOff)
         {
-            var (nowUs, pauseUs) = Alarm.Wait();
+            var (nowUs, lateUs) = Alarm.Wait();
             if (Alarm.IsOff)
                 return;
             try
             {
-                OnTimer(nowUs, pauseUs);
+                OnTimer(nowUs, lateUs);
             }
             catch (Exception e)
             {
@@ -258,8 +264,10 @@ internal sealed class UdpNode
         }
     }
 
-    private void OnTimer(long nowUs, long pauseUs)
+    private void OnTimer(long nowUs, long lateUs)
     {
+        var pauseUs = Health.OnTimer(nowUs, lateUs, _receiver.CheckStalled());
+        Events.OnLocalHealth(Health.Multiplier);
         _faults.Flush(_socket, nowUs);
         _buffers.WarnIfDropped(nowUs);
         if (nowUs >= _nextCleanupAtUs)
@@ -269,5 +277,6 @@ internal sealed class UdpNode
         }
         var nextUs = Math.Min(_faults.NextDueUs, Routes?.OnTimer(nowUs, pauseUs) ?? long.MaxValue);
         Alarm.Set(Math.Min(nextUs, Links.OnTimer(nowUs, pauseUs)));
+        Peers.TimeoutMultiplier = Math.Max(Health.Multiplier, Routes?.HighestMultiplier ?? 1);
     }
 }

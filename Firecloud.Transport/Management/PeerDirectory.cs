@@ -33,6 +33,7 @@ internal sealed class PeerDirectory
 
     private readonly ConcurrentDictionary<Address, PeerIdentity> _peers = new();
     private readonly ConcurrentDictionary<Address, bool> _reachable = new();
+    private volatile int _timeoutMultiplier = 1;
 
     /// <summary>
     /// Returns the peer directory of an actor system. The directory is empty if the system does not use the UDP transport.
@@ -44,6 +45,16 @@ internal sealed class PeerDirectory
     /// belong to another network, and may then lead to unrelated nodes in this network.
     /// </summary>
     public bool HasForwardedPeers { get; set; }
+
+    /// <summary>
+    /// Gets or sets the factor by which actors stretch their failure detection timeouts. The factor is 1 unless this process or
+    /// a member is starved of CPU time (see <see cref="Timing.LocalHealth"/>).
+    /// </summary>
+    public int TimeoutMultiplier
+    {
+        get => _timeoutMultiplier;
+        set => _timeoutMultiplier = value;
+    }
 
     public PeerIdentity? Find(Address address) => _peers.GetValueOrDefault(address);
 

@@ -1,10 +1,11 @@
 // Link-state reports and their encoding in link probes. A probe carries the sender's report first, followed by all other reports
 // that the sender knows.
 //
-// The payload is a 1-byte count followed by 23 little-endian bytes per report: member ID (1), age in milliseconds (2), inbound
-// link mask (4), boot ID (8) and sequence number (8). The age is forwarded with each report, so that the report expires on all
-// nodes at the same time.
+// The payload is a 1-byte count followed by 24 little-endian bytes per report: member ID (1), age in milliseconds (2), inbound
+// link mask (4), boot ID (8), sequence number (8) and timeout multiplier (1). The age is forwarded with each report, so that the
+// report expires on all nodes at the same time.
 using System.Buffers.Binary;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Routing;
 
@@ -16,12 +17,13 @@ namespace Firecloud.Transport.Routing;
 /// <param name="Sequence">The sequence number, which increases with each report of the same process.</param>
 /// <param name="InboundLinks">A bit mask of the members whose datagrams reach the reporting member directly.</param>
 /// <param name="CreatedAtUs">The creation time of the report on the local clock, in microseconds.</param>
-internal readonly record struct LinkReport(ulong BootId, long Sequence, uint InboundLinks, long CreatedAtUs);
+/// <param name="Multiplier">The <see cref="LocalHealth.Multiplier"/> of the reporting member.</param>
+internal readonly record struct LinkReport(ulong BootId, long Sequence, uint InboundLinks, long CreatedAtUs, int Multiplier = 1);
 
 /// <summary>Encodes and decodes the payload of link probes.</summary>
 internal static class ProbePayload
 {
-    private const int ReportSize = 23;
+    private const int ReportSize = 24;
 
     /// <summary>
     /// The maximum number of members, chosen so that one report per member fits into a datagram of the minimum size.
@@ -45,6 +47,7 @@ internal static class ProbePayload
         BinaryPrimitives.WriteUInt32LittleEndian(entry[3..], report.InboundLinks);
         BinaryPrimitives.WriteUInt64LittleEndian(entry[7..], report.BootId);
         BinaryPrimitives.WriteInt64LittleEndian(entry[15..], report.Sequence);
+        entry[23] = (byte)report.Multiplier;
     }
 
     public static int GetLength(ReadOnlySpan<byte> payload) => 1 + (payload[0] * ReportSize);
@@ -62,6 +65,8 @@ internal static class ProbePayload
                 return false;
             if (BinaryPrimitives.ReadUInt32LittleEndian(entry[3..]) >> members != 0)
                 return false;
+            if (entry[23] is 0 or > LocalHealth.MaxMultiplier)
+                return false;
             seen |= 1u << entry[0];
         }
         return true;
@@ -78,7 +83,8 @@ internal static class ProbePayload
                 BinaryPrimitives.ReadUInt64LittleEndian(entry[7..]),
                 BinaryPrimitives.ReadInt64LittleEndian(entry[15..]),
                 BinaryPrimitives.ReadUInt32LittleEndian(entry[3..]),
-                nowUs - ageUs
+                nowUs - ageUs,
+                entry[23]
             )
         );
     }

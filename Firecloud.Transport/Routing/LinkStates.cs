@@ -36,6 +36,7 @@ internal sealed class LinkStates
     private readonly bool[] _wasUp;
     private readonly long[] _knownSinceUs;
     private readonly long[] _linkTimeoutUs; // The link timeout of each member, scaled to that member's probe interval.
+    private readonly int[] _reportedMultipliers;
 
     public LinkStates(int self, int count, RouteSettings settings)
     {
@@ -46,6 +47,8 @@ internal sealed class LinkStates
         _wasUp = new bool[count * count];
         _knownSinceUs = new long[count];
         _linkTimeoutUs = new long[count];
+        _reportedMultipliers = new int[count];
+        Array.Fill(_reportedMultipliers, 1);
         Array.Fill(_linkTimeoutUs, settings.LinkTimeoutUs);
         Array.Fill(_lastReceivedAtUs, Never);
         Array.Fill(_knownSinceUs, Never);
@@ -57,6 +60,26 @@ internal sealed class LinkStates
 
     /// <summary>Gets a bit mask of the members from which this node receives datagrams directly.</summary>
     public uint InboundLinks { get; private set; }
+
+    /// <summary>Gets or sets this node's timeout multiplier. See <see cref="Timing.LocalHealth"/>.</summary>
+    public int LocalMultiplier { get; set; } = 1;
+
+    /// <summary>
+    /// Returns the timeout multiplier that a member last reported, or 1 if the ID is not a member's. This method is thread-safe.
+    /// </summary>
+    public int GetReportedMultiplier(int member) => (uint)member < Count ? Volatile.Read(ref _reportedMultipliers[member]) : 1;
+
+    /// <summary>Returns the highest timeout multiplier in any unexpired report.</summary>
+    public int GetHighestMultiplier()
+    {
+        var highest = 1;
+        for (var member = 0; member < Count; member++)
+        {
+            if (HasReport(member))
+                highest = Math.Max(highest, _reportedMultipliers[member]);
+        }
+        return highest;
+    }
 
     public bool IsUp(int from, int to) => _upSinceUs[(from * Count) + to] != Down;
 
@@ -88,13 +111,14 @@ internal sealed class LinkStates
     /// <summary>
     /// Shifts all timestamps by the duration of a local process pause, so that the pause does not cause link timeouts.
     /// </summary>
-    public void CompensateForPause(long pauseUs)
+    public void CompensateForPause(long pauseUs, long nowUs)
     {
+        // The receive thread may already have recorded a datagram after the pause, which must not move into the future.
+        long Shift(long atUs) => atUs == Never ? Never : Math.Max(atUs, Math.Min(atUs + pauseUs, nowUs));
         for (var member = 0; member < Count; member++)
         {
-            if (_lastReceivedAtUs[member] != Never)
-                _lastReceivedAtUs[member] += pauseUs;
-            _reports[member] = _reports[member] with { CreatedAtUs = _reports[member].CreatedAtUs + pauseUs };
+            _lastReceivedAtUs[member] = Shift(_lastReceivedAtUs[member]);
+            _reports[member] = _reports[member] with { CreatedAtUs = Shift(_reports[member].CreatedAtUs) };
         }
     }
 
@@ -126,6 +150,7 @@ internal sealed class LinkStates
             )
             : _settings.LinkTimeoutUs;
         _reports[member] = report;
+        Volatile.Write(ref _reportedMultipliers[member], report.Multiplier);
         return true;
     }
 
@@ -137,25 +162,33 @@ internal sealed class LinkStates
     /// <returns>True if the state of any link changed.</returns>
     public bool Refresh(long nowUs, bool hasUnreadDatagrams)
     {
-        var inboundLinks = 0u;
         for (var member = 0; member < Count; member++)
         {
             // Double the timeout of a working link while the socket has unread datagrams, because one of them may come from this
             // member.
-            var extendTimeout = hasUnreadDatagrams && (InboundLinks >> member & 1) != 0;
-            var timeoutUs = extendTimeout ? 2 * _linkTimeoutUs[member] : _linkTimeoutUs[member];
-            if (member != _self && nowUs - Volatile.Read(ref _lastReceivedAtUs[member]) < timeoutUs)
-                inboundLinks |= 1u << member;
-        }
-        InboundLinks = inboundLinks;
-        var changed = Apply(_self, inboundLinks, nowUs);
-        for (var member = 0; member < Count; member++)
-        {
-            if (member == _self)
-                continue;
+            if (GetSilenceUs(member, nowUs) >= (hasUnreadDatagrams ? 2 : 1) * TimeoutUs(member))
+                InboundLinks &= ~(1u << member);
             if (nowUs - _reports[member].CreatedAtUs >= ExpiryUs(member))
                 _knownSinceUs[member] = Never;
-            changed |= Apply(member, HasReport(member) ? _reports[member].InboundLinks : 0, nowUs);
+        }
+        return RefreshWithoutTimeouts(nowUs);
+    }
+
+    /// <summary>Recomputes the state of all links from the datagrams and reports that have arrived.</summary>
+    /// <returns>True if the state of any link changed.</returns>
+    public bool RefreshWithoutTimeouts(long nowUs)
+    {
+        for (var member = 0; member < Count; member++)
+        {
+            // The multiplier does not apply here, so that an increase cannot revive a link that has already timed out.
+            if (member != _self && GetSilenceUs(member, nowUs) < _linkTimeoutUs[member])
+                InboundLinks |= 1u << member;
+        }
+        var changed = Apply(_self, InboundLinks, nowUs);
+        for (var member = 0; member < Count; member++)
+        {
+            if (member != _self)
+                changed |= Apply(member, HasReport(member) ? _reports[member].InboundLinks : 0, nowUs);
         }
         return changed;
     }
@@ -168,7 +201,7 @@ internal sealed class LinkStates
         {
             var isUp = (InboundLinks >> member & 1) != 0;
             if (isUp)
-                nextUs = Math.Min(nextUs, Volatile.Read(ref _lastReceivedAtUs[member]) + _linkTimeoutUs[member]);
+                nextUs = Math.Min(nextUs, Volatile.Read(ref _lastReceivedAtUs[member]) + TimeoutUs(member));
             if (HasReport(member))
                 nextUs = Math.Min(nextUs, _reports[member].CreatedAtUs + ExpiryUs(member));
         }
@@ -177,7 +210,12 @@ internal sealed class LinkStates
 
     // A link-state report stays valid for twice the link timeout, because it may travel two hops, and packet loss can delay it
     // on each hop.
-    private long ExpiryUs(int member) => 2 * _linkTimeoutUs[member];
+    private long ExpiryUs(int member) => 2 * TimeoutUs(member);
+
+    private long TimeoutUs(int member) =>
+        Math.Max(_linkTimeoutUs[member], _settings.LinkTimeoutUs * Math.Max(LocalMultiplier, _reportedMultipliers[member]));
+
+    private long GetSilenceUs(int member, long nowUs) => nowUs - Volatile.Read(ref _lastReceivedAtUs[member]);
 
     // Scales the link timeout so that the same number of probes may be lost at any probe interval.
     private long GetLinkTimeoutUs(long intervalUs)

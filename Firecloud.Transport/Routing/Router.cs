@@ -70,6 +70,16 @@ internal sealed class Router
     /// <summary>Gets or sets whether the node sends enough traffic that link failures must be detected quickly.</summary>
     public bool IsBusy { get; set; } = true;
 
+    /// <inheritdoc cref="LinkStates.LocalMultiplier"/>
+    public int LocalMultiplier
+    {
+        get => _links.LocalMultiplier;
+        set => _links.LocalMultiplier = value;
+    }
+
+    /// <summary>Gets the highest timeout multiplier in any unexpired report, as of the last <see cref="OnTimer"/> call.</summary>
+    public int HighestMultiplier { get; private set; } = 1;
+
     /// <summary>Gets the sequence number of the latest round of probes.</summary>
     public long Sequence => _sequence;
 
@@ -85,6 +95,9 @@ internal sealed class Router
     /// </summary>
     public bool HasReceivedSince(int member, long sinceUs) => _links.HasReceivedSince(member, sinceUs);
 
+    /// <inheritdoc cref="LinkStates.GetReportedMultiplier"/>
+    public int GetReportedMultiplier(int member) => _links.GetReportedMultiplier(member);
+
     /// <summary>Applies link timeouts, recomputes the routes and schedules the next probe.</summary>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <param name="pauseUs">The duration of a detected process pause in microseconds, or 0 if there was no pause.</param>
@@ -93,9 +106,10 @@ internal sealed class Router
     public bool OnTimer(long nowUs, long pauseUs = 0, bool hasUnreadDatagrams = false)
     {
         if (pauseUs > 0)
-            _links.CompensateForPause(pauseUs);
+            _links.CompensateForPause(pauseUs, nowUs);
         if (_links.Refresh(nowUs, hasUnreadDatagrams))
             ScheduleEarlyProbe(nowUs);
+        HighestMultiplier = _links.GetHighestMultiplier();
         _rotation++;
         UpdateRoutes(nowUs);
         var isProbeDue = nowUs >= _nextProbeAtUs;
@@ -117,7 +131,7 @@ internal sealed class Router
     public int WriteProbe(Span<byte> to, long nowUs)
     {
         to[0] = 0;
-        ProbePayload.Add(to, _self, new LinkReport(_bootId, _sequence, _links.InboundLinks, nowUs), nowUs);
+        ProbePayload.Add(to, _self, new LinkReport(_bootId, _sequence, _links.InboundLinks, nowUs, LocalMultiplier), nowUs);
         for (var member = 0; member < _count; member++)
         {
             if (member != _self && _links.HasReport(member))
@@ -146,7 +160,8 @@ internal sealed class Router
                 OnReportEchoed(sender, report);
             _links.TryUpdate(member, report, nowUs);
         }
-        if (!_links.Refresh(nowUs, hasUnreadDatagrams: true))
+        // Only the timer applies timeouts. After a pause, this method may run before the timer has compensated for the pause.
+        if (!_links.RefreshWithoutTimeouts(nowUs))
             return true;
         ScheduleEarlyProbe(nowUs);
         UpdateRoutes(nowUs);

@@ -5,6 +5,7 @@
 //
 // A peer that is late with an acknowledgement becomes suspected sooner. Suspicion is a hint, and safety does not depend on it.
 // The suspicion timeout adapts to recent response times, so that a busy peer is not mistaken for a failed peer.
+// Both timeouts are stretched while this process or the peer is starved of CPU time.
 namespace Firecloud.Transport.Sessions;
 
 /// <summary>Decides whether a peer is suspected or unreachable, based on the time since the last round trip.</summary>
@@ -22,7 +23,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     private const int SuspectAfterProbeTimeouts = 2;
 
     /// <summary>The factor by which the longest recent response time is multiplied to obtain the suspicion timeout.</summary>
-    private const int TimeoutMultiplier = 2;
+    private const int ResponseTimeFactor = 2;
 
     /// <summary>
     /// The normal upper limit of the suspicion timeout, as a multiple of <see cref="SessionSettings.SuspectAfterUs"/>. The limit
@@ -61,6 +62,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     private long _lastCheckAtUs = -Never;
     private long _suspicionTimeoutUs = settings.SuspectAfterUs;
     private long _timeoutUpdatedAtUs;
+    private int _multiplier = 1;
     private bool _sawPortUnreachable;
 
     /// <summary>
@@ -84,8 +86,12 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     public long DeadlineUs =>
         Math.Max(
             _lastCheckAtUs + RecheckDelayUs,
-            Math.Min(LastRoundTripUs + settings.UnreachableAfterUs, Suspected ? Never : _awaitingAckSinceUs + _suspicionTimeoutUs)
+            Math.Min(LastRoundTripUs + UnreachableAfterUs, Suspected ? Never : _awaitingAckSinceUs + SuspectAfterUs)
         );
+
+    private long UnreachableAfterUs => _multiplier * settings.UnreachableAfterUs;
+
+    private long SuspectAfterUs => Math.Max(_suspicionTimeoutUs, _multiplier * settings.SuspectAfterUs);
 
     /// <summary>Restarts the failure detection timeout after an idle period in which no response was expected.</summary>
     public void RestartTimeout(long nowUs)
@@ -94,14 +100,17 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
             LastRoundTripUs = nowUs;
     }
 
-    /// <summary>
-    /// Extends the timeouts by the duration of a local process pause, so that the pause is not mistaken for a peer failure.
-    /// </summary>
-    public void CompensateForPause(long pauseUs)
+    /// <summary>Extends the timeouts, so that a process that runs late is not mistaken for a failed peer.</summary>
+    /// <param name="pauseUs">The duration of a local pause in microseconds, which does not count as the peer's silence.</param>
+    /// <param name="multiplier">The factor for the configured timeouts from now on. See <see cref="Timing.LocalHealth"/>.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    public void AllowForLateness(long pauseUs, int multiplier, long nowUs)
     {
-        LastRoundTripUs += pauseUs;
-        if (_awaitingAckSinceUs != Never)
-            _awaitingAckSinceUs += pauseUs;
+        _multiplier = multiplier;
+        // The receive thread may already have recorded a round trip after the pause, which must not move into the future.
+        long Shift(long atUs) => Math.Max(atUs, Math.Min(atUs + pauseUs, nowUs));
+        (LastRoundTripUs, _lastAckAtUs) = (Shift(LastRoundTripUs), Shift(_lastAckAtUs));
+        _awaitingAckSinceUs = Shift(_awaitingAckSinceUs);
     }
 
     /// <summary>Records that an ack-eliciting packet was sent.</summary>
@@ -163,11 +172,11 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
         if (nowUs < DeadlineUs)
             return false;
         var silentUs = nowUs - LastRoundTripUs;
-        var isUnreachable = silentUs >= settings.UnreachableAfterUs;
+        var isUnreachable = silentUs >= UnreachableAfterUs;
         // Suspect the peer only after repeated probe timeouts. Postpone any state change while the socket has unread datagrams,
         // because they may contain the missing acknowledgement.
         var hasEvidence =
-            isUnreachable || (probeTimeouts >= SuspectAfterProbeTimeouts && owner.CanSuspect(nowUs - _suspicionTimeoutUs));
+            isUnreachable || (probeTimeouts >= SuspectAfterProbeTimeouts && owner.CanSuspect(nowUs - SuspectAfterUs));
         if (!hasEvidence || !owner.CanDeclareUnreachable(silentUs))
         {
             _lastCheckAtUs = nowUs;
@@ -187,7 +196,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     {
         var normalCapUs = NormalTimeoutCapFactor * settings.SuspectAfterUs;
         var maxUs = Suspected ? settings.UnreachableAfterUs : Math.Max(normalCapUs, _suspicionTimeoutUs);
-        var neededUs = Math.Clamp(TimeoutMultiplier * Math.Max(0, nowUs - _awaitingAckSinceUs), settings.SuspectAfterUs, maxUs);
+        var neededUs = Math.Clamp(ResponseTimeFactor * Math.Max(0, nowUs - _awaitingAckSinceUs), settings.SuspectAfterUs, maxUs);
         if (neededUs >= _suspicionTimeoutUs)
             (_suspicionTimeoutUs, _timeoutUpdatedAtUs) = (neededUs, nowUs);
         else if (nowUs - _timeoutUpdatedAtUs > (_suspicionTimeoutUs > normalCapUs ? FalseSuspicionHalfLifeUs : TimeoutHalfLifeUs))

@@ -275,9 +275,9 @@ internal sealed class Session
     /// </summary>
     public bool IsUnacknowledged(long number) => number > _sent.LargestAcked && number < _envelope.NextNumber;
 
-    /// <summary>Extends the failure detection timeouts after a local process pause.</summary>
-    /// <param name="pauseUs">The duration of the pause in microseconds.</param>
-    public void CompensateForPause(long pauseUs) => _failureDetector.CompensateForPause(pauseUs);
+    /// <inheritdoc cref="FailureDetector.AllowForLateness"/>
+    public void AllowForLateness(long pauseUs, int multiplier, long nowUs) =>
+        _failureDetector.AllowForLateness(pauseUs, multiplier, nowUs);
 
     /// <summary>
     /// Reduces the datagram size to 1,200 bytes after a route change, until a probe confirms the new path MTU. The caller must

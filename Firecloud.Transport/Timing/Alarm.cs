@@ -4,16 +4,15 @@ namespace Firecloud.Transport.Timing;
 /// <summary>Wakes the timer thread at the earliest deadline that was set since the thread last woke.</summary>
 internal sealed class Alarm
 {
-    /// <summary>
-    /// If the timer thread wakes more than this many microseconds late, the process is assumed to have been paused.
-    /// </summary>
-    private const long PauseThresholdUs = 50_000;
-
     private const long MaxSleepUs = 1_000_000;
 
     // A plain object is used because System.Threading.Lock does not support Monitor.Wait.
     private readonly object _gate = new();
     private long _deadlineUs = long.MaxValue;
+
+    // The time at which the timer thread should wake. It is later than the deadline if the deadline was set in the past.
+    private long _dueUs = long.MaxValue;
+    private long _lastWakeUs = MonotonicClock.NowUs;
     private volatile bool _isOff;
 
     public bool IsOff => _isOff;
@@ -28,6 +27,7 @@ internal sealed class Alarm
             if (deadlineUs >= _deadlineUs)
                 return;
             _deadlineUs = deadlineUs;
+            _dueUs = Math.Min(_dueUs, Math.Max(deadlineUs, MonotonicClock.NowUs));
             Monitor.Pulse(_gate);
         }
     }
@@ -42,27 +42,27 @@ internal sealed class Alarm
 
     /// <summary>Blocks until the deadline is reached, for at most one second.</summary>
     /// <returns>
-    /// The current time and the duration of a detected process pause (0 if there was none), both in microseconds.
+    /// The current time and the time by which the thread is late, both in microseconds. The time since the previous call
+    /// returned also counts as late, because the process may be paused while the thread runs its timers.
     /// </returns>
-    public (long NowUs, long PauseUs) Wait()
+    public (long NowUs, long LateUs) Wait()
     {
         lock (_gate)
         {
             var startUs = MonotonicClock.NowUs;
             var nowUs = startUs;
-            var pauseUs = 0L;
             while (!_isOff && nowUs < _deadlineUs && nowUs < startUs + MaxSleepUs)
             {
                 var plannedUs = Math.Min(_deadlineUs, startUs + MaxSleepUs);
                 Monitor.Wait(_gate, (int)((plannedUs - nowUs + 999) / 1_000));
                 nowUs = MonotonicClock.NowUs;
-                if (nowUs - plannedUs > PauseThresholdUs)
-                    pauseUs = nowUs - plannedUs;
             }
+            var lateUs = startUs - _lastWakeUs + Math.Max(0, nowUs - Math.Clamp(_dueUs, startUs, startUs + MaxSleepUs));
+            _lastWakeUs = nowUs;
             // Clear the deadline before the caller scans its timers. If another thread calls Set during the scan, that
             // deadline is not lost, because Set keeps the earliest of all requested deadlines.
-            _deadlineUs = long.MaxValue;
-            return (nowUs, pauseUs);
+            _deadlineUs = _dueUs = long.MaxValue;
+            return (nowUs, lateUs);
         }
     }
 }

@@ -132,6 +132,31 @@ public class FailureDetectorTests
         Assert.False(_detector.Reachable);
     }
 
+    [Fact]
+    public void FailureDetector_does_not_count_a_local_pause_as_the_silence_of_the_peer()
+    {
+        _detector.OnAckElicitingSent(StartUs);
+        _detector.AllowForLateness(pauseUs: 2_000_000, multiplier: 1, StartUs + 2_010_000);
+        Assert.Equal(StartUs + 2_050_000, _detector.DeadlineUs);
+        // A round trip that the receive thread recorded after a pause is not moved into the future.
+        _detector.OnRoundTrip(hasUnackedPackets: false, StartUs + 5_000_000);
+        _detector.AllowForLateness(pauseUs: 2_900_000, multiplier: 1, StartUs + 5_000_000);
+        Assert.Equal(StartUs + 5_350_000, _detector.DeadlineUs);
+    }
+
+    [Fact]
+    public void FailureDetector_stretches_both_timeouts_while_a_process_is_starved()
+    {
+        _detector.OnAckElicitingSent(StartUs);
+        _detector.AllowForLateness(pauseUs: 0, multiplier: 10, StartUs);
+        _detector.DetectFailure(9, StartUs + 499_000);
+        Assert.Equal((true, false), (_detector.Reachable, _detector.Suspected));
+        _detector.DetectFailure(9, StartUs + 500_000);
+        Assert.True(_detector.Suspected);
+        Assert.False(_detector.DetectFailure(9, StartUs + 3_499_000));
+        Assert.True(_detector.DetectFailure(9, StartUs + 3_500_000));
+    }
+
     private sealed class FakeSessionOwner : ISessionOwner
     {
         public bool HasRecentTraffic { get; set; }

@@ -7,6 +7,9 @@ internal enum NodeState
     /// <summary>The node's process has started but has not yet served a client operation.</summary>
     Starting,
 
+    /// <summary>The node gets little CPU time, but is expected to serve.</summary>
+    Starved,
+
     Paused,
     Down,
 }
@@ -86,12 +89,14 @@ internal sealed class FaultState
     /// <param name="votes">The number of votes of each node.</param>
     public bool CanServe(int node, IReadOnlyList<int> votes)
     {
-        if (_nodes[node] != NodeState.Up)
+        if (!IsServing(node))
             return false;
         var (outbound, inbound) = (FindReachable(node, (u, v) => !_cut[u, v]), FindReachable(node, (u, v) => !_cut[v, u]));
         var sum = Enumerable.Range(0, Members).Where(n => outbound[n] && inbound[n]).Sum(n => votes[n]);
         return sum > votes.Sum() / 2;
     }
+
+    private bool IsServing(int node) => _nodes[node] is NodeState.Up or NodeState.Starved;
 
     private bool[] FindReachable(int node, Func<int, int, bool> isLinkUp)
     {
@@ -102,7 +107,7 @@ internal sealed class FaultState
         {
             for (var to = 0; to < Members; to++)
             {
-                if (seen[to] || _nodes[to] != NodeState.Up || !isLinkUp(from, to))
+                if (seen[to] || !IsServing(to) || !isLinkUp(from, to))
                     continue;
                 seen[to] = true;
                 pending.Push(to);
@@ -130,6 +135,8 @@ internal sealed class FaultState
             FaultKind.Restart => (_nodes[node] != NodeState.Down, NodeState.Starting),
             FaultKind.Pause => (running, NodeState.Paused),
             FaultKind.Resume => (_nodes[node] == NodeState.Paused, NodeState.Up),
+            FaultKind.Starve => (running, NodeState.Starved),
+            FaultKind.Relieve => (_nodes[node] == NodeState.Starved, NodeState.Up),
             FaultKind.Wipe => (_nodes[node] == NodeState.Down, NodeState.Down),
             FaultKind.FillDisk => (!_isDiskFull[node], _nodes[node]),
             FaultKind.FreeDisk => (_isDiskFull[node], _nodes[node]),

@@ -34,6 +34,12 @@ internal enum FaultKind
     /// <summary>The paused node is resumed with SIGCONT.</summary>
     Resume,
 
+    /// <summary>The node is starved of CPU time by frequent short pauses. It must still serve its clients.</summary>
+    Starve,
+
+    /// <summary>The starved node runs at full speed again.</summary>
+    Relieve,
+
     /// <summary>The data directory of a stopped node is emptied.</summary>
     Wipe,
 
@@ -112,6 +118,9 @@ internal sealed record Scenario(
 
     /// <summary>Gets the number of additional clients that watch keys during the scenario.</summary>
     public int Watchers { get; init; }
+
+    /// <summary>Gets the timeout of each client operation, or null to use the runner's timeout.</summary>
+    public TimeSpan? OperationTimeout { get; init; }
 
     /// <summary>Returns true if the scenario contains a fault of the given kind.</summary>
     public bool HasFault(FaultKind kind) => Steps.Any(s => s.Fault.Kind == kind);

@@ -31,6 +31,7 @@ internal static class ScenarioFile
     public static Scenario Parse(string name, string text)
     {
         var (about, target, recoveryTarget, end, locks, watchers) = ("", 250, 1000, 0L, 0, 0);
+        TimeSpan? timeout = null;
         var steps = new List<Step>();
         var state = FaultState.Healthy(Nodes);
         var lines = text.Split('\n');
@@ -51,6 +52,9 @@ internal static class ScenarioFile
                         break;
                     case ["back", var number, "ms"]:
                         recoveryTarget = (int)ParseNumber(number, 1, 60_000);
+                        break;
+                    case ["timeout", var number, "ms"]:
+                        timeout = TimeSpan.FromMilliseconds(ParseNumber(number, 1, 60_000));
                         break;
                     case ["locks", var number]:
                         locks = (int)ParseNumber(number, 1, 100);
@@ -73,7 +77,7 @@ internal static class ScenarioFile
                         break;
                     default:
                         throw new ScenarioException(
-                            $"Invalid line '{lines[i].Trim()}'. Expected: about TEXT, target N ms, back N ms, locks N, watchers N, at SECONDS FAULT …, or end SECONDS."
+                            $"Invalid line '{lines[i].Trim()}'. Expected: about TEXT, target N ms, back N ms, timeout N ms, locks N, watchers N, at SECONDS FAULT …, or end SECONDS."
                         );
                 }
             }
@@ -90,7 +94,12 @@ internal static class ScenarioFile
             throw new ScenarioException($"{name}: the scenario ends at {end} ms, before its last fault.");
         if (!state.IsHealed)
             throw new ScenarioException($"{name}: the scenario must end with all faults healed and every node running.");
-        return new Scenario(name, about, target, recoveryTarget, end, steps) { Locks = locks, Watchers = watchers };
+        return new Scenario(name, about, target, recoveryTarget, end, steps)
+        {
+            Locks = locks,
+            Watchers = watchers,
+            OperationTimeout = timeout,
+        };
     }
 
     private static IEnumerable<Fault> ParseFaults(string[] words)
@@ -105,6 +114,8 @@ internal static class ScenarioFile
             "restart" => FaultKind.Restart,
             "pause" => FaultKind.Pause,
             "resume" => FaultKind.Resume,
+            "starve" => FaultKind.Starve,
+            "relieve" => FaultKind.Relieve,
             "wipe" => FaultKind.Wipe,
             "renew" => FaultKind.Replace,
             "promote" => FaultKind.Promote,
@@ -151,7 +162,7 @@ internal static class ScenarioFile
                 return [new Fault(FaultKind.Cut, text) { Arcs = [.. crossingArcs] }];
             default:
                 throw new ScenarioException(
-                    $"Invalid fault '{text}'. Valid faults: cut, heal, links, split, loss, kill, term, start, restart, pause, resume, wipe, renew, promote, grow, shrink, remove, fill, free, clock."
+                    $"Invalid fault '{text}'. Valid faults: cut, heal, links, split, loss, kill, term, start, restart, pause, resume, starve, relieve, wipe, renew, promote, grow, shrink, remove, fill, free, clock."
                 );
         }
     }

@@ -56,10 +56,11 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
                 scenario.Watchers > 0 && store is FirecloudStore watched
                     ? await LabWatchers.StartAsync(watched, scenario.Watchers, seed)
                     : null;
-            await using var load = new LabLoad(clients, store.SupportsIncrement, seed, OperationTimeout);
+            await using var load = new LabLoad(clients, store.SupportsIncrement, seed, scenario.OperationTimeout ?? OperationTimeout);
             load.Start();
             await Task.Delay(WarmUp, stop);
             load.MarkScenarioStart();
+            var earlierResets = CountSessionResets(nodes);
             using var disk = new DiskProbe(network.Slot.WorkDirectory, () => load.NowUs);
             var appliedFaults = await ApplyFaultsAsync(scenario, load, nodes, network, memberOfNode, stop);
             var endUs = load.NowUs;
@@ -69,9 +70,12 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             var (watchEvents, gaps, watchViolations) = watchers is null ? (0, 0, []) : await watchers.StopAsync();
             var votes = memberOfNode.Select(p => store.Votes[p]).ToList();
             var result = Evaluate(scenario, seed, load, disk.Syncs, votes, appliedFaults, endUs, exitedMembers, memberOfNode);
+            var resets = CountSessionResets(nodes) - earlierResets;
+            var isOnlyStarved = scenario.Steps.Count > 0 && scenario.Steps.All(s => IsStarvation(s.Fault));
+            string[] resetProblems = isOnlyStarved && resets > 0 ? [$"the starved nodes reset {resets} sessions"] : [];
             return result with
             {
-                Problems = [.. result.Problems, .. lockViolations, .. watchViolations],
+                Problems = [.. result.Problems, .. lockViolations, .. watchViolations, .. resetProblems],
                 LockAcquisitions = acquisitions,
                 WatchEvents = watchEvents,
                 WatchGaps = gaps,
@@ -83,6 +87,11 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
                 SaveLogs(scenario, nodes);
         }
     }
+
+    private static bool IsStarvation(Fault fault) => fault.Kind is FaultKind.Starve or FaultKind.Relieve;
+
+    private int CountSessionResets(LabNodes nodes) =>
+        Enumerable.Range(0, members).Sum(member => nodes.LogOf(member).AsSpan().Count("Resetting the session"));
 
     // Returns the member index of each scenario node. Scenario node 0 must be the master, so the master swaps positions with
     // member 0.

@@ -1,5 +1,6 @@
 // Injects a scenario's faults into the processes, disks and clocks of Firecloud or etcd nodes. Nodes are started with "ip netns
 // exec", which replaces itself with the node process, so signals sent to its process ID reach the node.
+using System.Collections.Concurrent;
 using System.Globalization;
 using Firecloud.Lab.Runs;
 using Firecloud.TestSupport.Processes;
@@ -23,6 +24,7 @@ internal sealed class LabNodes : IAsyncDisposable
     private readonly List<string> _logs = [];
     private readonly HashSet<int> _wiped = [];
     private readonly List<string> _mounts = [];
+    private readonly ConcurrentDictionary<int, ProcessThrottle> _throttles = [];
 
     private LabNodes(LabStore store, bool usesFakeClocks) =>
         (_store, _usesFakeClocks, _nodes) = (store, usesFakeClocks, new ServerProcess?[store.Members]);
@@ -87,6 +89,12 @@ internal sealed class LabNodes : IAsyncDisposable
                 break;
             case FaultKind.Resume:
                 await ServerProcess.PauseAsync([_nodes[member]!], pause: false);
+                break;
+            case FaultKind.Starve:
+                _throttles[member] = new ProcessThrottle(_nodes[member]!.Id);
+                break;
+            case FaultKind.Relieve:
+                await RelieveAsync(member);
                 break;
             case FaultKind.Wipe:
                 Directory.Delete(_store.GetDataDirectory(member), recursive: true);
@@ -164,13 +172,23 @@ internal sealed class LabNodes : IAsyncDisposable
         File.Move(ClockFile(member) + ".new", ClockFile(member), overwrite: true);
     }
 
-    private Task KillAsync(int member) => _nodes[member]!.KillAsync();
+    private async Task RelieveAsync(int member)
+    {
+        if (_throttles.TryRemove(member, out var throttle))
+            await throttle.DisposeAsync();
+    }
+
+    private async Task KillAsync(int member)
+    {
+        await RelieveAsync(member);
+        await _nodes[member]!.KillAsync();
+    }
 
     private async Task StopAndSaveLogAsync(int member)
     {
         if (_nodes[member] is not { } node)
             return;
-        await node.KillAsync();
+        await KillAsync(member);
         _logs.Add($"[{member}] {node.Log}\n");
         _nodes[member] = null;
     }

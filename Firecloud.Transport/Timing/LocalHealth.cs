@@ -1,0 +1,67 @@
+// Measures how late the local process runs, like the local health multiplier of Lifeguard (Dadgar et al., 2018). See "Failure
+// detection under CPU starvation" in docs/internals/transport.md.
+//
+// This class does no I/O and reads no clock. Only the timer thread calls OnTimer.
+namespace Firecloud.Transport.Timing;
+
+/// <summary>Detects pauses of the transport's threads, and derives the factor by which failure detection slows down.</summary>
+/// <param name="startUs">The current time in microseconds.</param>
+internal sealed class LocalHealth(long startUs)
+{
+    /// <summary>The upper limit of <see cref="Multiplier"/>, so that a starved node still detects a real failure.</summary>
+    public const int MaxMultiplier = 16;
+
+    /// <summary>The delay, in microseconds, above which a late thread counts as paused.</summary>
+    private const long PauseThresholdUs = 50_000;
+
+    /// <summary>
+    /// The pause duration, in microseconds, that adds one to the multiplier. The value is half of the default suspicion timeout,
+    /// so that the stretched timeout is about twice as long as the recent pauses.
+    /// </summary>
+    private const long StepUs = 25_000;
+
+    /// <summary>Longer pauses count as this many microseconds, so that the multiplier decays within a bounded time.</summary>
+    private const long MaxPauseUs = 500_000;
+
+    private const double HalfLifeUs = 5_000_000;
+
+    private long _lastTimerUs = startUs;
+    private long _currentPauseUs;
+
+    // The two longest recent pauses, which decay exponentially. The multiplier follows the second, because a single pause, such
+    // as a garbage collection or a migration of the virtual machine, does not predict another.
+    private double _longestUs;
+    private double _secondLongestUs;
+    private volatile int _multiplier = 1;
+
+    /// <summary>
+    /// Gets the factor for failure detection timeouts, from 1 to <see cref="MaxMultiplier"/>. This property is thread-safe.
+    /// </summary>
+    public int Multiplier => _multiplier;
+
+    /// <summary>Records one run of the timer thread.</summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="timerLateUs">The time by which this run is late, in microseconds.</param>
+    /// <param name="isReceiverStalled">
+    /// True if datagrams have been waiting since the previous run and the receive thread has processed none of them.
+    /// </param>
+    /// <returns>The time since the previous run that must not count as the silence of a peer, in microseconds.</returns>
+    public long OnTimer(long nowUs, long timerLateUs, bool isReceiverStalled)
+    {
+        var elapsedUs = nowUs - _lastTimerUs;
+        _lastTimerUs = nowUs;
+        var decay = Math.Pow(0.5, elapsedUs / HalfLifeUs);
+        (_longestUs, _secondLongestUs) = (_longestUs * decay, _secondLongestUs * decay);
+
+        // A stall of the receive thread spans several runs of the timer thread, but counts as one pause.
+        var reportedUs = _currentPauseUs > PauseThresholdUs ? _currentPauseUs : 0;
+        _currentPauseUs += isReceiverStalled ? elapsedUs : timerLateUs;
+        var pauseUs = _currentPauseUs > PauseThresholdUs ? _currentPauseUs : 0;
+        var countedUs = Math.Min(pauseUs, MaxPauseUs);
+        _secondLongestUs = Math.Max(_secondLongestUs, Math.Min(countedUs, _longestUs));
+        if (!isReceiverStalled)
+            (_longestUs, _currentPauseUs) = (Math.Max(_longestUs, countedUs), 0);
+        _multiplier = Math.Clamp((int)(_secondLongestUs / StepUs) - 1, 1, MaxMultiplier);
+        return pauseUs - reportedUs;
+    }
+}
