@@ -78,10 +78,10 @@ cpu_time() {
 # Prints a text that changes whenever a started server makes progress. Until a server has logged its state (F203 to F205), any use of
 # the CPU is progress. Afterwards, only a new membership or storage event is progress, because a waiting server also uses the CPU.
 progress() {
-    local i
+    local i event='(\[|"EventId":)'   # The prefix of an event ID in the text and JSON log formats.
     for i in "${started[@]}"; do
-        if ! grep -aq 'F20[345]' "$(log_file "$i")"; then cpu_time "$(pid_of "$i")" || true; fi
-        { grep -ao 'F2[0-9][0-9].*' "$(log_file "$i")" || true; } | sort -u | wc -l
+        if ! grep -aqE "${event}20[345][],]" "$(log_file "$i")"; then cpu_time "$(pid_of "$i")" || true; fi
+        { grep -aoE "${event}2[0-9][0-9][],].*" "$(log_file "$i")" || true; } | sort -u | wc -l
     done 2> /dev/null
 }
 

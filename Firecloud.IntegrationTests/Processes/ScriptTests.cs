@@ -89,7 +89,8 @@ public sealed class ScriptTests : IAsyncLifetime
     [Fact]
     public async Task Launch_script_fails_when_no_server_makes_progress()
     {
-        (_servers, _launchTimeoutSeconds) = ([_servers[0]], "1");
+        // One server is paused. The other server keeps using the CPU while it waits, which is not progress.
+        (_servers, _launchTimeoutSeconds) = (_servers[..2], "1");
         var launch = RunAsync("launch.sh");
         var processId = await WaitForServerProcessAsync(launch);
         await Command.RunAsync(Command.Program("kill", "-STOP", processId.ToString(CultureInfo.InvariantCulture)));

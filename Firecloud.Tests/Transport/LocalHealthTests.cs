@@ -1,5 +1,4 @@
 // Tests on virtual time how the transport measures its own lateness, and how the router uses it. All times are in microseconds.
-using Firecloud.Tests.Transport.Routing;
 using Firecloud.Transport.Routing;
 using Firecloud.Transport.Timing;
 using Xunit;
@@ -8,8 +7,10 @@ namespace Firecloud.Tests.Transport;
 
 public class LocalHealthTests
 {
+    private static readonly RouteSettings Settings = new(IntervalUs: 25_000, LinkTimeoutUs: 100_000, HoldDownUs: 1_000_000);
+
     private readonly LocalHealth _health = new(0);
-    private readonly Router _local = new(0, 3, RouterMesh.Settings, 1, new Random(1), 0);
+    private readonly Router _local = new(0, 3, Settings, 1, new Random(1), 0);
     private long _nowUs;
 
     [Fact]
@@ -89,7 +90,7 @@ public class LocalHealthTests
 
     private void ReceiveProbe(int member, int multiplier, long nowUs)
     {
-        var sender = new Router(member, 3, RouterMesh.Settings, 1, new Random(1), nowUs) { LocalMultiplier = multiplier };
+        var sender = new Router(member, 3, Settings, 1, new Random(1), nowUs) { LocalMultiplier = multiplier };
         sender.OnTimer(nowUs);
         var probe = new byte[ProbePayload.MaxSize];
         Assert.True(_local.OnProbe(member, probe.AsSpan(0, sender.WriteProbe(probe, nowUs)), nowUs));

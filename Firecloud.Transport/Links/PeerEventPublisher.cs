@@ -65,6 +65,15 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
         system.EventStream.Publish(change);
     }
 
+    public void OnRouteChanged(RouteChanged change)
+    {
+        if (change.Relays.Count > 0)
+            log.Warning("F105 {RouteChange}", change.ToString());
+        else
+            log.Info("F105 {RouteChange}", change.ToString());
+        system.EventStream.Publish(change);
+    }
+
     /// <summary>Logs once per period of starvation. Only the timer thread calls this method.</summary>
     /// <param name="multiplier">The current value of <see cref="Timing.LocalHealth.Multiplier"/>.</param>
     public void OnLocalHealth(int multiplier)
@@ -78,15 +87,6 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
             "F127 This process is repeatedly paused, so failure detection is {Multiplier} times slower. Check the CPU limit and the load of the machine.",
             multiplier
         );
-    }
-
-    public void OnRouteChanged(RouteChanged change)
-    {
-        if (change.Relays.Count > 0)
-            log.Warning("F105 {RouteChange}", change.ToString());
-        else
-            log.Info("F105 {RouteChange}", change.ToString());
-        system.EventStream.Publish(change);
     }
 
     public void OnInternalError(Exception cause, string context)
