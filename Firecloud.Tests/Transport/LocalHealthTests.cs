@@ -34,7 +34,7 @@ public class LocalHealthTests
     [InlineData(110_000, 3)]
     [InlineData(310_000, 10)]
     [InlineData(600_000, LocalHealth.MaxMultiplier)]
-    public void LocalHealth_stretches_the_timeouts_after_repeated_pauses_and_recovers_within_15_seconds(long pauseUs, int expected)
+    public void LocalHealth_stretches_the_timeouts_after_repeated_pauses_and_then_recovers(long pauseUs, int expected)
     {
         for (var i = 0; i < 10; i++)
             RunTimer(pauseUs);

@@ -56,7 +56,8 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
                 scenario.Watchers > 0 && store is FirecloudStore watched
                     ? await LabWatchers.StartAsync(watched, scenario.Watchers, seed)
                     : null;
-            await using var load = new LabLoad(clients, store.SupportsIncrement, seed, scenario.OperationTimeout ?? OperationTimeout);
+            var timeout = scenario.OperationTimeout ?? OperationTimeout;
+            await using var load = new LabLoad(clients, store.SupportsIncrement, seed, timeout);
             load.Start();
             await Task.Delay(WarmUp, stop);
             load.MarkScenarioStart();
