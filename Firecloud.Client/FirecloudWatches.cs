@@ -41,6 +41,17 @@ public readonly record struct WatchEvent(WatchEventKind Kind, StoreKey Key, Entr
     /// previous token in that case.
     /// </summary>
     public string? ResumeToken { get; init; }
+
+    /// <summary>Gets the version of the value or of the deletion, or none if the version is not known.</summary>
+    internal RecordVersion Version { get; init; }
+
+    /// <summary>Gets a value indicating whether a Deleted event was caused by an expiration.</summary>
+    internal bool HasExpired { get; init; }
+
+    /// <summary>
+    /// Gets a value indicating whether a Set event has no entry, because <see cref="WatchOptions.NeedsValue"/> returned false.
+    /// </summary>
+    internal bool IsValueOmitted => Kind == WatchEventKind.Set && Entry is null;
 }
 
 /// <summary>The options that control how a watch starts.</summary>
@@ -72,6 +83,11 @@ public sealed record WatchOptions
 
     /// <summary>Gets the keys that a watch of a prefix may read and report, or null if the watch is not restricted.</summary>
     internal RangeScope? Scope { get; init; }
+
+    /// <summary>
+    /// Gets a function that decides whether a changed value that is too large for a notification is read. Null reads all values.
+    /// </summary>
+    internal Func<Key, bool>? NeedsValue { get; init; }
 
     /// <summary>An <see cref="OnStall"/> handler that ends the watch with a <see cref="FirecloudException"/>.</summary>
     internal static void FailOnStall(string message) => throw new FirecloudRefusedException(message);
@@ -153,7 +169,7 @@ internal static class FirecloudWatches
             var response = await monitor
                 .WaitAsync(nodes.RequestAsync(reader.NextRequest, cancellationToken), () => nodes.LastError)
                 .ConfigureAwait(false);
-            var (changes, keysToRead) = reader.ProcessResponse(response, client.Time.MonotonicMs());
+            var (changes, keysToRead) = reader.ProcessResponse(response, client.Time.MonotonicMs(), options.NeedsValue);
             if (options.Scope is { } scope)
                 (changes, keysToRead) = ([.. changes.Where(c => scope.Contains(c.Key))], [.. keysToRead.Where(scope.Contains)]);
             var isHeartbeat = response is { IsNewChannel: false, States.Count: 0 };
@@ -195,22 +211,24 @@ internal static class FirecloudWatches
         }
     }
 
-    private static WatchEvent CreateEvent(WatchedState state) =>
-        CreateEvent(
-            state.Key,
-            new OperationResult(ResultKind.Done)
-            {
-                Value = state.Value,
-                ValueKind = state.ValueKind,
-                Version = state.Version,
-                ExpiresAt = state.ExpiresAt,
-            }
-        );
+    private static WatchEvent CreateEvent(WatchedState state)
+    {
+        var result = new OperationResult(ResultKind.Done)
+        {
+            Value = state.Value,
+            ValueKind = state.ValueKind,
+            Version = state.Version,
+            Chosen = state.Version,
+            ExpiresAt = state.ExpiresAt,
+            HasExpired = state.HasExpired,
+        };
+        return CreateEvent(state.Key, result) with { Kind = state.Exists ? WatchEventKind.Set : WatchEventKind.Deleted };
+    }
 
     private static WatchEvent CreateEvent(Key key, in OperationResult result) =>
         ResultConverter.ToEntry(result) is { } entry
-            ? new WatchEvent(WatchEventKind.Set, key.Bytes, entry)
-            : new WatchEvent(WatchEventKind.Deleted, key.Bytes, null);
+            ? new WatchEvent(WatchEventKind.Set, key.Bytes, entry) { Version = result.Version }
+            : new WatchEvent(WatchEventKind.Deleted, key.Bytes, null) { Version = result.Chosen, HasExpired = result.HasExpired };
 
     // Lists the keys and values of an interval, and retries a failed page indefinitely.
     private static async IAsyncEnumerable<(Key Key, OperationResult Result)> ListAsync(

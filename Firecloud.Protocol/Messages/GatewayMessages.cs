@@ -183,6 +183,9 @@ internal sealed record Reply
     /// </summary>
     public long ExpiresAt { get; init; }
 
+    /// <inheritdoc cref="OperationResult.HasExpired"/>
+    public bool HasExpired { get; init; }
+
     /// <summary>Gets the duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
     public long LeaseMs { get; init; }
 
@@ -225,6 +228,7 @@ internal sealed record Reply
             Number = Number,
             ExpiresAt = ExpiresAt,
             LeaseMs = LeaseMs,
+            HasExpired = HasExpired,
         };
 }
 

@@ -110,6 +110,9 @@ internal readonly record struct WatchedState(Key Key, RecordVersion Version, boo
     /// <summary>Gets the data type of the value, which is known even if the value must be read separately.</summary>
     public ValueKind ValueKind { get; init; }
 
+    /// <summary>Gets a value indicating whether the key has no value because its value expired.</summary>
+    public bool HasExpired { get; init; }
+
     /// <summary>Gets the approximate memory usage of this instance, including its key and value, in bytes.</summary>
     public long SizeInBytes => 200 + Key.Length + (Value?.Length ?? 0);
 }

@@ -86,6 +86,12 @@ internal readonly record struct OperationResult(ResultKind Kind)
     /// </summary>
     internal long LeaseMs { get; init; }
 
+    /// <summary>
+    /// Gets a value indicating whether the key has no value because its value expired. Set only if the operation requested the
+    /// expiration time, and only until the key's tombstone is purged.
+    /// </summary>
+    internal bool HasExpired { get; init; }
+
     /// <summary>Gets the reason for the refusal. Set only if the kind is <see cref="ResultKind.Refused"/>.</summary>
     public RefusalCode Reason { get; init; }
 

@@ -186,6 +186,25 @@ internal sealed class Record
     /// <summary>Gets a value indicating whether the record marks the key as deleted.</summary>
     public bool IsTombstone => Exists && Value is null;
 
+    /// <summary>
+    /// Gets a value indicating whether the record is a tombstone that an expiration created. Every other change comes from a
+    /// request, which is either in the deduplication list or at or below its watermark.
+    /// </summary>
+    public bool IsExpiryTombstone
+    {
+        get
+        {
+            if (!IsTombstone || Modified <= DedupWatermark)
+                return false;
+            foreach (var entry in PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[MaxRecentRequests]))
+            {
+                if (entry.Version == Modified)
+                    return false;
+            }
+            return true;
+        }
+    }
+
     /// <summary>Gets the expiration time in Unix milliseconds, or 0 if there is no value or the value never expires.</summary>
     public long EffectiveExpiresAt => Value is null ? 0 : ExpiresAt;
 

@@ -95,7 +95,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
         (byte[]? Bytes, ValueKind Kind) value,
         bool valueKnown,
         long number,
-        (long At, long LeaseMs) expiry
+        (long At, long LeaseMs, bool HasExpired) expiry
     ) =>
         new()
         {
@@ -114,6 +114,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             Number = number,
             ExpiresAt = expiry.At,
             LeaseMs = expiry.LeaseMs,
+            HasExpired = expiry.HasExpired,
         };
 
     private static (byte[]? Bytes, ValueKind Kind) SelectValue(Record record, bool isCurrent) =>
@@ -121,6 +122,6 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
 
     private static bool ReturnsNew(Request request) => request.Operation.Update is { ReturnsNew: true };
 
-    private static (long At, long LeaseMs) ExpiryFor(Request request, Record record) =>
-        request.Operation.ReturnsExpiry ? (record.EffectiveExpiresAt, record.LeaseMs) : default;
+    private static (long At, long LeaseMs, bool HasExpired) ExpiryFor(Request request, Record record) =>
+        request.Operation.ReturnsExpiry ? (record.EffectiveExpiresAt, record.LeaseMs, record.IsExpiryTombstone) : default;
 }

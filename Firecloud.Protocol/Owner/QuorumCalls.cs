@@ -188,6 +188,7 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
             ValueKnown = true,
             ExpiresAt = ReadOperation.Request.Operation.ReturnsExpiry ? newest.EffectiveExpiresAt : 0,
             LeaseMs = ReadOperation.Request.Operation.ReturnsExpiry ? newest.LeaseMs : 0,
+            HasExpired = ReadOperation.Request.Operation.ReturnsExpiry && newest.IsExpiryTombstone,
         };
 
     /// <summary>Returns the members that responded with a version older than <paramref name="newest"/>.</summary>

@@ -184,7 +184,11 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         }
         _published[key] = published with { Version = version, Exists = exists };
         var value = result.Value?.Length <= WatchedState.MaxInlineValueBytes ? result.Value : null;
-        return new WatchedState(key, version, exists, value, result.ExpiresAt) { ValueKind = result.ValueKind };
+        return new WatchedState(key, version, exists, value, result.ExpiresAt)
+        {
+            ValueKind = result.ValueKind,
+            HasExpired = result.HasExpired,
+        };
     }
 
     /// <summary>The state of a key that was last published to watchers.</summary>

@@ -37,10 +37,14 @@ internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = nu
     /// <summary>Processes a watch response from the node.</summary>
     /// <param name="response">The watch response.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <param name="needsValue">
+    /// A function that returns false if a key's large value is not needed. The state is then reported without its value.
+    /// </param>
     /// <returns>The states to report to the application, and the keys that the caller must read itself.</returns>
     public (IReadOnlyList<WatchedState> Changes, IReadOnlyList<Key> KeysToRead) ProcessResponse(
         WatchResponse response,
-        long nowMs
+        long nowMs,
+        Func<Key, bool>? needsValue = null
     )
     {
         NextRequest = NextRequest with
@@ -59,7 +63,7 @@ internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = nu
             if (isComparable && state.Version <= read.Version)
                 continue;
             var mayBeStale = !isComparable && (wasRead || nowMs - _listedMs <= RaceWindowMs);
-            if (mayBeStale || (state.Exists && state.Value is null))
+            if (mayBeStale || (state.Exists && state.Value is null && needsValue?.Invoke(state.Key) != false))
                 keysToRead.Add(state.Key);
             else
                 changes.Add(state);

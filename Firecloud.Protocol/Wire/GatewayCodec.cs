@@ -10,6 +10,7 @@ internal static class GatewayCodec
     private const byte ValueKnown = 2;
     private const byte IsOutcomeRecorded = 4;
     private const byte HasExpiry = 8;
+    private const byte HasExpired = 16;
 
     // The bits of an operation's flags byte.
     private const byte ReturnsOld = 1;
@@ -329,6 +330,7 @@ internal static class GatewayCodec
                 | (reply.ValueKnown ? ValueKnown : 0)
                 | (reply.IsOutcomeRecorded ? IsOutcomeRecorded : 0)
                 | (reply.ExpiresAt == 0 ? 0 : HasExpiry)
+                | (reply.HasExpired ? HasExpired : 0)
                 | ValueKindBits.ToFlags(reply.ValueKind)
             )
         );
@@ -348,7 +350,7 @@ internal static class GatewayCodec
         var (shard, ballot, chosen) = (reader.ReadShard(), reader.ReadBallot(), reader.ReadVersion());
         var isDone = status == ReplyStatus.Done;
         var outcome = isDone ? (Outcome)reader.ReadEnum((byte)Outcome.TooLarge) : default;
-        var flags = isDone ? reader.ReadFlags(HasValue | ValueKnown | IsOutcomeRecorded | HasExpiry | ValueKindBits.Mask) : 0;
+        var flags = isDone ? reader.ReadByte() : 0;
         var leaseMs = 0L;
         return new Reply
         {
@@ -372,6 +374,7 @@ internal static class GatewayCodec
             Number = isDone ? reader.ReadSigned() : 0,
             ExpiresAt = (flags & HasExpiry) != 0 ? reader.ReadExpiry(out leaseMs) : 0,
             LeaseMs = leaseMs,
+            HasExpired = (flags & HasExpired) != 0,
         };
     }
 }

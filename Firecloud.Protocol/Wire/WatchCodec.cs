@@ -16,6 +16,7 @@ internal static class WatchCodec
     private const byte HasValue = 1;
     private const byte HasExpiry = 2;
     private const byte Exists = 4;
+    private const byte HasExpired = 8;
 
     public static void Write(ByteWriter writer, ChangesRequest request)
     {
@@ -174,6 +175,7 @@ internal static class WatchCodec
                 (state.Value is null ? 0 : HasValue)
                 | (state.ExpiresAt == 0 ? 0 : HasExpiry)
                 | (state.Exists ? Exists : 0)
+                | (state.HasExpired ? HasExpired : 0)
                 | ValueKindBits.ToFlags(state.ValueKind)
             )
         );
@@ -188,12 +190,16 @@ internal static class WatchCodec
     {
         var (key, flags, version) = (
             reader.ReadKey(),
-            reader.ReadFlags(HasValue | HasExpiry | Exists | ValueKindBits.Mask),
+            reader.ReadFlags(HasValue | HasExpiry | Exists | HasExpired | ValueKindBits.Mask),
             reader.ReadVersion()
         );
-        if (((flags & Exists) == 0 || version.IsNone) && flags != 0)
+        var allowedFlags =
+            version.IsNone ? 0
+            : (flags & Exists) == 0 ? HasExpired
+            : ~HasExpired;
+        if ((flags & ~allowedFlags) != 0)
             throw new MalformedBytesException(
-                $"A watch response has the state flags {flags} for a key that is absent or has no version. The flags must be 0."
+                $"A watch response has the state flags {flags}, which contradict each other or the absence of a version."
             );
         return new WatchedState(
             key,
@@ -204,6 +210,7 @@ internal static class WatchCodec
         )
         {
             ValueKind = ValueKindBits.FromFlags(flags),
+            HasExpired = (flags & HasExpired) != 0,
         };
     }
 

@@ -249,11 +249,12 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Theory]
     [InlineData("SUBSCRIBE", "__keyspace@0__:k")]
     [InlineData("FIRECLOUD.WATCH", "k")]
+    [InlineData("CLIENT", "TRACKING ON BCAST")]
     public async Task Idle_timeout_does_not_close_a_connection_that_waits_for_notifications(string command, string argument)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("idle-timeout = 1 s", 1);
         await using var subscriber = await cluster.ConnectAsync(0, 3);
-        Assert.Matches("^(\\+OK|\\[\"subscribe)", await subscriber.ExecuteAsync(command, argument));
+        Assert.Matches("^(\\+OK|\\[\"subscribe)", await subscriber.ExecuteAsync([command, .. argument.Split(' ')]));
         await using var idle = await cluster.ConnectAsync();
         Assert.Equal("+PONG", await idle.ExecuteAsync("PING"));
         Assert.Null(await idle.ReadAsync());

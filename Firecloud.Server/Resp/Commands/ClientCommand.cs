@@ -11,6 +11,7 @@ internal static class ClientCommand
 {
     private static readonly string[] SubcommandNames =
     [
+        "CACHING",
         "GETNAME",
         "GETREDIR",
         "ID",
@@ -23,6 +24,7 @@ internal static class ClientCommand
         "SETINFO",
         "SETNAME",
         "TRACKING",
+        "TRACKINGINFO",
     ];
 
     private static readonly string[] ClientTypes = ["normal", "master", "replica", "slave", "pubsub"];
@@ -32,7 +34,7 @@ internal static class ClientCommand
         new("CLIENT", -2, CommandFlags.Fast)
         {
             Syntax =
-                "ID | GETNAME | SETNAME name | SETINFO LIB-NAME | LIB-VER text | INFO | LIST [ID id …] | KILL … | REPLY ON | OFF | SKIP | NO-EVICT ON | OFF | TRACKING ON | OFF [BCAST] [PREFIX prefix …]",
+                "ID | GETNAME | SETNAME name | SETINFO LIB-NAME | LIB-VER text | INFO | LIST [ID id …] | KILL … | REPLY ON | OFF | SKIP | NO-EVICT ON | OFF | TRACKING ON | OFF [BCAST] [PREFIX prefix …] [OPTIN | OPTOUT] [NOLOOP] | CACHING YES | NO | TRACKINGINFO",
             Group = "connection",
             Since = "2.4.0",
             Subcommands = SubcommandNames,
@@ -40,8 +42,9 @@ internal static class ClientCommand
             Summary = "Inspects and configures the current connection, and lists or closes client connections.",
             Differences =
                 "LIST and KILL require the `admin` permission and cover only the clients of this node. NO-EVICT has no effect, because Firecloud never evicts. "
-                + "TRACKING requires RESP3 and also notifies a client of its own writes. CACHING, PAUSE, UNPAUSE, UNBLOCK and TRACKINGINFO are not supported.",
-            Run = call => call.Count > 2 && call.Is(1, "TRACKING") ? PushCommands.TrackAsync(call) : Task.FromResult(Run(call)),
+                + "TRACKING requires RESP3 and does not support REDIRECT. A client's own write command invalidates its keys before the response, even if the command changes nothing. "
+                + "NOLOOP suppresses only writes that replace or delete the whole value, such as a plain SET or DEL outside a transaction. PAUSE, UNPAUSE and UNBLOCK are not supported.",
+            Run = call => call.Count > 2 && call.Is(1, "TRACKING") ? TrackingCommands.TrackAsync(call) : Task.FromResult(Run(call)),
         },
     ];
 
@@ -57,9 +60,13 @@ internal static class ClientCommand
             case "ID" when call.Count == 2:
                 return writer => writer.Integer(session.Id);
             case "GETREDIR" when call.Count == 2:
-                return writer => writer.Integer(-1);
+                return writer => writer.Integer(call.Connection.Notifications.Tracking is null ? -1 : 0);
+            case "CACHING" when call.Count == 3:
+                return TrackingCommands.Caching(call);
+            case "TRACKINGINFO" when call.Count == 2:
+                return TrackingCommands.Describe(call.Connection.Notifications.Tracking);
             case "INFO" when call.Count == 2:
-                return writer => writer.Verbatim(session.FormatClientInfo() + "\n");
+                return writer => writer.Verbatim(session.FormatClientInfo(call.Connection.Notifications) + "\n");
             case "GETNAME" when call.Count == 2:
                 return writer => writer.Bulk(session.Name.Length == 0 ? null : Encoding.UTF8.GetBytes(session.Name));
             case "SETNAME" when call.Count == 3:
@@ -124,8 +131,7 @@ internal static class ClientCommand
             {
                 if (ValidateType(call[3]) is { } error)
                     return Fail(error);
-                if (!call.Is(3, "normal"))
-                    clients = [];
+                clients = clients.Where(c => HasType(c, call.Text(3)));
             }
             else if (call.Is(2, "ID") && call.Count > 3)
             {
@@ -143,7 +149,7 @@ internal static class ClientCommand
                 return Fail(RespErrors.Syntax);
             }
         }
-        var text = string.Concat(clients.Select(c => c.Session.FormatClientInfo() + "\n"));
+        var text = string.Concat(clients.Select(c => c.Session.FormatClientInfo(c.Notifications) + "\n"));
         return writer => writer.Verbatim(text);
     }
 
@@ -160,7 +166,7 @@ internal static class ClientCommand
         }
         if (call.Count % 2 != 0)
             return Fail(RespErrors.Syntax);
-        var (filters, skipSelf) = (new List<Func<RespSession, bool>>(), true);
+        var (filters, skipSelf) = (new List<Func<RespConnection, bool>>(), true);
         for (var i = 2; i < call.Count; i += 2)
         {
             var text = call.Text(i + 1);
@@ -169,23 +175,23 @@ internal static class ClientCommand
                 case "ID":
                     if (!call.TryGetInteger(i + 1, out var id) || id < 1)
                         return Fail("ERR client-id should be greater than 0");
-                    filters.Add(s => s.Id == id);
+                    filters.Add(c => c.Session.Id == id);
                     break;
                 case "ADDR":
-                    filters.Add(s => MatchesAddress(s.RemoteEndPoint, text));
+                    filters.Add(c => MatchesAddress(c.Session.RemoteEndPoint, text));
                     break;
                 case "LADDR":
-                    filters.Add(s => MatchesAddress(s.LocalEndPoint, text));
+                    filters.Add(c => MatchesAddress(c.Session.LocalEndPoint, text));
                     break;
                 case "USER" when !call.Server.Users.Contains(text):
                     return Fail($"ERR No such user '{RespErrors.Excerpt(call[i + 1])}'");
                 case "USER":
-                    filters.Add(s => s.User?.Name == text);
+                    filters.Add(c => c.Session.User?.Name == text);
                     break;
                 case "TYPE" when ValidateType(call[i + 1]) is { } error:
                     return Fail(error);
                 case "TYPE":
-                    filters.Add(_ => text.Equals("normal", StringComparison.OrdinalIgnoreCase));
+                    filters.Add(c => HasType(c, text));
                     break;
                 case "SKIPME" when call.Is(i + 1, "yes") || call.Is(i + 1, "no"):
                     skipSelf = call.Is(i + 1, "yes");
@@ -195,7 +201,7 @@ internal static class ClientCommand
             }
         }
         var targets = call
-            .Server.Clients.Where(c => (!skipSelf || c != call.Connection) && filters.TrueForAll(f => f(c.Session)))
+            .Server.Clients.Where(c => (!skipSelf || c != call.Connection) && filters.TrueForAll(f => f(c)))
             .ToList();
         foreach (var client in targets)
             CloseClient(call, client);
@@ -213,8 +219,10 @@ internal static class ClientCommand
     private static bool MatchesAddress(EndPoint? address, string text) =>
         string.Create(CultureInfo.InvariantCulture, $"{address}") == text;
 
-    // Validates a client type. Every connection has the type "normal", because other nodes use a separate endpoint and
-    // subscribers are not classified separately.
+    // No connection has a replication type, because other nodes use a separate endpoint.
+    private static bool HasType(RespConnection client, string type) =>
+        type.Equals(client.Notifications.SubscriptionCount > 0 ? "pubsub" : "normal", StringComparison.OrdinalIgnoreCase);
+
     private static string? ValidateType(byte[] type) =>
         ClientTypes.Any(t => CommandCall.Is(type, t)) ? null : $"ERR Unknown client type '{RespErrors.Excerpt(type)}'";
 

@@ -86,7 +86,10 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
         else if (TransactionRequests is not null)
             TransactionRequests.Add(request);
         else
+        {
+            Connection.Notifications.Tracking?.OnSubmitted(request);
             Connection.Batch.Add(request);
+        }
         return request;
     }
 

@@ -6,21 +6,20 @@ using Firecloud.Server.Resp.Wire;
 namespace Firecloud.Server.Resp.Commands;
 
 /// <summary>
-/// Implements the commands that subscribe a client to key changes: CLIENT TRACKING, the SUBSCRIBE family and FIRECLOUD.WATCH.
+/// Implements the commands that subscribe a client to key changes: the SUBSCRIBE family and FIRECLOUD.WATCH.
 /// </summary>
 internal static class PushCommands
 {
     public const string KeySpace = "__keyspace@0__:";
     public const string KeyEvent = "__keyevent@0__:";
     private const string PubSubDifferences =
-        "The only channels are __keyspace@0__:KEY, __keyevent@0__:set and __keyevent@0__:del, and they are always enabled. Rapid changes of a key may be merged "
-        + "into one message, and an expiration is reported as `del`. If changes may have been missed, the node closes the connection.";
+        "The only channels are __keyspace@0__:KEY and __keyevent@0__:EVENT for the events `set`, `del` and `expired`, and they are always enabled. Every change that leaves a value is "
+        + "reported as `set`. Rapid changes of a key may be merged into one message. If changes may have been missed, the node closes the connection.";
     private const string NoPermission = "NOPERM This user may not access any of the keys that the subscription covers.";
 
     private static readonly byte[][] EventChannels =
     [
-        Encoding.ASCII.GetBytes($"{KeyEvent}set"),
-        Encoding.ASCII.GetBytes($"{KeyEvent}del"),
+        .. KeyEvents.Names.Select(name => Encoding.ASCII.GetBytes(KeyEvent).Concat(name).ToArray()),
     ];
 
     public static readonly CommandSpec[] All =
@@ -44,42 +43,6 @@ internal static class PushCommands
             Run = async call => OkOrError(await ApplyAsync(call, [], () => call.Connection.Notifications.Watch(null))),
         },
     ];
-
-    /// <summary>Handles CLIENT TRACKING, which enables or disables invalidation messages for client-side caching.</summary>
-    public static async Task<ResponseWriter> TrackAsync(CommandCall call)
-    {
-        var (prefixes, isBroadcast) = (new List<byte[]>(), false);
-        for (var i = 3; i < call.Count; i++)
-        {
-            if (call.Is(i, "BCAST"))
-                isBroadcast = true;
-            else if (call.Is(i, "PREFIX") && i + 1 < call.Count)
-                prefixes.Add(call[++i]);
-            else if (call.Is(i, "NOLOOP") || call.Is(i, "OPTIN") || call.Is(i, "OPTOUT") || call.Is(i, "REDIRECT"))
-                return Fail(
-                    $"ERR The {call.Text(i).ToUpperInvariant()} option is not supported. Invalidations are always sent on the tracking connection and include the client's own writes."
-                );
-            else
-                return Fail(RespErrors.Syntax);
-        }
-        var pushes = call.Connection.Notifications;
-        if (call.Is(2, "OFF"))
-            return OkOrError(await ApplyAsync(call, [], pushes.DisableTracking));
-        if (!call.Is(2, "ON"))
-            return Fail(RespErrors.Syntax);
-        if (call.Session.Protocol == 2)
-            return Fail("ERR CLIENT TRACKING requires RESP3. Send HELLO 3 first.");
-        if (prefixes.Count > 0 && !isBroadcast)
-            return Fail("ERR PREFIX option requires BCAST mode to be enabled");
-        if (prefixes.FirstOrDefault(p => ValidatePrefix(call, p) is not null) is { } invalidPrefix)
-            return Fail(ValidatePrefix(call, invalidPrefix)!);
-        if (isBroadcast && prefixes.Count == 0)
-            prefixes.Add([]);
-        if (!pushes.CanEnableTracking(isBroadcast))
-            return Fail("ERR BCAST mode cannot be changed while tracking is enabled. Send CLIENT TRACKING OFF first.");
-        var broadcast = isBroadcast ? prefixes.Select(Encoding.UTF8.GetString).ToHashSet() : null;
-        return OkOrError(await ApplyAsync(call, broadcast ?? [""], () => pushes.EnableTracking(broadcast)));
-    }
 
     private static CommandSpec CreateSubscribeSpec(string name, string syntax, bool isPattern) =>
         new(name, -2, CommandFlags.None)
@@ -110,23 +73,23 @@ internal static class PushCommands
     {
         var (pushes, counts) = (call.Connection.Notifications, new List<int>());
         byte[][] channels = [.. call.Arguments.Skip(1)];
+        if (pushes.SubscriptionCount + channels.Length > ClientNotifications.MaxSubscriptions)
+            return Fail($"ERR A client can have at most {ClientNotifications.MaxSubscriptions} subscriptions.");
         foreach (var channel in channels)
         {
+            if (channel.Length > call.Server.Node.Settings.Limits.MaxKeyBytes + KeySpace.Length)
+                return Fail(
+                    $"ERR The channel name of {channel.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.MaxKeyBytes} bytes."
+                );
             if (GetKeyPrefix(channel, isPattern) is not { } prefix)
                 return Fail(
-                    $"ERR '{RespErrors.Excerpt(channel)}' would never receive a message. Use {KeySpace}KEY, {KeyEvent}set or {KeyEvent}del. Expirations are reported as del."
+                    $"ERR '{RespErrors.Excerpt(channel)}' would never receive a message. Use {KeySpace}KEY, {KeyEvent}set, {KeyEvent}del or {KeyEvent}expired."
                 );
             if (!isPattern && prefix.Length > 0 && call.Session.User?.CanSeeKey(prefix) != true)
                 return Fail(NoPermission);
             if (ValidatePrefix(call, prefix) is { } prefixError)
                 return Fail(prefixError);
-            if (channel.Length > call.Server.Node.Settings.Limits.MaxKeyBytes + KeySpace.Length)
-                return Fail(
-                    $"ERR The channel name of {channel.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.MaxKeyBytes} bytes."
-                );
         }
-        if (pushes.SubscriptionCount + channels.Length > ClientNotifications.MaxSubscriptions)
-            return Fail($"ERR A client can have at most {ClientNotifications.MaxSubscriptions} subscriptions.");
         string[] prefixes = [.. channels.Select(c => Encoding.UTF8.GetString(GetKeyPrefix(c, isPattern)!))];
         var error = await ApplyAsync(call, [.. prefixes], () =>
         {
@@ -190,9 +153,11 @@ internal static class PushCommands
         return OkOrError(await ApplyAsync(call, [text], () => call.Connection.Notifications.Watch(text)));
     }
 
-    // Starts watching the required key prefixes, and then applies the change to the connection's subscriptions or tracking. If a
-    // watch cannot be started, returns an error without applying the change.
-    private static async Task<string?> ApplyAsync(CommandCall call, HashSet<string> requiredPrefixes, Action change)
+    /// <summary>
+    /// Starts watching the required key prefixes, and then applies a change to the connection's subscriptions or tracking. If a
+    /// watch cannot be started, returns an error without applying the change.
+    /// </summary>
+    public static async Task<string?> ApplyAsync(CommandCall call, HashSet<string> requiredPrefixes, Action change)
     {
         var (watches, pushes) = (call.Server.Watches, call.Connection.Notifications);
         var error = requiredPrefixes.Count == 0 ? null : await watches.SubscribeAsync(pushes, requiredPrefixes);
@@ -202,9 +167,11 @@ internal static class PushCommands
         return error;
     }
 
-    private static ResponseWriter OkOrError(string? error) => error is null ? writer => writer.Ok() : Fail(error);
+    /// <summary>Returns a response with the error, or OK if the error is null.</summary>
+    public static ResponseWriter OkOrError(string? error) => error is null ? writer => writer.Ok() : Fail(error);
 
-    private static string? ValidatePrefix(CommandCall call, byte[] prefix) =>
+    /// <summary>Returns the error if the client cannot watch a key prefix, or null if it can.</summary>
+    public static string? ValidatePrefix(CommandCall call, byte[] prefix) =>
         !Utf8.IsValid(prefix) ? "ERR The key prefix must be valid UTF-8."
         : prefix.Length > call.Server.Node.Settings.Limits.MaxKeyBytes
             ? $"ERR The prefix of {prefix.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.MaxKeyBytes} bytes."

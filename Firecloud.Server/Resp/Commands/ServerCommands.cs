@@ -2,6 +2,7 @@ using System.Globalization;
 using System.Text;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;
@@ -38,7 +39,8 @@ internal static class ServerCommands
             Since = "2.0.0",
             Subcommands = ["GET"],
             Summary = "Returns the Redis configuration parameters that client libraries commonly query.",
-            Differences = "SET, REWRITE and RESETSTAT are refused. Change settings in the node's HOCON configuration file.",
+            Differences = "SET, REWRITE and RESETSTAT are refused. Change settings in the node's HOCON configuration file. "
+                + "The exception is `SET notify-keyspace-events` with classes that are always enabled (`K`, `E`, `g`, `$`, `x` and `A`), which succeeds and changes nothing.",
             Plan = Config,
         },
         new("TIME", 1, CommandFlags.Fast)
@@ -75,6 +77,12 @@ internal static class ServerCommands
     {
         if (call.Is(1, "GET") && call.Count > 2)
             return ConfigGet(call);
+        if (call.Is(1, "SET") && call.Count == 4 && call.Is(2, "notify-keyspace-events"))
+            return KeyEvents.AreClassesSupported(call[3])
+                ? writer => writer.Ok()
+                : Fail(
+                    $"ERR notify-keyspace-events cannot be '{RespErrors.Excerpt(call[3])}'. The events set, del and expired are always enabled, and no others fire. Use only the classes {KeyEvents.Classes} or A."
+                );
         return call.Is(1, "SET") || call.Is(1, "REWRITE") || call.Is(1, "RESETSTAT")
             ? Fail(
                 "ERR Settings cannot be changed at runtime. Edit the firecloud section of the node's HOCON configuration file and restart the node."
@@ -107,6 +115,7 @@ internal static class ServerCommands
             ("maxclients", FormatNumber(server.MaxClients)),
             ("maxmemory", "0"),
             ("maxmemory-policy", "noeviction"),
+            ("notify-keyspace-events", KeyEvents.Classes),
             ("port", FormatNumber(server.Settings.Listen!.Port)),
             ("proto-max-bulk-len", FormatNumber(server.Settings.MaxQueryBytes)),
             ("replica-read-only", "no"),

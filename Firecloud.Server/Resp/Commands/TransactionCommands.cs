@@ -223,8 +223,6 @@ internal static class TransactionCommands
             return Fail("EXECABORT Transaction discarded because of previous errors.");
         if (watched is { Version: null })
             return Fail("EXECABORT Transaction discarded because WATCH failed.");
-        foreach (var queued in transaction.Calls)
-            call.Connection.Notifications.TrackReads(queued.Spec, queued.Arguments);
         var requests = new List<RespRequest>();
         var responses = transaction
             .Calls.Select(c => (Call: c, Response: c.Spec.Plan!(c with { TransactionRequests = requests })))

@@ -263,6 +263,7 @@ internal sealed class RespConnection
             if (spec is not null)
                 Session.LastCommand = spec.LowerName;
             var error = spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call);
+            Notifications.Tracking?.OnCommand(call, isRejected: error is not null);
             if (Session.Transaction is { } transaction && !TransactionCommands.BypassesQueue(call.Spec))
             {
                 _responses.Enqueue(transaction.Add(call, error));
@@ -273,7 +274,6 @@ internal sealed class RespConnection
             }
             else if (spec!.Plan is { } plan)
             {
-                Notifications.TrackReads(spec, arguments);
                 _responses.Enqueue((call, plan(call)));
                 if (Batch.Count >= Server.Settings.MaxPipeline)
                     await CompleteBatchAsync();
@@ -282,7 +282,6 @@ internal sealed class RespConnection
             {
                 await CompleteBatchAsync();
                 _responses.Enqueue((call, _ => { }));
-                Notifications.TrackReads(spec, arguments);
                 var response = await spec.Run!(call).WaitAsync(_eviction.Token);
                 ThrowIfEvicted();
                 _responses.Dequeue();
@@ -351,6 +350,7 @@ internal sealed class RespConnection
         _writer.IsMuted = !Session.WantsReplies || Session.RepliesToSkip > 0;
         if (Session.RepliesToSkip > 0)
             Session.RepliesToSkip--;
+        Notifications.Tracking?.WriteOwnInvalidations(call, _writer);
         _writer.FirstError = null;
         response(_writer);
         CommandAudit.Log(call, _writer.FirstError);

@@ -3,6 +3,7 @@ using System.Net;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Push;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Connections;
@@ -84,12 +85,22 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>
     /// Formats the session as a line of CLIENT LIST output. Fields that do not apply to Firecloud are omitted or constant.
     /// </summary>
-    public string FormatClientInfo(int database = 0) =>
+    public string FormatClientInfo(ClientNotifications pushes) =>
         string.Create(
             CultureInfo.InvariantCulture,
-            $"id={Id} addr={RemoteEndPoint} laddr={LocalEndPoint} fd=-1 name={Name} age={SecondsSince(ConnectedMs)} idle={SecondsSince(LastActivityMs)} flags=N db={database} sub=0 psub=0 ssub=0 "
-                + $"multi={Transaction?.Count ?? -1} events=r cmd={LastCommand} user={User?.Name ?? "(none)"} redir=-1 resp={Protocol} lib-name={Library} lib-ver={LibraryVersion}"
+            $"id={Id} addr={RemoteEndPoint} laddr={LocalEndPoint} fd=-1 name={Name} age={SecondsSince(ConnectedMs)} idle={SecondsSince(LastActivityMs)} "
+                + $"flags={FormatFlags(pushes)} db=0 sub={pushes.SubscriptionCount - pushes.PatternCount} psub={pushes.PatternCount} ssub=0 "
+                + $"multi={Transaction?.Count ?? -1} events=r cmd={LastCommand} user={User?.Name ?? "(none)"} redir={(pushes.Tracking is null ? -1 : 0)} resp={Protocol} lib-name={Library} lib-ver={LibraryVersion}"
         );
+
+    private static string FormatFlags(ClientNotifications pushes) =>
+        (pushes.SubscriptionCount > 0 ? "P" : "")
+        + pushes.Tracking?.Mode switch
+        {
+            null => pushes.SubscriptionCount > 0 ? "" : "N",
+            TrackingMode.Broadcast => "tB",
+            _ => "t",
+        };
 
     private long SecondsSince(long sinceMs) => (time.MonotonicMs() - sinceMs) / 1000;
 }

@@ -4,8 +4,9 @@
 // Changes arrive on any thread. The connection writes push messages only between batches, so a value that was read before a
 // change is always written before the notification of that change.
 //
-// The queued messages and the set of tracked keys are bounded, and both count toward the client's memory usage. If a bound is
-// exceeded, a tracking client receives an invalidation of its entire cache, and a subscriber is disconnected.
+// Handling an event takes bounded time. Pattern matching does not, so it runs from a queue of its own and is charged to the
+// connection's user. The subscriptions and both queues are bounded and count toward the client's memory usage. A subscriber that
+// exceeds a bound is disconnected.
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
@@ -16,54 +17,63 @@ using Firecloud.Server.Resp.Wire;
 namespace Firecloud.Server.Resp.Push;
 
 /// <summary>Holds the subscriptions, the tracking state and the queued push messages of one client.</summary>
-/// <param name="connection">The client's connection.</param>
-/// <param name="wake">
-/// A callback that wakes the connection if it is waiting for input, so that it writes the queued messages.
-/// </param>
-internal sealed class ClientNotifications(RespConnection connection, Action wake) : IKeySubscriber
+internal sealed class ClientNotifications : IKeySubscriber
 {
     /// <summary>The maximum number of channels and patterns that one client can subscribe to.</summary>
     public const int MaxSubscriptions = 1024;
 
-    // The maximum total size of the queued messages, in bytes. The tracked keys have a separate limit of the same size.
+    // The maximum total size of the queued messages, in bytes.
     private const long MaxBufferedBytes = 8 << 20;
-    private const int EntryOverheadBytes = 100; // The estimated overhead of a tracked key or queued message, in bytes.
+    private const int EntryOverheadBytes = 100; // The estimated overhead of a subscription or queued message, in bytes.
 
     private static readonly byte[] KeySpace = Encoding.ASCII.GetBytes(PushCommands.KeySpace);
     private static readonly byte[] KeyEvent = Encoding.ASCII.GetBytes(PushCommands.KeyEvent);
 
+    private readonly RespConnection _connection;
+    private readonly Action _wake;
     private readonly Lock _lock = new();
-    private readonly Queue<ResponseWriter> _pendingMessages = [];
-
-    // The keys that the client has read and may have cached.
-    private readonly HashSet<byte[]> _trackedKeys = new(BytesComparer.Instance);
 
     // Maps each subscribed channel or pattern to the common prefix of the keys that it covers.
     private readonly Dictionary<byte[], string> _channels = new(BytesComparer.Instance);
     private readonly Dictionary<byte[], string> _patterns = new(BytesComparer.Instance);
 
-    // The key prefixes that are tracked in broadcast mode, or null if that mode is off.
-    private IReadOnlySet<string>? _broadcastPrefixes;
-    private bool _tracksReadKeys;
-    private string? _watchedPrefix;
-    private long _trackedKeyBytes;
+    // The events that have not been matched against the patterns yet, or null if the client has never used a pattern.
+    private DeliveryQueue<(string Prefix, byte[] Key, byte[] Name)>? _unmatched;
+    private ILookup<string, byte[]>? _patternsByPrefix; // Null if the patterns have changed since the last event.
+    private List<ResponseWriter> _pendingMessages = [];
+    private volatile ClientTracking? _tracking;
+    private volatile string? _watchedPrefix;
+    private long _subscriptionBytes;
     private long _pendingBytes;
     private long _accountedBytes; // The number of bytes last reported to the connection's memory account.
+    private int _isWakePending;
+
+    /// <param name="connection">The client's connection.</param>
+    /// <param name="wake">
+    /// A callback that wakes the connection if it is waiting for input, so that it writes the queued messages.
+    /// </param>
+    public ClientNotifications(RespConnection connection, Action wake) => (_connection, _wake) = (connection, wake);
 
     /// <inheritdoc/>
     public bool IsDisconnected { get; private set; }
 
     /// <inheritdoc/>
-    public string User => connection.Session.User?.Name ?? "";
+    public string User => _connection.Session.User?.Name ?? "";
 
     /// <summary>Gets the number of channels and patterns that the client has subscribed to.</summary>
     public int SubscriptionCount => _channels.Count + _patterns.Count;
 
+    /// <summary>Gets the number of patterns that the client has subscribed to.</summary>
+    public int PatternCount => _patterns.Count;
+
+    /// <summary>Gets the state of client-side caching, or null if tracking is off.</summary>
+    public ClientTracking? Tracking => _tracking;
+
     /// <summary>
-    /// True if the client has a subscription or a watch. Such a client waits for notifications, so it is not idle even if it
-    /// sends no commands.
+    /// True if the client has a subscription, a watch or tracking. Such a client waits for notifications, so it is not idle even
+    /// if it sends no commands.
     /// </summary>
-    public bool IsListening => SubscriptionCount > 0 || _watchedPrefix is not null;
+    public bool IsListening => SubscriptionCount > 0 || _watchedPrefix is not null || _tracking is not null;
 
     /// <summary>Gets the key prefixes that must be watched on behalf of this client.</summary>
     public IReadOnlySet<string> Prefixes
@@ -72,12 +82,7 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
         {
             lock (_lock)
             {
-                var prefixes = _channels
-                    .Values.Concat(_patterns.Values)
-                    .Concat(_broadcastPrefixes ?? new HashSet<string>())
-                    .ToHashSet();
-                if (_tracksReadKeys)
-                    prefixes.Add("");
+                var prefixes = _channels.Values.Concat(_patterns.Values).Concat(_tracking?.Prefixes ?? []).ToHashSet();
                 if (_watchedPrefix is not null)
                     prefixes.Add(_watchedPrefix);
                 return prefixes;
@@ -85,30 +90,15 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
         }
     }
 
-    /// <summary>Returns true if tracking can be enabled in the given mode. The mode cannot change while tracking is on.</summary>
-    public bool CanEnableTracking(bool isBroadcast) => isBroadcast ? !_tracksReadKeys : _broadcastPrefixes is null;
-
-    /// <summary>
-    /// Enables tracking for client-side caching. If broadcast tracking is already enabled, adds the given prefixes to it.
-    /// </summary>
-    /// <param name="prefixes">The prefixes for broadcast mode, or null to track the keys that the client reads.</param>
-    public void EnableTracking(IReadOnlySet<string>? prefixes)
-    {
-        lock (_lock)
-            (_broadcastPrefixes, _tracksReadKeys) = (
-                prefixes?.Union(_broadcastPrefixes ?? prefixes).ToHashSet(),
-                prefixes is null
-            );
-    }
+    /// <summary>Enables tracking for client-side caching, or changes its options and adds prefixes if it is enabled.</summary>
+    public void EnableTracking(TrackingMode mode, bool isNoLoop, IEnumerable<string> prefixes) =>
+        (_tracking ??= new ClientTracking(_connection.MemoryAccount)).Configure(mode, isNoLoop, prefixes);
 
     /// <summary>Disables tracking and discards the set of tracked keys.</summary>
     public void DisableTracking()
     {
-        lock (_lock)
-        {
-            (_broadcastPrefixes, _tracksReadKeys) = (null, false);
-            ClearTrackedKeys();
-        }
+        _tracking?.InvalidateAll();
+        _tracking = null;
     }
 
     /// <summary>Sets the key prefix of the client's FIRECLOUD.WATCH. Null stops the watch.</summary>
@@ -119,38 +109,10 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
     }
 
     /// <summary>
-    /// Records the keys that a read-only command is about to read, so that the client is notified when they change. Does nothing
-    /// unless the client has enabled tracking of reads.
-    /// </summary>
-    public void TrackReads(CommandSpec spec, byte[][] arguments)
-    {
-        if (!_tracksReadKeys || !spec.Flags.HasFlag(CommandFlags.ReadOnly))
-            return;
-        lock (_lock)
-        {
-            foreach (var key in spec.Keys.GetKeys(arguments))
-            {
-                if (_trackedKeys.Add(key))
-                    _trackedKeyBytes += key.Length + EntryOverheadBytes;
-            }
-            if (_trackedKeyBytes > MaxBufferedBytes)
-                InvalidateAll();
-            UpdateMemoryUsage();
-        }
-    }
-
-    /// <summary>
     /// Invalidates the client's entire cache when the connection switches users. The new user may lack access to the cached keys,
     /// and would then miss their invalidations.
     /// </summary>
-    public void OnUserChanged()
-    {
-        lock (_lock)
-        {
-            if (_tracksReadKeys || _broadcastPrefixes is not null)
-                InvalidateAll();
-        }
-    }
+    public void OnUserChanged() => _tracking?.InvalidateAll();
 
     /// <summary>Subscribes the client to a channel or pattern.</summary>
     /// <param name="channel">The channel name or pattern.</param>
@@ -159,14 +121,20 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
     public void Subscribe(byte[] channel, bool isPattern, string prefix)
     {
         lock (_lock)
-            GetSubscriptionMap(isPattern)[channel] = prefix;
+        {
+            if (GetSubscriptionMap(isPattern).TryAdd(channel, prefix))
+                OnSubscriptionsChanged(GetSubscriptionBytes(channel, prefix));
+        }
     }
 
     /// <summary>Unsubscribes the client from a channel or pattern.</summary>
     public void Unsubscribe(byte[] channel, bool isPattern)
     {
         lock (_lock)
-            GetSubscriptionMap(isPattern).Remove(channel);
+        {
+            if (GetSubscriptionMap(isPattern).Remove(channel, out var prefix))
+                OnSubscriptionsChanged(-GetSubscriptionBytes(channel, prefix));
+        }
     }
 
     /// <summary>Returns a snapshot of the subscribed channels or patterns.</summary>
@@ -177,69 +145,88 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
     }
 
     /// <inheritdoc/>
+    public bool NeedsValue(string prefix, byte[] key) => _watchedPrefix == prefix && CanSee(key);
+
+    /// <inheritdoc/>
     public void OnWatchEvent(string prefix, in WatchEvent watchEvent)
     {
-        bool hasPendingMessages;
+        var isGap = watchEvent.Kind == WatchEventKind.Gap;
+        if (_connection.IsAborted || !(isGap || CanSee(watchEvent.Key.Bytes)))
+            return;
+        if (_tracking?.OnWatchEvent(prefix, watchEvent) == true)
+            Wake();
         lock (_lock)
         {
-            if (watchEvent.Kind == WatchEventKind.Gap)
+            if (isGap)
                 OnGap(prefix);
-            else if (watchEvent.Key.Bytes is { } key && connection.Session.User?.CanSeeKey(key) == true)
-                OnChange(prefix, key, watchEvent);
-            hasPendingMessages = _pendingMessages.Count > 0;
+            else
+                OnChange(prefix, watchEvent.Key.Bytes, watchEvent);
             UpdateMemoryUsage();
         }
-        // Wake the connection from the thread pool. A direct call could run the connection's code on the thread that delivers
-        // watch events.
-        if (hasPendingMessages)
-            ThreadPool.UnsafeQueueUserWorkItem(static w => w(), wake, preferLocal: false);
     }
 
     /// <inheritdoc/>
-    public void Disconnect(string reason) => connection.Abort(reason);
+    public void Disconnect(string reason) => _connection.Abort(reason);
 
-    /// <summary>Writes all queued push messages to the client.</summary>
+    /// <summary>Writes all queued push messages to the client. No command may be in flight.</summary>
     public void WriteTo(RespWriter writer)
     {
-        if (_pendingMessages.Count == 0)
+        var isWoken = Volatile.Read(ref _isWakePending) != 0 && Interlocked.Exchange(ref _isWakePending, 0) != 0;
+        _tracking?.WriteTo(writer);
+        if (!isWoken)
             return;
+        List<ResponseWriter> messages;
         lock (_lock)
         {
-            // Unmute the writer temporarily, because CLIENT REPLY OFF suppresses only responses and not notifications.
-            var wasMuted = writer.IsMuted;
-            writer.IsMuted = false;
-            while (_pendingMessages.TryDequeue(out var message))
-                message(writer);
-            writer.IsMuted = wasMuted;
-            _pendingBytes = 0;
+            (messages, _pendingMessages, _pendingBytes) = (_pendingMessages, [], 0);
             UpdateMemoryUsage();
         }
+        // Unmute the writer temporarily, because CLIENT REPLY OFF suppresses only responses and not notifications.
+        var wasMuted = writer.IsMuted;
+        writer.IsMuted = false;
+        foreach (var message in messages)
+            message(writer);
+        writer.IsMuted = wasMuted;
     }
 
     /// <summary>Removes all subscriptions, tracking and watches, and discards the queued messages.</summary>
     public void Reset()
     {
+        DisableTracking();
         lock (_lock)
         {
-            (_broadcastPrefixes, _tracksReadKeys, _watchedPrefix, _pendingBytes) = (null, false, null, 0);
+            (_watchedPrefix, _pendingMessages, _pendingBytes) = (null, [], 0);
             _channels.Clear();
             _patterns.Clear();
-            _pendingMessages.Clear();
-            ClearTrackedKeys();
+            _unmatched?.Clear();
+            OnSubscriptionsChanged(-_subscriptionBytes);
         }
     }
 
-    /// <summary>Marks the client as disconnected.</summary>
-    public void MarkDisconnected() => IsDisconnected = true;
+    /// <summary>Marks the client as disconnected, and stops the work that is queued for it.</summary>
+    public void MarkDisconnected()
+    {
+        IsDisconnected = true;
+        Reset();
+    }
+
+    private static long GetSubscriptionBytes(byte[] channel, string prefix) =>
+        channel.Length + (prefix.Length * sizeof(char)) + EntryOverheadBytes;
+
+    private bool CanSee(byte[] key) => _connection.Session.User?.CanSeeKey(key) == true;
 
     private Dictionary<byte[], string> GetSubscriptionMap(bool isPattern) => isPattern ? _patterns : _channels;
 
+    private void OnSubscriptionsChanged(long addedBytes)
+    {
+        (_subscriptionBytes, _patternsByPrefix) = (_subscriptionBytes + addedBytes, null);
+        UpdateMemoryUsage();
+    }
+
     private void OnGap(string prefix)
     {
-        if ((_tracksReadKeys && prefix.Length == 0) || _broadcastPrefixes?.Contains(prefix) == true)
-            InvalidateAll();
         if (_watchedPrefix == prefix)
-            Enqueue(CreateWatchMessage(new WatchEvent(WatchEventKind.Gap, default, null)), 0);
+            Enqueue(CreateWatchMessage(UserFeed.Gap), 0);
         // Redis pub/sub has no message that reports missed changes, so disconnect the subscriber instead. Redis clients assume
         // that they have missed messages after a lost connection, and subscribe again.
         if (_channels.ContainsValue(prefix) || _patterns.ContainsValue(prefix))
@@ -248,79 +235,87 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
 
     private void OnChange(string prefix, byte[] key, in WatchEvent watchEvent)
     {
-        var wasRead = _tracksReadKeys && prefix.Length == 0 && _trackedKeys.Remove(key);
-        if (wasRead)
-            _trackedKeyBytes -= key.Length + EntryOverheadBytes;
-        if (wasRead || _broadcastPrefixes?.Contains(prefix) == true)
-            Enqueue(CreateInvalidation(key), key.Length);
-        if (_watchedPrefix == prefix)
+        // If the value was omitted, the change is older than this client's watch, which would otherwise have requested the value.
+        if (_watchedPrefix == prefix && !watchEvent.IsValueOmitted)
             Enqueue(CreateWatchMessage(watchEvent), key.Length + (watchEvent.Entry?.Value.Length ?? 0));
         if (SubscriptionCount == 0)
             return;
-        var eventName = watchEvent.Kind == WatchEventKind.Set ? "set"u8.ToArray() : "del"u8.ToArray();
-        Publish(prefix, [.. KeySpace, .. key], eventName);
-        Publish(prefix, [.. KeyEvent, .. eventName], key);
+        var name = KeyEvents.GetName(watchEvent);
+        if (_channels.Count > 0)
+        {
+            foreach (var (channel, message) in GetPublications(key, name))
+            {
+                if (_channels.GetValueOrDefault(channel) == prefix)
+                    Enqueue(CreatePubSubMessage(null, channel, message), channel.Length + message.Length);
+            }
+        }
+        if (_patterns.Count == 0)
+            return;
+        _unmatched ??= new(_connection.Server.Watches.Work, User, e => MatchPatterns(e.Prefix, e.Key, e.Name));
+        if (_unmatched.Add((prefix, key, name), key.Length).Count > 0)
+            Disconnect(
+                $"Matching the client's {_patterns.Count} patterns is more than {_unmatched.MaxDelay.TotalSeconds} s or "
+                    + $"{DeliveryQueue<byte>.MaxBytes} bytes behind the changes. Use fewer or simpler patterns."
+            );
     }
 
-    private void Publish(string prefix, byte[] channel, byte[] message)
+    private static (byte[] Channel, byte[] Message)[] GetPublications(byte[] key, byte[] eventName) =>
+        [([.. KeySpace, .. key], eventName), ([.. KeyEvent, .. eventName], key)];
+
+    // Matches one pattern per step. The matching runs outside the lock, so that it never blocks the connection.
+    private IEnumerator<bool> MatchPatterns(string prefix, byte[] key, byte[] eventName)
     {
-        if (_channels.TryGetValue(channel, out var channelPrefix) && channelPrefix == prefix)
-            Enqueue(CreatePubSubMessage(null, channel, message), channel.Length + message.Length);
-        foreach (var (pattern, patternPrefix) in _patterns)
+        IEnumerable<byte[]> patterns;
+        lock (_lock)
         {
-            if (patternPrefix == prefix && Glob.Matches(pattern, channel))
-                Enqueue(CreatePubSubMessage(pattern, channel, message), channel.Length + message.Length);
+            patterns = (_patternsByPrefix ??= _patterns.ToLookup(p => p.Value, p => p.Key))[prefix];
+            UpdateMemoryUsage();
+        }
+        foreach (var (channel, message) in GetPublications(key, eventName))
+        {
+            foreach (var pattern in patterns)
+            {
+                if (IsDisconnected)
+                    yield break;
+                if (Glob.Matches(pattern, channel))
+                    PublishMatch(pattern, channel, message, key);
+                yield return true;
+            }
+        }
+    }
+
+    // The client may have unsubscribed or switched users while the event was waiting.
+    private void PublishMatch(byte[] pattern, byte[] channel, byte[] message, byte[] key)
+    {
+        lock (_lock)
+        {
+            if (_patterns.ContainsKey(pattern) && CanSee(key))
+                Enqueue(CreatePubSubMessage(pattern, channel, message), pattern.Length + channel.Length + message.Length);
+            UpdateMemoryUsage();
         }
     }
 
     private void Enqueue(ResponseWriter message, long bytes)
     {
-        _pendingBytes += bytes + EntryOverheadBytes;
-        if (_pendingBytes <= MaxBufferedBytes)
-            _pendingMessages.Enqueue(message);
-        else if (SubscriptionCount == 0 && _watchedPrefix is null)
-            InvalidateAll();
-        else
-            connection.Abort($"The client is not reading its push messages, and more than {MaxBufferedBytes} bytes are queued.");
-    }
-
-    private void InvalidateAll()
-    {
-        ClearTrackedKeys();
-        if (SubscriptionCount == 0 && _watchedPrefix is null)
-            _pendingMessages.Clear(); // Invalidating all keys supersedes the queued invalidations.
-        _pendingMessages.Enqueue(CreateInvalidation(null));
-        _pendingBytes = _pendingMessages.Count * EntryOverheadBytes;
-    }
-
-    private void ClearTrackedKeys()
-    {
-        _trackedKeys.Clear();
-        _trackedKeyBytes = 0;
-        UpdateMemoryUsage();
-    }
-
-    private void UpdateMemoryUsage()
-    {
-        var totalBytes = _trackedKeyBytes + _pendingBytes;
-        _ = connection.MemoryAccount.Adjust(_accountedBytes, totalBytes);
-        _accountedBytes = totalBytes;
-    }
-
-    // Creates an invalidation message. As in Redis, a null key invalidates all keys.
-    private static ResponseWriter CreateInvalidation(byte[]? key) =>
-        writer =>
+        if (_pendingBytes + bytes + EntryOverheadBytes > MaxBufferedBytes)
         {
-            writer.Push(2);
-            writer.Bulk("invalidate");
-            if (key is null)
-            {
-                writer.Null();
-                return;
-            }
-            writer.Array(1);
-            writer.Bulk(key.AsSpan());
-        };
+            Disconnect($"The client is not reading its push messages, and more than {MaxBufferedBytes} bytes are queued.");
+            return;
+        }
+        _pendingBytes += bytes + EntryOverheadBytes;
+        _pendingMessages.Add(message);
+        Wake();
+    }
+
+    // Wakes the connection from the thread pool. A direct call could run the connection's code on the delivery thread.
+    private void Wake()
+    {
+        if (Interlocked.Exchange(ref _isWakePending, 1) == 0)
+            ThreadPool.UnsafeQueueUserWorkItem(static w => w(), _wake, preferLocal: false);
+    }
+
+    private void UpdateMemoryUsage() =>
+        _connection.MemoryAccount.SetUsage(ref _accountedBytes, _subscriptionBytes + _pendingBytes + (_unmatched?.Bytes ?? 0));
 
     private static ResponseWriter CreatePubSubMessage(byte[]? pattern, byte[] channel, byte[] message) =>
         writer =>

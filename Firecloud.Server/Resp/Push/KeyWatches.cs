@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Watch;
 using Firecloud.Server.Shared;
@@ -7,8 +8,8 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Server.Resp.Push;
 
 /// <summary>
-/// Receives the change events for a set of key prefixes. Callbacks can run on any thread, are serialized per prefix, and must not
-/// block.
+/// Receives the change events for a set of key prefixes. Callbacks can run on any thread and must return within a bounded time.
+/// Events arrive one at a time.
 /// </summary>
 internal interface IKeySubscriber
 {
@@ -17,6 +18,11 @@ internal interface IKeySubscriber
 
     /// <summary>Gets the name of the subscriber's user. All connections of a user share one quota of watched prefixes.</summary>
     string User { get; }
+
+    /// <summary>Returns true if the subscriber needs the new value of a changed key.</summary>
+    /// <param name="prefix">The key prefix of the watch that reports the change.</param>
+    /// <param name="key">The changed key.</param>
+    bool NeedsValue(string prefix, byte[] key) => false;
 
     /// <summary>Handles a watch event, which reports a changed key or a gap in which changes may have been missed.</summary>
     /// <param name="prefix">The key prefix of the watch that produced the event.</param>
@@ -55,7 +61,11 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
     // For each subscriber, maps each watched prefix to the user whose quota is charged for it.
     private readonly Dictionary<IKeySubscriber, Dictionary<string, Requester>> _prefixesBySubscriber = [];
     private readonly UserPrefixQuota _quota = new(MaxPrefixes);
+    private readonly Dictionary<string, UserFeed> _feedsByUser = [];
     private readonly CancellationTokenSource _stopping = new();
+
+    /// <summary>Gets the queue that divides the time for delivering notifications among the users.</summary>
+    public FairWorkQueue Work { get; } = new();
 
     /// <summary>
     /// Subscribes to additional key prefixes and waits until their watches are established. Afterwards, the caller must call
@@ -83,12 +93,14 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
             if (_quota.Acquire(user, added, time.MonotonicMs()) is { } reason)
                 return $"ERR {reason}";
             _prefixesBySubscriber[subscriber] = ownedPrefixes;
+            if (!_feedsByUser.TryGetValue(subscriber.User, out var feed))
+                _feedsByUser[subscriber.User] = feed = new UserFeed(Work, subscriber.User);
             foreach (var prefix in added)
             {
                 ownedPrefixes[prefix] = user;
                 if (!_byPrefix.TryGetValue(prefix, out var watch))
                     _byPrefix[prefix] = watch = new KeyWatch(client, prefix, warn, _stopping.Token);
-                watch.Add(subscriber);
+                watch.Add(subscriber, feed);
             }
             established = [.. prefixes.Select(p => _byPrefix[p].Established)];
         }
@@ -126,20 +138,21 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
     {
         _stopping.Cancel();
         _stopping.Dispose();
+        Work.Dispose();
     }
 
     private sealed class KeyWatch
     {
-        private static readonly WatchEvent Gap = new(WatchEventKind.Gap, default, null);
-
+        private readonly string _prefix;
         private readonly CancellationTokenSource _cancellation;
         private volatile TaskCompletionSource<string?> _attempt = NewAttempt();
-        private volatile IKeySubscriber[] _subscribers = [];
+        private volatile SubscriberGroup[] _groups = [];
 
         public KeyWatch(Func<FirecloudClient> client, string prefix, Action<string>? warn, CancellationToken stopping)
         {
+            _prefix = prefix;
             _cancellation = CancellationTokenSource.CreateLinkedTokenSource(stopping);
-            _ = RunAsync(client, prefix, warn, _cancellation.Token);
+            _ = RunAsync(client, warn, _cancellation.Token);
         }
 
         /// <summary>
@@ -148,11 +161,20 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
         /// </summary>
         public Task<string?> Established => _attempt.Task;
 
-        public void Add(IKeySubscriber subscriber) => _subscribers = [.. _subscribers, subscriber];
+        public void Add(IKeySubscriber subscriber, UserFeed feed)
+        {
+            if (Array.Find(_groups, g => g.Feed == feed) is not { } group)
+                _groups = [.. _groups, group = new SubscriberGroup(_prefix, feed)];
+            group.Subscribers = [.. group.Subscribers, subscriber];
+        }
 
         /// <returns>True if the watch still has subscribers.</returns>
-        public bool Remove(IKeySubscriber subscriber) =>
-            (_subscribers = [.. _subscribers.Where(f => f != subscriber)]).Length > 0;
+        public bool Remove(IKeySubscriber subscriber)
+        {
+            foreach (var group in _groups)
+                group.Subscribers = Array.FindAll(group.Subscribers, s => s != subscriber);
+            return (_groups = Array.FindAll(_groups, g => g.Subscribers.Length > 0)).Length > 0;
+        }
 
         public void Stop()
         {
@@ -165,28 +187,30 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
 #pragma warning disable CA1031 // Catch all exceptions: if the loop ended, subscribed clients would silently miss changes.
         // Runs the watch until it is stopped. After each failure, notifies the subscribers that they may have missed changes and
         // restarts the watch.
-        private async Task RunAsync(Func<FirecloudClient> client, string prefix, Action<string>? warn, CancellationToken stop)
+        private async Task RunAsync(Func<FirecloudClient> client, Action<string>? warn, CancellationToken stop)
         {
+            var options = Options with { NeedsValue = NeedsValue };
             for (var hasFailed = false; !stop.IsCancellationRequested; hasFailed = true)
             {
                 try
                 {
-                    await foreach (var watchEvent in client().WatchAsync(prefix, Options, stop))
+                    await foreach (var watchEvent in client().WatchAsync(_prefix, options, stop))
                     {
                         // The watch has recovered from a failure. Notify the subscribers again that they may have missed changes,
                         // because they may have cached more keys since the failure was first reported.
                         if (hasFailed)
-                            Notify(prefix, Gap);
+                            Notify(UserFeed.Gap);
                         hasFailed = false;
                         if (watchEvent.Kind == WatchEventKind.CaughtUp)
                             _attempt.TrySetResult(null);
-                        Notify(prefix, watchEvent);
+                        else
+                            Notify(watchEvent);
                     }
                 }
                 catch (Exception e)
                 {
                     Interlocked.Exchange(ref _attempt, NewAttempt()).TrySetResult(e.Message);
-                    Notify(prefix, Gap);
+                    Notify(UserFeed.Gap);
                     if (!stop.IsCancellationRequested)
                         warn?.Invoke(e.Message);
                     await Task.Delay(RetryDelay, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -194,21 +218,15 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
             }
             _attempt.TrySetResult("The watch was stopped.");
         }
-
-        private void Notify(string prefix, in WatchEvent watchEvent)
-        {
-            foreach (var subscriber in _subscribers)
-            {
-                try
-                {
-                    subscriber.OnWatchEvent(prefix, watchEvent);
-                }
-                catch (Exception e)
-                {
-                    subscriber.Disconnect($"A notification could not be delivered: {e.Message}");
-                }
-            }
-        }
 #pragma warning restore CA1031
+
+        private bool NeedsValue(Key key) =>
+            Array.Exists(_groups, group => Array.Exists(group.Subscribers, s => s.NeedsValue(_prefix, key.Bytes)));
+
+        private void Notify(in WatchEvent watchEvent)
+        {
+            foreach (var group in _groups)
+                group.Feed.Post(group, watchEvent);
+        }
     }
 }

@@ -1,0 +1,277 @@
+// Changes are only queued when they arrive. The connection decides between batches which of them become invalidations. At that
+// time the responses to all earlier reads have been written, so a key can safely leave the tracked set, and the versions of the
+// connection's own writes are known.
+using System.Text;
+using Firecloud.Client;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Push;
+
+/// <summary>Specifies the keys for which a client receives invalidations.</summary>
+internal enum TrackingMode
+{
+    /// <summary>The keys that the client reads.</summary>
+    Default,
+
+    /// <summary>The keys that the client reads directly after CLIENT CACHING YES.</summary>
+    OptIn,
+
+    /// <summary>The keys that the client reads, except directly after CLIENT CACHING NO.</summary>
+    OptOut,
+
+    /// <summary>All keys with certain prefixes.</summary>
+    Broadcast,
+}
+
+/// <summary>
+/// The state of CLIENT TRACKING on one connection. Only the connection calls the members, except where a member is documented as
+/// thread-safe.
+/// </summary>
+/// <param name="account">The memory account that is charged for the state.</param>
+internal sealed class ClientTracking(ClientMemoryAccount account)
+{
+    // If the state exceeds this size in bytes, the client's entire cache is invalidated.
+    private const long MaxBytes = 8 << 20;
+    private const int EntryOverheadBytes = 100;
+    private const int MaxOwnChanges = 1024;
+
+    private readonly Lock _lock = new();
+    private readonly HashSet<byte[]> _readKeys = new(BytesComparer.Instance);
+
+    // The connection's writes in the current batch, and the recent changes that its earlier writes have made.
+    private readonly List<RespRequest> _ownWrites = [];
+    private readonly HashSet<KeyChange> _ownChanges = [];
+    private readonly Queue<KeyChange> _ownChangeOrder = [];
+    private Dictionary<string, byte[]> _prefixes = [];
+    private List<KeyChange> _changes = [];
+    private bool _mustInvalidateAll;
+    private long _bytes;
+
+    public TrackingMode Mode { get; private set; }
+
+    /// <summary>True if the client has asked not to be notified of its own writes.</summary>
+    public bool IsNoLoop { get; private set; }
+
+    /// <summary>True if CLIENT CACHING applies to the next command or transaction.</summary>
+    public bool HasCachingRequest { get; set; }
+
+    /// <summary>Gets the key prefixes that must be watched. Outside broadcast mode, the only prefix is the empty one.</summary>
+    public IReadOnlyCollection<string> Prefixes => _prefixes.Keys;
+
+    /// <summary>Sets the options, and adds prefixes to those that are already tracked.</summary>
+    public void Configure(TrackingMode mode, bool isNoLoop, IEnumerable<string> prefixes)
+    {
+        lock (_lock)
+        {
+            (Mode, IsNoLoop, HasCachingRequest) = (mode, isNoLoop, false);
+            _prefixes = _prefixes.Keys.Union(prefixes).ToDictionary(p => p, Encoding.UTF8.GetBytes);
+        }
+    }
+
+    /// <summary>Records the keys that a command is about to read. Must be called for every command, in order.</summary>
+    /// <param name="call">The command.</param>
+    /// <param name="isRejected">True if the command will not run.</param>
+    public void OnCommand(CommandCall call, bool isRejected)
+    {
+        var (name, transaction) = (call.Spec.Name, call.Session.Transaction);
+        if (transaction is null ? name is "MULTI" or "CLIENT" && !isRejected : name is not ("EXEC" or "DISCARD"))
+            return;
+        var isCached = Mode switch
+        {
+            TrackingMode.OptIn => HasCachingRequest,
+            TrackingMode.OptOut => !HasCachingRequest,
+            _ => Mode == TrackingMode.Default,
+        };
+        HasCachingRequest = false;
+        if (!isCached || isRejected || name == "DISCARD")
+            return;
+        lock (_lock)
+        {
+            foreach (var read in transaction?.Calls ?? [call])
+            {
+                if (!read.Spec.Flags.HasFlag(CommandFlags.ReadOnly))
+                    continue;
+                foreach (var key in read.Spec.Keys.GetKeys(read.Arguments))
+                {
+                    if (_readKeys.Add(key))
+                        Charge(key.Length + EntryOverheadBytes);
+                }
+            }
+        }
+    }
+
+    /// <summary>Remembers an operation of the current batch, so that its change can be recognized as the client's own.</summary>
+    public void OnSubmitted(RespRequest request)
+    {
+        // A watch may merge another client's write into a later write of this client. With NOLOOP the client receives nothing for
+        // a recognized change, which is safe only if its write has replaced the whole value.
+        if (IsNoLoop ? request.Operation is { Kind: OperationKind.Put } or { DeletesKey: true } : !request.Operation.IsGet)
+            _ownWrites.Add(request);
+    }
+
+    /// <summary>
+    /// Writes the invalidations for the keys that a command may have changed, whatever its outcome. Must be called directly
+    /// before the response is written. The keys stay tracked, because a later command of the batch may have read them.
+    /// </summary>
+    public void WriteOwnInvalidations(CommandCall call, RespWriter writer)
+    {
+        if (_ownWrites.Count > 0)
+        {
+            lock (_lock)
+                RecordOwnChanges();
+        }
+        if (IsNoLoop)
+            return;
+        var transaction = call.Session.Executing;
+        if (transaction is null && !call.Spec.Flags.HasFlag(CommandFlags.Write))
+            return;
+        var writes = (transaction ?? [call]).Where(c => c.Spec.Flags.HasFlag(CommandFlags.Write)).ToArray();
+        if (Array.Exists(writes, c => c.Spec.Keys.First == 0))
+        {
+            WriteInvalidation(writer, null);
+            return;
+        }
+        foreach (var key in writes.SelectMany(c => c.Spec.Keys.GetKeys(c.Arguments)).Distinct(BytesComparer.Instance))
+        {
+            lock (_lock)
+            {
+                if (!MayBeCached(key))
+                    continue;
+                // The response of a transaction can contain a value that the transaction then replaced, so the key is invalidated
+                // again after the response.
+                if (transaction is not null)
+                    AddChange(new KeyChange(new Key(key), RecordVersion.None, Exists: false));
+            }
+            WriteInvalidation(writer, key);
+        }
+    }
+
+    /// <summary>Handles an event of the watch of a prefix. This method is thread-safe.</summary>
+    /// <returns>True if the connection must call <see cref="WriteTo"/>.</returns>
+    public bool OnWatchEvent(string prefix, in WatchEvent watchEvent)
+    {
+        lock (_lock)
+        {
+            if (!_prefixes.ContainsKey(prefix))
+                return false;
+            if (watchEvent.Kind == WatchEventKind.Gap)
+                InvalidateAll();
+            else if (Mode == TrackingMode.Broadcast || _readKeys.Contains(watchEvent.Key.Bytes))
+                AddChange(new(new Key(watchEvent.Key.Bytes), watchEvent.Version, watchEvent.Kind == WatchEventKind.Set));
+            return _mustInvalidateAll || _changes.Count > 0;
+        }
+    }
+
+    /// <summary>
+    /// Arranges for the client's entire cache to be invalidated, and releases the memory of the tracked keys. This method is
+    /// thread-safe.
+    /// </summary>
+    public void InvalidateAll()
+    {
+        lock (_lock)
+        {
+            (_mustInvalidateAll, _changes) = (true, []);
+            _readKeys.Clear();
+            _readKeys.TrimExcess();
+            _ownChanges.Clear();
+            _ownChangeOrder.Clear();
+            account.SetUsage(ref _bytes, 0);
+        }
+    }
+
+    /// <summary>Writes the queued invalidations. No command may be in flight.</summary>
+    public void WriteTo(RespWriter writer)
+    {
+        foreach (var key in TakeInvalidations())
+            WriteInvalidation(writer, key);
+    }
+
+    // Returns the keys to invalidate. A null key stands for all keys.
+    private IReadOnlyList<byte[]?> TakeInvalidations()
+    {
+        lock (_lock)
+        {
+            if (_mustInvalidateAll)
+            {
+                InvalidateAll();
+                _mustInvalidateAll = false;
+                return [null];
+            }
+            if (_changes.Count == 0)
+                return [];
+            var (changes, keys) = (_changes, new List<byte[]?>());
+            _changes = [];
+            foreach (var change in changes)
+            {
+                Charge(-change.SizeInBytes);
+                if (_ownChanges.Contains(change))
+                    continue;
+                if (_readKeys.Remove(change.Key.Bytes))
+                    Charge(-change.SizeInBytes);
+                else if (Mode != TrackingMode.Broadcast)
+                    continue;
+                keys.Add(change.Key.Bytes);
+            }
+            return keys;
+        }
+    }
+
+    private void RecordOwnChanges()
+    {
+        foreach (var write in _ownWrites)
+        {
+            var exists = !write.Result.Version.IsNone;
+            var change = new KeyChange(write.Key, exists ? write.Result.Version : write.Result.Chosen, exists);
+            if (!write.Applied || change.Version.IsNone || !_ownChanges.Add(change))
+                continue;
+            _ownChangeOrder.Enqueue(change);
+            Charge(change.SizeInBytes);
+            if (_ownChangeOrder.Count <= MaxOwnChanges)
+                continue;
+            var oldest = _ownChangeOrder.Dequeue();
+            _ownChanges.Remove(oldest);
+            Charge(-oldest.SizeInBytes);
+        }
+        _ownWrites.Clear();
+    }
+
+    private bool MayBeCached(byte[] key) =>
+        _mustInvalidateAll
+        || (Mode == TrackingMode.Broadcast ? _prefixes.Values.Any(p => key.AsSpan().StartsWith(p)) : _readKeys.Contains(key));
+
+    private void AddChange(in KeyChange change)
+    {
+        if (_mustInvalidateAll)
+            return;
+        _changes.Add(change);
+        Charge(change.SizeInBytes);
+    }
+
+    private void Charge(long bytes)
+    {
+        account.SetUsage(ref _bytes, _bytes + bytes);
+        if (_bytes > MaxBytes)
+            InvalidateAll();
+    }
+
+    // As in Redis, a null key invalidates all keys, and CLIENT REPLY OFF does not suppress the message.
+    private static void WriteInvalidation(RespWriter writer, byte[]? key)
+    {
+        var wasMuted = writer.IsMuted;
+        writer.IsMuted = false;
+        writer.Push(2);
+        writer.Bulk("invalidate");
+        if (key is not null)
+            writer.Array(1);
+        writer.Bulk(key);
+        writer.IsMuted = wasMuted;
+    }
+
+    private readonly record struct KeyChange(Key Key, RecordVersion Version, bool Exists)
+    {
+        public int SizeInBytes => Key.Length + EntryOverheadBytes;
+    }
+}

@@ -1,0 +1,26 @@
+using Firecloud.Client;
+
+namespace Firecloud.Server.Resp.Push;
+
+/// <summary>Defines the keyspace events that Firecloud publishes.</summary>
+internal static class KeyEvents
+{
+    /// <summary>The value of the Redis parameter notify-keyspace-events that describes these events.</summary>
+    public const string Classes = "g$xKE";
+
+    private static readonly byte[] Set = [.. "set"u8];
+    private static readonly byte[] Deleted = [.. "del"u8];
+    private static readonly byte[] Expired = [.. "expired"u8];
+
+    /// <summary>Gets the names of all events.</summary>
+    public static IReadOnlyList<byte[]> Names { get; } = [Set, Deleted, Expired];
+
+    /// <summary>Returns the name of the event that reports a change of a key.</summary>
+    public static byte[] GetName(in WatchEvent change) =>
+        change.Kind == WatchEventKind.Set ? Set
+        : change.HasExpired ? Expired
+        : Deleted;
+
+    /// <summary>Returns true if a value of notify-keyspace-events names only classes that fire. The class A means all.</summary>
+    public static bool AreClassesSupported(ReadOnlySpan<byte> classes) => !classes.IsEmpty && !classes.ContainsAnyExcept("g$xKEA"u8);
+}
