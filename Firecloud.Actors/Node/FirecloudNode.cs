@@ -4,6 +4,7 @@ using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -67,6 +68,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 
     /// <summary>Gets the maximum sizes of keys and values.</summary>
     internal SizeLimits Limits => Settings.Limits;
+
+    /// <summary>Gets the sizes of the large values in the local store.</summary>
+    internal LargeValueSizes LargeValues => _context.LargeValues;
 
     /// <summary>
     /// Gets or sets a value indicating whether the node is warming up. During warm-up the node serves requests but reports that

@@ -142,11 +142,16 @@ public sealed class RespMemoryTests
         await WaitUntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "the memory of disconnected clients is released");
     }
 
-    // Each greedy client requests 16 MB and never reads the response.
+    // Each greedy client requests 16 MB and never reads the response. A stalled client loses its reservation after a second, so
+    // the next one is admitted.
     [Fact]
     public async Task Server_keeps_serving_a_client_while_others_do_not_read_their_responses()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 40 MiB, output-timeout = 600 s", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
+            "memory = 40 MiB, output-timeout = 600 s",
+            "firecloud.request-timeout = 60 s",
+            [2, 1]
+        );
         await using var wellBehaved = await cluster.ConnectAsync();
         Assert.Equal("+OK", await wellBehaved.ExecuteAsync("SET", "k", new string('x', 1_000_000)));
         var request = RespClient.EncodeCommand([
@@ -155,14 +160,14 @@ public sealed class RespMemoryTests
         var greedy = new List<RespTestClient>();
         try
         {
-            for (var i = 0; i < 12; i++)
+            for (var i = 0; i < 4; i++)
             {
                 greedy.Add(await cluster.ConnectAsync());
                 greedy[^1].Socket.ReceiveBufferSize = 4096;
                 await greedy[^1].SendAsync(request);
             }
             await WaitUntilAsync(
-                () => cluster.Resp(0).Counters.Evicted >= 10 && cluster.Resp(0).ClientCount <= 3,
+                () => cluster.Resp(0).Counters.Evicted >= 2 && cluster.Resp(0).ClientCount <= 3,
                 () =>
                     $"clients above the memory limit are evicted ({cluster.Resp(0).Counters.Evicted} evicted, {cluster.Resp(0).ClientCount} connected, {cluster.Resp(0).Memory.Bytes} bytes in use)"
             );

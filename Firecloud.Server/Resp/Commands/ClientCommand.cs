@@ -9,6 +9,9 @@ namespace Firecloud.Server.Resp.Commands;
 /// <summary>Implements the Redis CLIENT command and its subcommands.</summary>
 internal static class ClientCommand
 {
+    // The maximum length of each text that a session keeps, in bytes.
+    private const int MaxNameBytes = 1024;
+
     private static readonly string[] SubcommandNames =
     [
         "GETNAME",
@@ -47,7 +50,12 @@ internal static class ClientCommand
 
     /// <summary>Returns an error if the name is not a valid connection name, or null if it is valid.</summary>
     public static string? ValidateName(ReadOnlySpan<byte> name) =>
-        IsPrintableAscii(name) ? null : "ERR Client names cannot contain spaces, newlines or special characters.";
+        IsPrintableAscii(name) ? ValidateLength(name) : "ERR Client names cannot contain spaces, newlines or special characters.";
+
+    private static string? ValidateLength(ReadOnlySpan<byte> name) =>
+        name.Length > MaxNameBytes
+            ? $"ERR The name has {name.Length} bytes, but the limit is {MaxNameBytes}. Use a shorter name."
+            : null;
 
     private static ResponseWriter Run(CommandCall call)
     {
@@ -94,6 +102,8 @@ internal static class ClientCommand
             return Fail($"ERR Unrecognized option '{RespErrors.Excerpt(call[2])}'");
         if (!IsPrintableAscii(call[3]))
             return Fail($"ERR {call.Text(2).ToLowerInvariant()} cannot contain spaces, newlines or special characters.");
+        if (ValidateLength(call[3]) is { } error)
+            return Fail(error);
         if (isName)
             call.Session.Library = call.Text(3);
         else

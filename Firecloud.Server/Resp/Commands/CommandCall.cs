@@ -79,18 +79,18 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
 
     private RespRequest SubmitOrRefuse(byte[] key, Operation operation, string? violation)
     {
-        var name = key.Length == 0 ? PlaceholderKey : new Key(key);
+        var name = key.Length == 0 || (violation is not null && key.Length > Server.Node.Limits.MaxKeyBytes) ? PlaceholderKey : new Key(key);
         var request = new RespRequest(Connection.Batch, Spec, name, operation, Server.Node.Settings.RequestTimeoutMs) { Flow = Session.Flow };
         if (violation is not null)
             request.Refuse(violation);
         else if (TransactionRequests is not null)
             TransactionRequests.Add(request);
         else
-            Connection.Batch.Add(request);
+            Connection.Batch.Add(request, operation.IsBlind ? 0 : Server.Node.LargeValues.Get(name));
         return request;
     }
 
-    // Stands in for an empty key. A request with an empty key is always refused, so this placeholder is never sent to the
-    // cluster.
+    // Stands in for an empty or oversized key, which the session must not retain. Such a request is always refused, so this
+    // placeholder is never sent to the cluster.
     private static readonly Key PlaceholderKey = new([0]);
 }

@@ -64,6 +64,8 @@ internal static class CommandCommand
         {
             if (call.Count != 5 || !call.Is(2, "FILTERBY"))
                 return Fail(RespErrors.Syntax);
+            if (Glob.Validate(call[4]) is { } invalid)
+                return Fail(invalid);
             if (call.Is(3, "PATTERN"))
                 commands = commands.Where(s => Glob.Matches(call[4], Encoding.UTF8.GetBytes(s.Name), ignoreCase: true));
             else if (call.Is(3, "MODULE") || call.Is(3, "ACLCAT"))

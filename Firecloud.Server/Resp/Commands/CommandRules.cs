@@ -9,6 +9,9 @@ namespace Firecloud.Server.Resp.Commands;
 /// </summary>
 internal static class CommandRules
 {
+    /// <summary>The maximum length of an argument of a command that has no keys and carries no values, in bytes.</summary>
+    public const int MaxOptionBytes = 64 * 1024;
+
     /// <summary>Returns the error with which the command must be rejected, or null if the command may run.</summary>
     public static string? GetRejectionReason(CommandCall call)
     {
@@ -29,13 +32,22 @@ internal static class CommandRules
         if (Authorize(call) is { } denied)
             return denied;
         if (spec.Keys.First == 0)
-            return null;
+            return ValidateOptionLengths(call);
         var maxKeys = call.Server.Settings.MaxPipeline;
         var keyCount = (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
         return spec.Keys.Last < 0 && keyCount > maxKeys
             ? $"ERR {spec.Name} was called with {keyCount} keys, but the limit is {maxKeys} (firecloud.resp.max-pipeline). Use fewer keys per command."
             : null;
     }
+
+    // Handlers decode, copy and compare their options, so the length is bounded here for all of them.
+    private static string? ValidateOptionLengths(CommandCall call) =>
+        Array.Find(call.Arguments, static argument => argument.Length > MaxOptionBytes) is { } tooLong
+        && call.Spec.Name is not ("PING" or "ECHO")
+        && call.Spec.Group is not ("scripting" or "pubsub" or UnsupportedCommands.Group)
+            ? $"ERR {call.Spec.Name} was called with an argument of {tooLong.Length} bytes, but the limit is {MaxOptionBytes}. "
+                + "Use a shorter argument."
+            : null;
 
     // Checks the user's rights for a command. Commands inside MULTI and scripts are also checked here, before they are queued or
     // run.

@@ -127,6 +127,15 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public bool IsAlwaysAudited { get; init; }
 
     /// <summary>
+    /// True if writing a single response can take milliseconds, so that it always waits for a turn in the work queue. Other
+    /// commands wait only after their connection has been measured to be expensive.
+    /// </summary>
+    public bool IsExpensive { get; init; }
+
+    /// <summary>True if the command only reads and is not fast, so that it may be stopped with an error at any time.</summary>
+    public bool IsSlowRead => (Flags & (CommandFlags.ReadOnly | CommandFlags.Fast)) == CommandFlags.ReadOnly;
+
+    /// <summary>
     /// The handler of a pipelined command. The handler adds the command's operations to the connection's batch and returns a
     /// delegate that writes the response.
     /// </summary>

@@ -6,6 +6,16 @@ namespace Firecloud.Server.Resp.Commands;
 /// </summary>
 internal static class Glob
 {
+    /// <summary>The maximum length of a pattern from its first asterisk or set, in bytes.</summary>
+    public const int MaxWildcardBytes = 512;
+
+    /// <summary>Returns an error if a single match against the pattern could take too long, and null otherwise.</summary>
+    public static string? Validate(ReadOnlySpan<byte> pattern) =>
+        pattern.IndexOfAny("*["u8) is >= 0 and var first && pattern.Length - first > MaxWildcardBytes
+            ? $"ERR The pattern has {pattern.Length - first} bytes from its first * or [, but the limit is {MaxWildcardBytes}. "
+                + "Use a shorter pattern."
+            : null;
+
     /// <summary>
     /// Returns true if the text matches the pattern. The running time is bounded by the pattern length times the text length,
     /// because the matcher backtracks only to the most recent asterisk.
@@ -15,11 +25,21 @@ internal static class Glob
     /// <param name="ignoreCase">True to ignore the case of ASCII letters.</param>
     public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text, bool ignoreCase = false)
     {
+        var budget = long.MaxValue;
+        return Matches(pattern, text, ref budget, ignoreCase);
+    }
+
+    /// <summary>
+    /// Matches the text and subtracts the number of examined pattern bytes from a budget. The result is not valid if the budget
+    /// is negative afterwards.
+    /// </summary>
+    public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text, ref long budget, bool ignoreCase = false)
+    {
         var (patternIndex, textIndex) = (0, 0);
         // The positions to resume from after a mismatch: the pattern index after the last asterisk, and the end of the text
         // matched by that asterisk.
         var (afterStar, starTextEnd) = (-1, 0);
-        while (textIndex < text.Length)
+        while (textIndex < text.Length && --budget >= 0)
         {
             if (patternIndex < pattern.Length && pattern[patternIndex] == '*')
             {
@@ -27,7 +47,9 @@ internal static class Glob
                 continue;
             }
             var next = patternIndex;
-            if (patternIndex < pattern.Length && MatchElement(pattern, ref next, text[textIndex], ignoreCase))
+            var isMatch = patternIndex < pattern.Length && MatchElement(pattern, ref next, text[textIndex], ignoreCase);
+            budget -= next - patternIndex;
+            if (isMatch)
             {
                 (patternIndex, textIndex) = (next, textIndex + 1);
                 continue;

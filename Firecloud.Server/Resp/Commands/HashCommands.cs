@@ -13,8 +13,9 @@ internal static class HashCommands
     private const string Group = "hash";
     private const CommandFlags Write = CommandFlags.Write | CommandFlags.Fast;
 
-    // The maximum cost of an HSCAN, measured as the pattern length times the hash size in bytes.
-    private const long MaxMatchCost = 64 << 20;
+    // The number of matching steps that an HSCAN may take per byte of the hash. An ordinary pattern takes at most 3.
+    private const long MatchStepsPerByte = 6;
+    private const long MinMatchSteps = 1 << 20;
     private const string FieldOrderDifference = "Fields are returned in bytewise order of their names.";
 
     public static readonly CommandSpec[] All =
@@ -195,6 +196,7 @@ internal static class HashCommands
             Summary =
                 "Returns the fields of a hash and their values. One call returns all matching fields, so the returned cursor is always 0.",
             Differences = FieldOrderDifference + " NOVALUES requires Redis 7.4 or later.",
+            IsExpensive = true,
             Plan = Scan,
         },
     ];
@@ -363,33 +365,33 @@ internal static class HashCommands
                 return Fail(RespErrors.Syntax);
             }
         }
+        if (Glob.Validate(pattern) is { } invalid)
+            return Fail(invalid);
         return Read(call, (writer, hash, _) =>
         {
-            // Limit the cost of matching, which grows with the product of the pattern length and the hash size.
-            if ((long)(pattern?.Length ?? 0) * hash.Length > MaxMatchCost)
+            var (matches, budget) = (new List<bool>(), MinMatchSteps + (MatchStepsPerByte * hash.Length));
+            for (var fields = new HashFields(hash); budget >= 0 && fields.MoveNext(); )
+                matches.Add(pattern is null || Glob.Matches(pattern, fields.Name, ref budget));
+            if (budget < 0)
             {
                 writer.Error(
                     $"ERR A pattern of {pattern!.Length} bytes is too long to match against a hash of {hash.Length} bytes. Use a shorter pattern."
                 );
                 return;
             }
-            var count = 0;
-            for (var fields = new HashFields(hash); fields.MoveNext(); )
-                count += IsMatch(fields.Name) ? 1 : 0;
+            var (count, index) = (matches.Count(isMatch => isMatch), 0);
             writer.Array(2);
             writer.Bulk("0");
             writer.Array(includeValues ? 2 * count : count);
             for (var fields = new HashFields(hash); fields.MoveNext(); )
             {
-                if (!IsMatch(fields.Name))
+                if (!matches[index++])
                     continue;
                 writer.Bulk(fields.Name);
                 if (includeValues)
                     writer.Bulk(fields.Value);
             }
         });
-
-        bool IsMatch(ReadOnlySpan<byte> name) => pattern is null || Glob.Matches(pattern, name);
     }
 
     private static int CountFields(ReadOnlySpan<byte> hash)

@@ -26,6 +26,7 @@ internal static class LcsCommand
                 "Atomic per key only. Each value is read independently at some point between the request and the response.",
             Differences =
                 $"The product of the two value lengths must not exceed {MaxCells}. Compare longer values in the client.",
+            IsExpensive = true,
             Plan = Plan,
         },
     ];

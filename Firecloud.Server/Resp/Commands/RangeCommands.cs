@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol.Messages;
@@ -82,11 +83,16 @@ internal static class RangeCommands
 
     /// <summary>
     /// Runs a handler that reads ranges, and converts a refused read to an error response. The handler stops when the server
-    /// stops or closes the connection.
+    /// stops or closes the connection. A handler that only reads also stops soon after the client's input has ended.
     /// </summary>
     public static async Task<ResponseWriter> RunAsync(CommandCall call, Func<CommandCall, UserRanges, Task<ResponseWriter>> run)
     {
-        using var stop = CancellationTokenSource.CreateLinkedTokenSource(call.Server.Stopping, call.Connection.Terminated);
+        var readsStopped = call.Spec.IsSlowRead ? call.Connection.ReadsStopped : CancellationToken.None;
+        using var stop = CancellationTokenSource.CreateLinkedTokenSource(
+            call.Server.Stopping,
+            call.Connection.Terminated,
+            readsStopped
+        );
         try
         {
             return await run(call, new UserRanges(call.Server.Node, call.Session.User!, stop.Token));
@@ -95,6 +101,29 @@ internal static class RangeCommands
         {
             return Fail(RespErrors.FromResult(call.Spec.Name, e.Result));
         }
+        catch (Exception e) when (e is TimeoutException || (e is OperationCanceledException && readsStopped.IsCancellationRequested))
+        {
+            return Fail(RespErrors.NoTurn(call));
+        }
+    }
+
+    /// <summary>Returns the keys that match a pattern, and charges the connection for the time that matching takes.</summary>
+    /// <remarks>The keys are charged as memory, in addition to the bytes that the command already retains.</remarks>
+    /// <exception cref="TimeoutException">The connection did not get a turn in the work queue.</exception>
+    public static async Task<List<Key>> MatchAsync(CommandCall call, byte[] pattern, IReadOnlyList<Key> keys, long retainedBytes)
+    {
+        call.Connection.ChargeRetainedBytes(retainedBytes + keys.Sum(key => (long)key.Length + RespParser.ArgumentOverheadBytes));
+        var (cpu, matches) = (call.Connection.Cpu, new List<Key>());
+        foreach (var key in keys)
+        {
+            if (cpu.IsExhausted && !await cpu.TakeTurn(canRefuse: true))
+                throw new TimeoutException();
+            var startedAt = Stopwatch.GetTimestamp();
+            if (Glob.Matches(pattern, key.Span))
+                matches.Add(key);
+            cpu.Charge(startedAt);
+        }
+        return matches;
     }
 
     /// <summary>Returns a valid interval for the keys with a prefix, even if the prefix is longer than any key.</summary>
@@ -114,13 +143,15 @@ internal static class RangeCommands
 
     private static async Task<ResponseWriter> KeysAsync(CommandCall call, UserRanges ranges)
     {
+        if (Glob.Validate(call[1]) is { } invalid)
+            return Fail(invalid);
         var (found, bytes) = (new List<Key>(), 0L);
         await foreach (var page in ranges.ReadPagesAsync(GetInterval(call, Glob.GetLiteralPrefix(call[1])), UserRanges.NoLimit))
         {
-            foreach (var entry in page.Entries.Where(e => Glob.Matches(call[1], e.Key.Span)))
+            foreach (var key in await MatchAsync(call, call[1], [.. page.Entries.Select(e => e.Key)], bytes))
             {
-                found.Add(entry.Key);
-                bytes += entry.Key.Length + RespParser.ArgumentOverheadBytes;
+                found.Add(key);
+                bytes += key.Length + RespParser.ArgumentOverheadBytes;
             }
             if (Retain(call, bytes, "keys", "Use SCAN instead.") is { } error)
                 return Fail(error);

@@ -86,13 +86,16 @@ internal static class ScanCommands
                 return Fail(RespErrors.Syntax);
             }
         }
+        if (Glob.Validate(pattern) is { } invalid)
+            return Fail(invalid);
         var options = new ScanOptions(pattern, (int)Math.Min(count, MaxCount), type);
         var page = await ReadPageAsync(call, ranges, (long)Math.Min(cursor, long.MaxValue), options);
+        var keys = pattern is null ? page.Keys : await RangeCommands.MatchAsync(call, pattern, page.Keys, retainedBytes: 0);
         return writer =>
         {
             writer.Array(2);
             writer.Bulk(page.Cursor.ToString(CultureInfo.InvariantCulture));
-            WriteKeys(writer, page.Keys);
+            WriteKeys(writer, keys);
         };
     }
 
@@ -118,7 +121,7 @@ internal static class ScanCommands
             cursor,
             options.Count,
             RoundsPerCall,
-            key => user.CanSeeKey(key.Bytes) && options.MatchesKey(key),
+            key => user.CanSeeKey(key.Bytes),
             ranges.CancellationToken
         );
     }
@@ -132,7 +135,7 @@ internal static class ScanCommands
     )
     {
         var entries = await ranges.ReadKeysAsync(interval, options.Count + 1);
-        var matches = entries.Take(options.Count).Where(e => options.MatchesKind(e.ValueKind) && options.MatchesKey(e.Key));
+        var matches = entries.Take(options.Count).Where(e => options.MatchesKind(e.ValueKind));
         var cursor = entries.Count > options.Count ? call.Server.ScanAnchors.Add(entries[^1].Key) : 0;
         return new KeyPage([.. matches.Select(e => e.Key)], cursor);
     }
@@ -197,8 +200,6 @@ internal static class ScanCommands
 
     private sealed record ScanOptions(byte[]? Pattern, int Count, string? Type)
     {
-        public bool MatchesKey(Key key) => Pattern is null || Glob.Matches(Pattern, key.Span);
-
         public bool MatchesKind(ValueKind kind) => Type is null || Type == (kind == ValueKind.Hash ? "hash" : "string");
     }
 }

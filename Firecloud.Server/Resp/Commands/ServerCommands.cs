@@ -84,7 +84,12 @@ internal static class ServerCommands
 
     private static ResponseWriter ConfigGet(CommandCall call)
     {
+        const int maxPatterns = 64;
+        if (call.Count - 2 > maxPatterns)
+            return Fail($"ERR CONFIG GET was called with {call.Count - 2} patterns, but the limit is {maxPatterns}. Use fewer.");
         var patterns = call.Arguments[2..];
+        if (patterns.Select(p => Glob.Validate(p)).FirstOrDefault(error => error is not null) is { } invalid)
+            return Fail(invalid);
         var found = GetConfigParameters(call.Server)
             .Where(s => patterns.Any(p => Glob.Matches(p, Encoding.UTF8.GetBytes(s.Name), ignoreCase: true)))
             .ToList();

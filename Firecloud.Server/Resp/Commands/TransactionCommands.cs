@@ -1,6 +1,7 @@
 // Transactions are limited to a single key and use optimistic concurrency. The commands between MULTI and EXEC are queued in the
 // session. EXEC reads the key, evaluates the commands locally (see KeyTransaction), and writes the result on the condition that
 // the key has not changed. If the key has changed, EXEC evaluates the commands again.
+using System.Diagnostics;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
@@ -52,10 +53,8 @@ internal sealed class QueuedCommands
             return (call, writer => writer.Error(error));
         }
         if (!IsRefused)
-        {
             _calls.Add(call);
-            call.Connection.ChargeQueuedBytes(_bytes);
-        }
+        call.Connection.ChargeQueuedBytes(IsRefused ? Key?.Length ?? 0 : _bytes);
         return (call with { Spec = Queued }, writer => writer.Simple("QUEUED"));
     }
 
@@ -82,7 +81,7 @@ internal sealed class QueuedCommands
     {
         IsRefused = true;
         _calls.Clear();
-        call.Connection.ChargeQueuedBytes(0);
+        call.Connection.ChargeQueuedBytes(Key?.Length ?? 0);
     }
 }
 
@@ -226,14 +225,20 @@ internal static class TransactionCommands
         foreach (var queued in transaction.Calls)
             call.Connection.Notifications.TrackReads(queued.Spec, queued.Arguments);
         var requests = new List<RespRequest>();
-        var responses = transaction
-            .Calls.Select(c => (Call: c, Response: c.Spec.Plan!(c with { TransactionRequests = requests })))
-            .ToList();
+        var (responses, cpu) = (new List<(CommandCall Call, ResponseWriter Response)>(), call.Connection.Cpu);
+        foreach (var queued in transaction.Calls)
+        {
+            if (cpu.IsExhausted && !await cpu.TakeTurn(canRefuse: false))
+                throw new OperationCanceledException();
+            var startedAt = Stopwatch.GetTimestamp();
+            responses.Add((queued, queued.Spec.Plan!(queued with { TransactionRequests = requests })));
+            cpu.Charge(startedAt);
+        }
         var key = requests.Count > 0 ? requests[0].Key : watched?.Key;
         if (key is { } transactionKey && watched is not null && transactionKey != watched.Key)
             return Fail("EXECABORT Transaction discarded because its key differs from the watched key.");
         var abortResponse = key is { } targetKey ? await CommitAsync(call, targetKey, requests, watched?.Version) : null;
-        return abortResponse ?? (writer => WriteResponses(writer, session, responses));
+        return abortResponse ?? (writer => WriteResponses(writer, call.Connection, responses));
     }
 
     /// <summary>Runs the operations of a transaction atomically and sets the results of their requests.</summary>
@@ -259,18 +264,9 @@ internal static class TransactionCommands
                 return Fail(RespErrors.FromResult("EXEC", current));
             if (watchedVersion is { } version && version != current.Version)
                 return writer => writer.NullArray();
-            var (transaction, bytes) = (new KeyTransaction(current), 0L);
-            foreach (var request in requests)
-            {
-                request.SetResult(transaction.Run(request.Operation, node.Settings.Limits.MaxValueBytes, time.UnixMs()));
-                bytes += request.Result.Value?.Length ?? 0;
-            }
-            if (bytes > call.Server.Settings.MaxOutputBytes)
-            {
-                return Fail(
-                    $"ERR EXEC would return {bytes} bytes of values, but the limit per client is {call.Server.Settings.MaxOutputBytes} (firecloud.resp.max-output). The transaction was not applied."
-                );
-            }
+            var transaction = new KeyTransaction(current);
+            if (await EvaluateAsync(call, transaction, requests) is { } error)
+                return Fail(error);
             if (transaction.CommitOperation is not { } write)
                 return null;
             var written = await call.RunAsync(key, write);
@@ -286,21 +282,43 @@ internal static class TransactionCommands
         }
     }
 
+    // Sets the results of the requests, or returns an error. The results retain intermediate values, which are charged as they
+    // are created.
+    private static async Task<string?> EvaluateAsync(CommandCall call, KeyTransaction transaction, List<RespRequest> requests)
+    {
+        var (connection, bytes) = (call.Connection, 0L);
+        var (maxValueBytes, maxBytes) = (call.Server.Node.Settings.Limits.MaxValueBytes, call.Server.Settings.MaxOutputBytes);
+        foreach (var request in requests)
+        {
+            if (connection.Cpu.IsExhausted && !await connection.Cpu.TakeTurn(canRefuse: false))
+                throw new OperationCanceledException();
+            var startedAt = Stopwatch.GetTimestamp();
+            request.SetResult(transaction.Run(request.Operation, maxValueBytes, call.Server.Time.UnixMs()));
+            connection.Cpu.Charge(startedAt);
+            bytes += request.Result.Value?.Length ?? 0;
+            if (bytes > maxBytes)
+                return $"ERR EXEC would return at least {bytes} bytes of values, but the limit per client is {maxBytes} (firecloud.resp.max-output). The transaction was not applied.";
+            if (!connection.ChargeRetainedBytes(bytes))
+                return RespErrors.Evicted;
+            if (
+                bytes >= ClientReservations.MinBytes
+                && connection.Reservations.Output is null
+                && !await connection.Reservations.TryReserveOutputAsync(Math.Min(maxBytes, (long)requests.Count * maxValueBytes))
+            )
+                return RespErrors.NoMemory;
+        }
+        return null;
+    }
+
     private static void WriteResponses(
         RespWriter writer,
-        RespSession session,
+        RespConnection connection,
         List<(CommandCall Call, ResponseWriter Response)> responses
     )
     {
-        session.Executing = null;
+        connection.Session.Executing = null;
         writer.Array(responses.Count);
-        foreach (var (call, response) in responses)
-        {
-            writer.FirstError = null;
-            response(writer);
-            CommandAudit.Log(call, writer.FirstError);
-        }
-        writer.FirstError = null;
+        connection.AddElements(responses);
     }
 
     private static ResponseWriter Fail(string error) => writer => writer.Error(error);

@@ -117,7 +117,7 @@ internal sealed class RespRequest : PendingRequest
     /// <summary>Refuses the request without sending it. Call this method only before the batch runs.</summary>
     public void Refuse(string reason) => Result = OperationResult.Refused(RefusalCode.BadRequest, reason);
 
-    /// <summary>Sets the result of a request that was evaluated as part of a transaction instead of being sent.</summary>
+    /// <summary>Sets the result of a request that is not sent, such as an operation of a transaction.</summary>
     public void SetResult(in OperationResult result) => Result = result;
 
     /// <inheritdoc/>
@@ -199,12 +199,18 @@ internal sealed class RespRequest : PendingRequest
 /// <param name="memoryAccount">The client's memory account, which is charged for the returned values.</param>
 internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryAccount memoryAccount)
 {
+    private const long MaxExpectedBytes = 4 << 20;
+
     private readonly List<RespRequest> _initialRequests = [];
     private readonly Dictionary<Key, KeyChain> _chains = [];
     private volatile TaskCompletionSource? _completion;
     private volatile bool _isAbandoned;
     private int _pendingCount;
     private long _bytes;
+    private long _expectedBytes; // The size of the large values that the operations may return.
+
+    /// <summary>True if the batch should run before more commands are added, because it will return many bytes.</summary>
+    public bool IsLarge => _expectedBytes >= Math.Min(MaxExpectedBytes, maxBytes / 4);
 
     /// <summary>Gets the number of operations in the batch.</summary>
     public int Count { get; private set; }
@@ -212,10 +218,16 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
     /// <summary>Gets the total size of the returned values, in bytes.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
+    /// <summary>Adds a request that is not expected to return a large value.</summary>
+    public void Add(RespRequest request) => Add(request, 0);
+
     /// <summary>Adds a request to the batch, and coalesces it with the previous request for the same key if possible.</summary>
-    public void Add(RespRequest request)
+    /// <param name="request">The request to add.</param>
+    /// <param name="expectedBytes">The size of the value that the request may return, or 0 if it is small or unknown.</param>
+    public void Add(RespRequest request, int expectedBytes)
     {
         Count++;
+        _expectedBytes += expectedBytes;
         ref var chain = ref CollectionsMarshal.GetValueRefOrAddDefault(_chains, request.Key, out var exists);
         if (!exists)
         {
@@ -242,11 +254,32 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
         }
     }
 
-    /// <summary>Submits the operations of the batch to the node.</summary>
+    /// <summary>Reserves memory for the expected values, and then submits the operations of the batch to the node.</summary>
     /// <returns>
     /// A task that completes when all operations have completed. The task is canceled if the batch is abandoned.
     /// </returns>
-    public Task RunAsync()
+    public Task RunAsync(ClientReservations reservations) =>
+        _expectedBytes < ClientReservations.MinBytes ? SubmitAsync() : ReserveAndSubmitAsync(reservations);
+
+    private async Task ReserveAndSubmitAsync(ClientReservations reservations)
+    {
+        if (await reservations.TryReserveOutputAsync(_expectedBytes))
+        {
+            await SubmitAsync();
+            return;
+        }
+        var refusal = OperationResult.Refused(RefusalCode.Busy, RespErrors.NoMemoryReason);
+        foreach (var first in _initialRequests)
+        {
+            for (var sent = first; sent is not null; sent = sent.Next)
+            {
+                for (var request = sent; request is not null; request = request.Coalesced)
+                    request.SetResult(refusal);
+            }
+        }
+    }
+
+    private Task SubmitAsync()
     {
         if (Count == 0)
             return Task.CompletedTask;
@@ -254,7 +287,7 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
         (_completion, _pendingCount) = (done, Count);
         if (_isAbandoned)
             done.TrySetCanceled();
-        if (_initialRequests.Count == 1)
+        else if (_initialRequests.Count == 1)
             node.Submit(_initialRequests[0]);
         else
             // Submit a copy of the list. The original is cleared when the batch completes, which can happen while the node is
@@ -279,10 +312,14 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
         _initialRequests.Clear();
         _chains.Clear();
         memoryAccount.Adjust(_bytes, 0);
-        _bytes = 0;
+        (_bytes, _expectedBytes) = (0, 0);
     }
 
-    internal void Send(RespRequest request) => node.Submit(request);
+    internal void Send(RespRequest request)
+    {
+        if (!_isAbandoned)
+            node.Submit(request);
+    }
 
     /// <summary>Sends a chain of additional requests. The batch does not complete until they have completed too.</summary>
     /// <param name="first">The first request of the chain. Each further request is sent when the previous one completes.</param>

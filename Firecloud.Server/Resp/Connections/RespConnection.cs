@@ -3,8 +3,10 @@
 //
 // Per client, memory is limited to max-pipeline in-flight operations, one partially read command of max-query-buffer bytes, and
 // max-output bytes of responses. Exceeding a size limit closes the connection. ClientInput limits unauthenticated clients
-// further, and RespMemory limits all clients together.
+// further, and RespMemory limits all clients together. Large buffers are reserved before they are filled (ClientReservations),
+// and expensive steps wait for their turn (CpuMeter).
 using System.Buffers;
+using System.Diagnostics;
 using System.IO.Pipelines;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Resp.Commands;
@@ -22,9 +24,8 @@ internal sealed class RespConnection
 {
     private const int FlushThresholdBytes = 64 * 1024;
 
-    // The minimum number of bytes that a client must read per output-timeout. Without this minimum, a client that reads one byte
-    // at a time could hold max-output bytes indefinitely.
-    private const long MinProgressBytes = 64 * 1024;
+    // The end of the input does not show whether the client has gone or still reads, so long reads continue for this time.
+    private static readonly TimeSpan ReadGracePeriod = TimeSpan.FromSeconds(1);
 
     private readonly ConnectionContext _context;
     private readonly ConnectionSlot _slot;
@@ -35,6 +36,7 @@ internal sealed class RespConnection
     private readonly Queue<(CommandCall Call, ResponseWriter Response)> _responses = [];
     private readonly CancellationTokenSource _eviction = new();
     private readonly CancellationTokenSource _termination = new();
+    private readonly CancellationTokenSource _readsStopped = new();
     private (byte[] Name, CommandSpec? Spec) _lastLookup = ([], null);
     private bool _closing;
 
@@ -54,6 +56,8 @@ internal sealed class RespConnection
         MemoryAccount = new ClientMemoryAccount(server.Memory, slot.Address, () => session.User?.Name ?? "", OnEvicted);
         Batch = new RespBatch(server.Node, server.Settings.MaxOutputBytes, MemoryAccount);
         Notifications = new ClientNotifications(this, _input.Wake);
+        Cpu = new CpuMeter(server.Work, session, TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs), ReadsStopped);
+        Reservations = new ClientReservations(server, session, Terminated);
     }
 
     public RespServer Server { get; }
@@ -61,6 +65,10 @@ internal sealed class RespConnection
     public RespSession Session { get; }
 
     public RespBatch Batch { get; }
+
+    public CpuMeter Cpu { get; }
+
+    public ClientReservations Reservations { get; }
 
     /// <summary>Gets the client's subscriptions and queued push messages.</summary>
     public ClientNotifications Notifications { get; }
@@ -77,6 +85,9 @@ internal sealed class RespConnection
     /// </summary>
     public CancellationToken Terminated => _termination.Token;
 
+    /// <summary>Gets a token that is canceled shortly after the client's input has ended. It stops long reads.</summary>
+    public CancellationToken ReadsStopped => _readsStopped.Token;
+
     /// <summary>True if the connection is waiting for input and has no command in flight.</summary>
     public bool IsWaiting { get; private set; }
 
@@ -90,9 +101,11 @@ internal sealed class RespConnection
         IsAborted = true;
         // Cancels any pending read from or write to the client.
         _context.Abort(new ConnectionAbortedException(reason));
-        Batch.Abandon(); // Cancels the wait for operations that the node is still running.
-        _ = _termination.CancelAsync(); // The callbacks must not run on this thread, which may hold a lock.
+        StopWork();
     }
+
+    /// <summary>Adds the elements of an array whose header is being written. Each element is written as a separate step.</summary>
+    public void AddElements(List<(CommandCall Call, ResponseWriter Response)> elements) => elements.ForEach(_responses.Enqueue);
 
     /// <summary>Charges the client for the memory that a non-pipelined command holds until its response is written.</summary>
     /// <param name="bytes">The total number of bytes that the command retains.</param>
@@ -149,6 +162,7 @@ internal sealed class RespConnection
     {
         try
         {
+            await using var registration = _context.ConnectionClosed.Register(OnInputEnded);
             await ServeAsync();
         }
         finally
@@ -163,6 +177,8 @@ internal sealed class RespConnection
             Notifications.MarkDisconnected();
             Server.Watches.UnsubscribeAll(Notifications);
             MemoryAccount.Release();
+            Reservations.ReleaseInput();
+            Reservations.ReleaseOutput();
             Batch.Clear();
             if (MemoryAccount.IsEvicted)
                 Server.RecordEviction(Session);
@@ -174,15 +190,32 @@ internal sealed class RespConnection
     private void OnEvicted()
     {
         _eviction.Cancel();
-        _termination.Cancel();
-        Batch.Abandon();
+        StopWork();
         _input.Wake();
+    }
+
+    // A socket remains connected after the client has closed only its sending side, but not after a reset.
+    private void OnInputEnded()
+    {
+        if (_context.Features.Get<IConnectionSocketFeature>()?.Socket is { Connected: false })
+            StopWork();
+        else
+            _readsStopped.CancelAfter(ReadGracePeriod);
+    }
+
+    private void StopWork()
+    {
+        Session.Flow.Close();
+        Batch.Abandon(); // Cancels the wait for operations that the node is still running.
+        _ = _termination.CancelAsync(); // The callbacks must not run on this thread, which may hold a lock.
     }
 
     private async Task ServeAsync()
     {
         while (!_closing)
         {
+            if (Reservations.MustReserveInput(_parser))
+                await ReserveInputAsync();
             IsWaiting = true;
             var read = await _input.ReadAsync();
             IsWaiting = false;
@@ -190,6 +223,9 @@ internal sealed class RespConnection
             var buffer = read.Buffer;
             var isUnauthenticated = Session.User is null;
             var hasMore = Parse(ref buffer, isUnauthenticated);
+            var hasCommands = _commands.Count > 0;
+            if (hasCommands)
+                Reservations.Input?.EndWaitForClient();
             var exceedsInputLimit = isUnauthenticated && _input.ExceedsUnauthenticatedLimit(read.Buffer.Length);
             var unparsedBytes = buffer.Length;
             _input.Advance(read.Buffer, buffer, hasMore, isUnauthenticated);
@@ -202,7 +238,7 @@ internal sealed class RespConnection
                     // Do not move these three calls into an async helper method. Batch.RunAsync usually completes asynchronously,
                     // so the helper would allocate a state machine for every batch.
                     await ExecuteAsync();
-                    await Batch.RunAsync();
+                    await Batch.RunAsync(Reservations);
                     await WriteResponsesAsync();
                 }
             }
@@ -211,6 +247,8 @@ internal sealed class RespConnection
                 evictionError = RespErrors.EvictedWithCommandsInFlight;
             }
             _parser.Release();
+            if (hasCommands)
+                Reservations.ReleaseInput();
             MemoryAccount.SetUsage(ref _inputBytes, unparsedBytes + _parser.RetainedBytes);
             var error = evictionError
                 ?? _parser.Error
@@ -222,11 +260,27 @@ internal sealed class RespConnection
                 _writer.Error(error);
                 _closing = true;
             }
+            // Give up the thread after a full pipeline, and do not use the work queue's thread for network I/O.
+            if ((hasMore && !isUnauthenticated) || Server.Work.IsCurrentThread)
+                await Task.Yield();
             (_writer.Protocol, _writer.IsMuted) = (Session.Protocol, false);
             Notifications.WriteTo(_writer);
             if (!await FlushAsync() || (read.IsCompleted && !hasMore))
                 break;
+            Reservations.ReleaseOutput();
             Session.LastActivityMs = Server.Time.MonotonicMs();
+        }
+    }
+
+    private async Task ReserveInputAsync()
+    {
+        try
+        {
+            await Reservations.ReserveInputAsync(_parser);
+        }
+        catch (OperationCanceledException) when (MemoryAccount.IsEvicted)
+        {
+            // The next read returns immediately, and the client is then told about the eviction.
         }
     }
 
@@ -262,7 +316,13 @@ internal sealed class RespConnection
             var call = new CommandCall(this, spec ?? CommandTable.Unknown, arguments);
             if (spec is not null)
                 Session.LastCommand = spec.LowerName;
-            var error = spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call);
+            var isMeasured = CpuMeter.MustMeasure(call, 0);
+            if (isMeasured && Cpu.IsExhausted && !await Cpu.TakeTurn(canRefuse: false))
+                throw new OperationCanceledException();
+            var error =
+                spec is not null ? CommandRules.GetRejectionReason(call)
+                : arguments == RespParser.DiscardedCommand ? RespErrors.NoMemory
+                : RespErrors.UnknownCommand(arguments);
             if (Session.Transaction is { } transaction && !TransactionCommands.BypassesQueue(call.Spec))
             {
                 _responses.Enqueue(transaction.Add(call, error));
@@ -274,8 +334,8 @@ internal sealed class RespConnection
             else if (spec!.Plan is { } plan)
             {
                 Notifications.TrackReads(spec, arguments);
-                _responses.Enqueue((call, plan(call)));
-                if (Batch.Count >= Server.Settings.MaxPipeline)
+                _responses.Enqueue((call, isMeasured ? Measure(plan, call) : plan(call)));
+                if (Batch.Count >= Server.Settings.MaxPipeline || Batch.IsLarge)
                     await CompleteBatchAsync();
             }
             else
@@ -283,38 +343,49 @@ internal sealed class RespConnection
                 await CompleteBatchAsync();
                 _responses.Enqueue((call, _ => { }));
                 Notifications.TrackReads(spec, arguments);
-                var response = await spec.Run!(call).WaitAsync(_eviction.Token);
+                var response = await Measure(spec.Run!, call).WaitAsync(_eviction.Token);
                 ThrowIfEvicted();
                 _responses.Dequeue();
-                WriteResponse(call, response);
+                WriteResponse(call, response, isMeasured);
+                await WriteResponsesAsync(areElements: true);
                 ChargeRetainedBytes(0);
-                if (_writer.BytesWritten >= FlushThresholdBytes)
-                    await FlushAsync();
+                if (_writer.BytesWritten >= FlushThresholdBytes && !await FlushAsync())
+                    throw new OperationCanceledException();
+                Reservations.ReleaseOutput();
             }
         }
         Server.Counters.CountCommands(_commands.Count);
         _commands.Clear();
     }
 
+    private T Measure<T>(Func<CommandCall, T> handler, CommandCall call)
+    {
+        var startedAt = Stopwatch.GetTimestamp();
+        var result = handler(call);
+        Cpu.Charge(startedAt);
+        return result;
+    }
+
     // This is a separate method because a lambda in the command loop would allocate a closure for every command.
     private static ResponseWriter RespondWithError(string error) => writer => writer.Error(error);
 
     // The parser reuses one name array for consecutive commands with the same name, so a reference comparison can skip the
-    // lookup.
+    // lookup. An unknown name is not kept, because it can have any length.
     private CommandSpec? FindCommand(byte[] name)
     {
         if (!ReferenceEquals(name, _lastLookup.Name))
-            _lastLookup = (name, CommandTable.Find(name));
+            _lastLookup = CommandTable.Find(name) is { } spec ? (name, spec) : ([], null);
         return _lastLookup.Spec;
     }
 
     private async Task CompleteBatchAsync()
     {
-        await Batch.RunAsync();
+        await Batch.RunAsync(Reservations);
         await WriteResponsesAsync();
+        Reservations.ReleaseOutput();
     }
 
-    private async Task WriteResponsesAsync()
+    private async Task WriteResponsesAsync(bool areElements = false)
     {
         ThrowIfEvicted();
         if (Batch.Bytes > Server.Settings.MaxOutputBytes)
@@ -325,15 +396,22 @@ internal sealed class RespConnection
                     + "(firecloud.resp.max-output). Request fewer keys at a time."
             );
         }
-        while (_responses.TryDequeue(out var next))
+        var valueBytes = Batch.Bytes + _retainedBytes;
+        while (_responses.TryPeek(out var next))
         {
-            WriteResponse(next.Call, next.Response);
+            var (spec, isMeasured) = (next.Call.Spec, CpuMeter.MustMeasure(next.Call, valueBytes));
+            if (isMeasured && (Cpu.IsExhausted || spec.IsExpensive) && !await Cpu.TakeTurn(spec.IsSlowRead))
+                next.Response = Session.Flow.IsClosed || !spec.IsSlowRead
+                    ? throw new OperationCanceledException()
+                    : RespondWithError(RespErrors.NoTurn(next.Call));
+            _responses.Dequeue();
+            WriteResponse(next.Call, next.Response, isMeasured, areElements);
             // After the last response, all values have been copied to the output buffer. Clear the batch before flushing, so that
             // the client is not charged for both copies.
             if (_responses.Count == 0)
                 Batch.Clear();
-            if (_writer.BytesWritten >= FlushThresholdBytes)
-                await FlushAsync();
+            if (_writer.BytesWritten >= FlushThresholdBytes && !await FlushAsync())
+                throw new OperationCanceledException();
         }
     }
 
@@ -345,14 +423,20 @@ internal sealed class RespConnection
             throw new OperationCanceledException(RespErrors.EvictedWithCommandsInFlight);
     }
 
-    private void WriteResponse(CommandCall call, ResponseWriter response)
+    private void WriteResponse(CommandCall call, ResponseWriter response, bool isMeasured, bool isElement = false)
     {
-        _writer.Protocol = Session.Protocol;
-        _writer.IsMuted = !Session.WantsReplies || Session.RepliesToSkip > 0;
-        if (Session.RepliesToSkip > 0)
-            Session.RepliesToSkip--;
+        if (!isElement)
+        {
+            _writer.Protocol = Session.Protocol;
+            _writer.IsMuted = !Session.WantsReplies || Session.RepliesToSkip > 0;
+            if (Session.RepliesToSkip > 0)
+                Session.RepliesToSkip--;
+        }
         _writer.FirstError = null;
+        var (startedAt, writtenBefore) = (isMeasured ? Stopwatch.GetTimestamp() : 0, _writer.BytesWritten);
         response(_writer);
+        if (isMeasured)
+            Cpu.Charge(startedAt, _writer.BytesWritten - writtenBefore);
         CommandAudit.Log(call, _writer.FirstError);
     }
 
@@ -364,6 +448,7 @@ internal sealed class RespConnection
         if (flush.IsCompletedSuccessfully)
             return IsConnected(flush.Result);
         MemoryAccount.SetUsage(ref _unflushedBytes, written);
+        Reservations.Output?.BeginWaitForClient();
         var result = await WaitForFlushAsync(flush.AsTask());
         MemoryAccount.SetUsage(ref _unflushedBytes, 0);
         return IsConnected(result);
@@ -376,37 +461,6 @@ internal sealed class RespConnection
         // responses.
         Session.User
             is null
-            ? _input.RunWhileReadingAsync(cancellationToken => WaitForFlushAsync(flush, cancellationToken))
-            : WaitForFlushAsync(flush, _eviction.Token);
-
-    // Waits for a flush to complete. A slow client is tolerated, but a client that stops reading is disconnected.
-    private async Task<FlushResult> WaitForFlushAsync(Task<FlushResult> flush, CancellationToken cancellationToken)
-    {
-        var socket = _context.Features.Get<IConnectionSocketFeature>()?.Socket;
-        for (var ackedBefore = TcpProgress.GetAcknowledgedBytes(socket); ; )
-        {
-            try
-            {
-                return await flush.WaitAsync(TimeSpan.FromMilliseconds(Server.Settings.OutputTimeoutMs), cancellationToken);
-            }
-            catch (TimeoutException)
-            {
-                var ackedNow = TcpProgress.GetAcknowledgedBytes(socket);
-                if (ackedNow - ackedBefore < MinProgressBytes)
-                {
-                    _closing = true;
-                    throw new ConnectionAbortedException(
-                        $"The client stopped reading responses for {Server.Settings.OutputTimeoutMs} ms (firecloud.resp.output-timeout)."
-                    );
-                }
-                ackedBefore = ackedNow;
-            }
-            catch (OperationCanceledException) when (MemoryAccount.IsEvicted)
-            {
-                _closing = true;
-                // Abort the connection, because that is the only way to free the unread responses.
-                throw new ConnectionAbortedException(RespErrors.Evicted);
-            }
-        }
-    }
+            ? _input.RunWhileReadingAsync(token => ClientOutput.WaitForFlushAsync(this, _context, flush, token))
+            : ClientOutput.WaitForFlushAsync(this, _context, flush, _eviction.Token);
 }

@@ -80,6 +80,8 @@ internal sealed class RespServer : IAsyncDisposable
             new RateLimitedWarning(Log, 309, Time)
         );
         Memory = new RespMemory(settings.MemoryBytes);
+        InputReservations = new MemoryReservations(settings.MemoryBytes / 4, Time);
+        OutputReservations = new MemoryReservations(settings.MemoryBytes / 4, Time);
         ScanAnchors = new ScanAnchors(node);
         Users = users;
         var client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
@@ -106,6 +108,15 @@ internal sealed class RespServer : IAsyncDisposable
 
     /// <summary>Gets the memory limit that all clients share.</summary>
     public RespMemory Memory { get; }
+
+    /// <summary>Gets the part of the memory limit from which large commands are reserved.</summary>
+    public MemoryReservations InputReservations { get; }
+
+    /// <summary>Gets the part of the memory limit from which large results are reserved.</summary>
+    public MemoryReservations OutputReservations { get; }
+
+    /// <summary>Gets the queue in which the expensive steps of all connections run.</summary>
+    public FairWorkQueue Work { get; } = new();
 
     public UserRegistry Users { get; }
 
@@ -201,6 +212,7 @@ internal sealed class RespServer : IAsyncDisposable
         using var shutdownTimeout = new CancellationTokenSource(ShutdownTimeout);
         await _web.StopAsync(shutdownTimeout.Token);
         await _web.DisposeAsync();
+        Work.Dispose();
         Watches.Dispose();
         _stopping.Dispose();
     }

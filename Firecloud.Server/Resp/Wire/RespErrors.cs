@@ -30,6 +30,13 @@ internal static class RespErrors
         "UNKNOWN The memory limit for all clients (firecloud.resp.memory) was exceeded, and your user at this address is the largest "
         + "consumer. Commands that have not received a response may have been applied.";
 
+    /// <summary>The reason for refusing a command for which no memory could be reserved.</summary>
+    public const string NoMemoryReason =
+        "Other large commands used your user's share of the client memory (firecloud.resp.memory) for the whole request timeout. "
+        + "The command was not applied. Retry with fewer concurrent large commands.";
+
+    public const string NoMemory = "BUSY " + NoMemoryReason;
+
     /// <summary>The outcome that the audit log records for a command that was in flight when its connection closed.</summary>
     public const string ConnectionClosedInFlight = "UNKNOWN";
 
@@ -105,6 +112,14 @@ internal static class RespErrors
     /// </summary>
     public static string ValueTooLong(CommandCall call) =>
         $"ERR string exceeds maximum allowed size: {call.Spec.Name} would make the value longer than {call.Server.Node.Settings.Limits.MaxValueBytes} bytes (firecloud.limits.value). The value was not changed.";
+
+    /// <summary>Returns the error for a read that was stopped because it got no turn or because the input has ended.</summary>
+    public static string NoTurn(CommandCall call) =>
+        call.Connection.ReadsStopped.IsCancellationRequested
+            ? $"ERR {call.Spec.Name} was stopped, because the client closed its side of the connection. Keep the connection open "
+                + "until the response arrives."
+            : $"BUSY {call.Spec.Name} waited for processor time for {call.Server.Node.Settings.RequestTimeoutMs} ms "
+                + "(firecloud.request-timeout). Retry with fewer concurrent expensive commands.";
 
     /// <summary>Returns the Redis error for an unknown command.</summary>
     public static string UnknownCommand(byte[][] arguments)

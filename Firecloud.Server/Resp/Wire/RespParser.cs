@@ -41,6 +41,9 @@ internal sealed class RespParser(int maxBytes)
     private const int MaxUnauthenticatedArguments = 10;
     private const int MaxUnauthenticatedBulkLength = 16 * 1024;
 
+    /// <summary>The command that the parser returns in place of one that it has discarded.</summary>
+    public static readonly byte[][] DiscardedCommand = [[]];
+
     private byte[][] _arguments = [];
     private byte[] _lastName = []; // The name of the previous command.
     private int _argumentCount; // The argument count of the command being parsed, or 0 between commands.
@@ -48,12 +51,18 @@ internal sealed class RespParser(int maxBytes)
     private int _bulkLength = -1; // The length of the argument being parsed, or -1 between arguments.
     private long _currentBytes;
     private long _returnedBytes;
+    private bool _isDiscarding;
 
     /// <summary>
     /// Gets the number of bytes held by parsed commands that have not been released with <see cref="Release"/>, plus any
     /// partially parsed command.
     /// </summary>
-    public long RetainedBytes => _returnedBytes + _currentBytes - (_bulkLength < 0 ? 0 : _bulkLength + ArgumentOverheadBytes);
+    public long RetainedBytes =>
+        _returnedBytes + (_isDiscarding ? 0 : _currentBytes - (_bulkLength < 0 ? 0 : _bulkLength + ArgumentOverheadBytes));
+
+    /// <summary>Gets the size in bytes that the headers of the partially parsed command have announced so far.</summary>
+    public long ExpectedBytes =>
+        _isDiscarding || _argumentCount == 0 ? 0 : _currentBytes + ((long)(_argumentCount - _parsedCount) * ArgumentOverheadBytes);
 
     /// <summary>True if the client has not authenticated, in which case only small commands are accepted.</summary>
     public bool IsUnauthenticated { get; set; }
@@ -65,6 +74,9 @@ internal sealed class RespParser(int maxBytes)
     /// Removes the commands parsed so far from <see cref="RetainedBytes"/>. Call this method after those commands have completed.
     /// </summary>
     public void Release() => _returnedBytes = 0;
+
+    /// <summary>Skips the partially parsed command without buffering it. It is returned as <see cref="DiscardedCommand"/>.</summary>
+    public void DiscardCommand() => (_isDiscarding, _arguments) = (true, DiscardedCommand);
 
     /// <summary>Parses the next command from the input.</summary>
     /// <param name="input">The unconsumed input. The parser advances it past the bytes that it consumes.</param>
@@ -100,8 +112,8 @@ internal sealed class RespParser(int maxBytes)
             else
             {
                 command = _arguments;
-                _returnedBytes += _currentBytes;
-                (_arguments, _argumentCount, _parsedCount, _currentBytes) = ([], 0, 0, 0);
+                _returnedBytes += _isDiscarding ? 0 : _currentBytes;
+                (_arguments, _argumentCount, _parsedCount, _currentBytes, _isDiscarding) = ([], 0, 0, 0, false);
                 return ParseStatus.Command;
             }
         }
@@ -214,13 +226,23 @@ internal sealed class RespParser(int maxBytes)
             _currentBytes += length + ArgumentOverheadBytes;
             _bulkLength = (int)length;
         }
+        if (_isDiscarding)
+        {
+            var skipped = (int)Math.Min(input.Length, _bulkLength);
+            input = input.Slice(skipped);
+            _bulkLength -= skipped;
+        }
         if (input.Length < _bulkLength + 2L)
             return false;
         var argument = input.Slice(0, _bulkLength).ToArray();
         input = input.Slice(_bulkLength + 2L);
-        if (_parsedCount == _arguments.Length)
-            Array.Resize(ref _arguments, (int)Math.Min(2L * _parsedCount, _argumentCount));
-        _arguments[_parsedCount++] = argument;
+        if (!_isDiscarding)
+        {
+            if (_parsedCount == _arguments.Length)
+                Array.Resize(ref _arguments, (int)Math.Min(2L * _parsedCount, _argumentCount));
+            _arguments[_parsedCount] = argument;
+        }
+        _parsedCount++;
         _bulkLength = -1;
         return true;
     }

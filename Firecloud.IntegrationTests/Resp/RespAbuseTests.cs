@@ -1,0 +1,200 @@
+// Attacks a real node that has a small heap, while a second user checks that all of its own requests succeed. A node that retains
+// memory without charging it exceeds the heap limit and exits.
+using System.Diagnostics;
+using System.Net.Sockets;
+using System.Text;
+using Firecloud.Actors.Settings;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.IntegrationTests.Resp;
+
+public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelper output) : IClassFixture<RespAbuseTests.Target>
+{
+    private const string Password = "sesame";
+
+    [Fact]
+    public Task Node_serves_another_user_when_every_command_is_abused() => AbuseEveryCommandAsync(connections: 2, repeats: 8);
+
+    [Fact]
+    [Trait("Category", "Soak")]
+    public Task Node_serves_another_user_when_every_command_is_abused_heavily() => AbuseEveryCommandAsync(16, 256);
+
+    [Fact]
+    public Task Node_serves_another_user_under_known_attacks() =>
+        WhileServingAsync(async () =>
+        {
+            // Each of these would exceed the heap if the open connections retained the argument.
+            var huge = new string('a', 16 << 20);
+            foreach (var command in new string[][] { ["CLIENT", "SETNAME", huge], ["WATCH", huge], [huge] })
+                await SendOnOpenConnectionsAsync(RespClient.EncodeCommand(command), 26);
+            await RestoreAsync(AbusiveCommands.Fixtures.Keys);
+            await AttackAsync(1, Encode(Enumerable.Range(0, 200).Select(i => new[] { "SET", $"{huge[..1000]}{i}", "v" })));
+            await AttackAsync(16, Encode([["KEYS", AbusiveCommands.SlowPattern]]));
+            await AttackAsync(8, Encode(Enumerable.Repeat<string[]>(["LCS", "small", "small"], 100)));
+            var steps = Enumerable.Repeat<string[][]>([["SETRANGE", "k", "1048575", "x"], ["STRLEN", "k"]], 512).SelectMany(s => s);
+            await AttackAsync(16, Encode([["MULTI"], .. steps, ["EXEC"]]));
+            var puts = await AttackAsync(200, Encode([AbusiveCommands.Fixtures["large"]]));
+            Assert.All(puts, response => Assert.Matches("^(\\+OK|-BUSY)", response));
+            await AttackAsync(1, Encode(Enumerable.Range(0, 200).Select(i => new[] { "DEL", $"{huge[..1000]}{i}" })));
+        });
+
+    private static byte[] Encode(IEnumerable<string[]> commands)
+    {
+        using var bytes = new MemoryStream();
+        foreach (var command in commands)
+            bytes.Write(RespClient.EncodeCommand(command));
+        return bytes.ToArray();
+    }
+
+    // Sends each invocation alone. The slowest invocation of each command is then repeated in pipelines and in transactions.
+    private Task AbuseEveryCommandAsync(int connections, int repeats) =>
+        WhileServingAsync(async () =>
+        {
+            await RestoreAsync(AbusiveCommands.Fixtures.Keys);
+            foreach (var spec in CommandTable.Supported)
+            {
+                var slowest = (Elapsed: TimeSpan.Zero, Command: Array.Empty<string>());
+                foreach (var command in AbusiveCommands.Generate(spec).DistinctBy(c => string.Join(' ', c.Select(a => a.GetHashCode(StringComparison.Ordinal)))))
+                {
+                    var (request, clock) = (Encode([command]), Stopwatch.StartNew());
+                    if ((await AttackAsync(1, request))[0].StartsWith('-'))
+                        continue;
+                    if (clock.Elapsed > slowest.Elapsed)
+                        slowest = (clock.Elapsed, command);
+                    await RestoreAfterAsync(spec, command);
+                }
+                var pipeline = Enumerable.Repeat(slowest.Command, repeats).ToArray();
+                await AttackAsync(connections, Encode(pipeline));
+                await RestoreAfterAsync(spec, slowest.Command);
+                await AttackAsync(connections, Encode([["MULTI"], .. pipeline, ["EXEC"]]));
+                await RestoreAfterAsync(spec, slowest.Command);
+            }
+        });
+
+    private Task RestoreAfterAsync(CommandSpec spec, string[] command) =>
+        spec.Flags.HasFlag(CommandFlags.Write) ? RestoreAsync(AbusiveCommands.Fixtures.Keys.Where(command.Contains)) : Task.CompletedTask;
+
+    private async Task RestoreAsync(IEnumerable<string> keys)
+    {
+        foreach (var key in keys)
+            await AttackAsync(1, Encode([["DEL", key], AbusiveCommands.Fixtures[key]]));
+    }
+
+    private async Task SendOnOpenConnectionsAsync(byte[] request, int connections)
+    {
+        if (connections == 0)
+            return;
+        await using var client = await ConnectAsync("attacker");
+        await client.SendAsync(request);
+        Assert.StartsWith("-ERR", await client.ReadAsync(), StringComparison.Ordinal);
+        await SendOnOpenConnectionsAsync(request, connections - 1);
+    }
+
+    // Sends the request on new connections, closes their sending sides, and returns the start of each connection's output.
+    private Task<string[]> AttackAsync(int connections, byte[] request) =>
+        Task.WhenAll(
+            Enumerable
+                .Range(0, connections)
+                .Select(async _ =>
+                {
+                    await using var client = await ConnectAsync("attacker");
+                    var reading = DrainAsync(client.Socket);
+                    try
+                    {
+                        await client.SendAsync(request);
+                        client.Socket.Shutdown(SocketShutdown.Send);
+                    }
+                    catch (Exception e) when (e is IOException or SocketException)
+                    {
+                        // The server may disconnect an attacker.
+                    }
+                    return await reading.WaitAsync(TimeSpan.FromMinutes(2));
+                })
+        );
+
+    private static async Task<string> DrainAsync(Socket socket)
+    {
+        var (buffer, start) = (new byte[32 * 1024], default(string));
+        try
+        {
+            while (await socket.ReceiveAsync(buffer.AsMemory()) is > 0 and var count)
+                start ??= Encoding.Latin1.GetString(buffer, 0, Math.Min(count, 200));
+        }
+        catch (SocketException)
+        {
+            // The server may disconnect an attacker.
+        }
+        return start ?? "";
+    }
+
+    private async Task<RespTestClient> ConnectAsync(string user)
+    {
+        await target.Logins.WaitAsync();
+        try
+        {
+            var client = await RespTestClient.ConnectAsync(target.Port);
+            Assert.Equal("+OK", await client.ExecuteAsync("AUTH", user, Password));
+            return client;
+        }
+        finally
+        {
+            target.Logins.Release();
+        }
+    }
+
+    private async Task WhileServingAsync(Func<Task> attack)
+    {
+        await using var other = await ConnectAsync("other");
+        var (attacking, latencies) = (Task.Run(attack), new List<double>());
+        try
+        {
+            for (var i = 0; !attacking.IsCompleted; i++, await Task.WhenAny(attacking, Task.Delay(10)))
+            {
+                var clock = Stopwatch.StartNew();
+                Assert.Equal(["+OK", $"\"{i}\""], await other.PipelineAsync(["SET", "other", $"{i}"], ["GET", "other"]));
+                latencies.Add(clock.Elapsed.TotalMilliseconds);
+            }
+            await attacking;
+            Assert.Equal("+PONG", await other.ExecuteAsync("PING"));
+            Assert.DoesNotMatch("OutOfMemory|F305", target.Cluster.Logs);
+            latencies.Sort();
+            output.WriteLine($"The other user's p99 was {latencies[latencies.Count * 99 / 100]:F1} ms.");
+        }
+        finally
+        {
+            output.WriteLine(target.Cluster.Node(0).LogTail);
+        }
+    }
+
+    /// <summary>A node with a heap of 384 MiB and the users "attacker" and "other".</summary>
+    public sealed class Target : IAsyncLifetime
+    {
+        internal int Port { get; } = FreePorts.Tcp(1)[0];
+
+        /// <summary>Serializes the logins, because the node limits the connections that have not logged in.</summary>
+        internal SemaphoreSlim Logins { get; } = new(1);
+
+        internal ProcessCluster Cluster { get; private set; } = null!;
+
+        public async Task InitializeAsync()
+        {
+            var hash = PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000);
+            Cluster = ProcessCluster.Create(
+                new ProcessClusterOptions
+                {
+                    Votes = [1],
+                    RespPorts = [Port],
+                    Settings = $"""firecloud.resp.users = ["attacker {hash} write", "other {hash} write"]""",
+                }
+            );
+            Cluster.Start(0, heapLimit: 384 << 20);
+            await Cluster.UntilReadyAsync();
+        }
+
+        public async Task DisposeAsync() => await Cluster.DisposeAsync();
+    }
+}

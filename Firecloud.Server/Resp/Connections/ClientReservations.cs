@@ -1,0 +1,60 @@
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Connections;
+
+/// <summary>
+/// The memory reservations of one connection. Input and output use separate pools, and a connection never waits for input memory
+/// while it holds output memory, so connections cannot deadlock.
+/// </summary>
+/// <param name="server">The server that owns the pools.</param>
+/// <param name="session">The session whose flow is charged.</param>
+/// <param name="terminated">A token that ends a wait with an <see cref="OperationCanceledException"/>.</param>
+internal sealed class ClientReservations(RespServer server, RespSession session, CancellationToken terminated)
+{
+    /// <summary>The size from which a buffer needs a reservation, in bytes.</summary>
+    public const int MinBytes = RespMemory.GranularityBytes;
+
+    /// <summary>Gets the reservation for the command that is being received or executed, if there is one.</summary>
+    public MemoryReservations.Reservation? Input { get; private set; }
+
+    /// <summary>Gets the reservation for the values that are being read or sent, if there is one.</summary>
+    public MemoryReservations.Reservation? Output { get; private set; }
+
+    /// <summary>
+    /// Returns true if the parser's partial command needs a reservation. A command that exceeds the whole memory limit gets none,
+    /// because its connection is evicted in any case.
+    /// </summary>
+    public bool MustReserveInput(RespParser parser) =>
+        parser.ExpectedBytes >= MinBytes && Input is null && parser.ExpectedBytes <= server.Settings.MemoryBytes;
+
+    /// <summary>Reserves memory for the parser's partial command, or makes the parser discard it after a timeout.</summary>
+    public async Task ReserveInputAsync(RespParser parser)
+    {
+        Input = await ReserveAsync(server.InputReservations, parser.ExpectedBytes);
+        Input?.BeginWaitForClient();
+        if (Input is null)
+            parser.DiscardCommand();
+    }
+
+    /// <summary>Replaces the output reservation. Returns false if the request timeout passes first.</summary>
+    public async Task<bool> TryReserveOutputAsync(long bytes)
+    {
+        ReleaseOutput();
+        return (Output = await ReserveAsync(server.OutputReservations, bytes)) is not null;
+    }
+
+    public void ReleaseInput()
+    {
+        Input?.Dispose();
+        Input = null;
+    }
+
+    public void ReleaseOutput()
+    {
+        Output?.Dispose();
+        Output = null;
+    }
+
+    private Task<MemoryReservations.Reservation?> ReserveAsync(MemoryReservations pool, long bytes) =>
+        pool.ReserveAsync(session.Flow, bytes, TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs), terminated);
+}

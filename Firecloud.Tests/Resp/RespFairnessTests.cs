@@ -1,0 +1,166 @@
+// Tests how the Redis protocol server shares processor time and memory among its clients.
+using System.Net.Sockets;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Shared;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Microsoft.Extensions.Time.Testing;
+using Xunit;
+
+namespace Firecloud.Tests.Resp;
+
+public sealed class RespFairnessTests
+{
+    private static readonly TimeSpan MaxWait = TimeSpan.FromSeconds(30);
+
+    [Fact]
+    public async Task FairWorkQueue_alternates_principals_and_drops_closed_flows()
+    {
+        using var work = new FairWorkQueue();
+        var (order, closed) = (new List<string>(), new Flow("closed"));
+        closed.Close();
+        Task[] turns;
+        using (await OccupyAsync(work))
+        {
+            turns = [.. Enumerable.Range(0, 5).Select(_ => RunAsync(new Flow("greedy"))), RunAsync(new Flow("other"))];
+            await RunAsync(closed).WaitAsync(MaxWait);
+        }
+        await Task.WhenAll(turns).WaitAsync(MaxWait);
+        Assert.Equal(["greedy", "other", "greedy", "greedy", "greedy", "greedy"], order);
+
+        async Task RunAsync(Flow flow)
+        {
+            if (await work.TakeTurn(flow, TimeSpan.FromMilliseconds(1)))
+                order.Add(flow.Principal);
+        }
+    }
+
+    [Fact]
+    public async Task MemoryReservations_block_only_the_principal_that_has_used_its_share()
+    {
+        var time = new FakeTimeProvider();
+        var pool = new MemoryReservations(100, time);
+        using var held = await ReserveAsync("greedy");
+        var waiting = ReserveAsync("greedy");
+        using var other = await ReserveAsync("other");
+        Assert.False(waiting.IsCompleted);
+        held!.BeginWaitForClient();
+        time.Advance(TimeSpan.FromSeconds(1));
+        using var granted = await waiting;
+        Assert.NotNull(granted);
+        waiting = ReserveAsync("greedy");
+        time.Advance(MaxWait);
+        Assert.Null(await waiting);
+
+        Task<MemoryReservations.Reservation?> ReserveAsync(string principal) =>
+            pool.ReserveAsync(new Flow(principal), 50, MaxWait, CancellationToken.None);
+    }
+
+    [Fact]
+    public async Task Server_slows_down_large_commands_instead_of_evicting_them()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 16 MiB", "firecloud.request-timeout = 60 s", [1]);
+        var value = new string('x', 1_000_000);
+        await Task.WhenAll(
+            Enumerable
+                .Range(0, 40)
+                .Select(async i =>
+                {
+                    await using var client = await cluster.ConnectAsync();
+                    Assert.Equal("+OK", await client.ExecuteAsync("SET", $"k{i}", value));
+                    var values = await client.PipelineAsync(["GET", $"k{i}"], ["GET", $"k{i}"]);
+                    Assert.All(values, read => Assert.Equal(value.Length + 2, read.Length));
+                })
+        );
+        Assert.Equal(0, cluster.Resp(0).Counters.Evicted);
+    }
+
+    [Fact]
+    public async Task Server_refuses_a_large_command_and_keeps_the_connection_when_no_memory_becomes_free()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 500 ms", [1]);
+        await using var client = await cluster.ConnectAsync();
+        var (server, value) = (cluster.Resp(0), new string('x', 1_000_000));
+        Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", value));
+        var flow = server.Clients.Single().Session.Flow;
+        using var input = await server.InputReservations.ReserveAsync(flow, long.MaxValue, MaxWait, CancellationToken.None);
+        using var output = await server.OutputReservations.ReserveAsync(flow, long.MaxValue, MaxWait, CancellationToken.None);
+        Assert.StartsWith("-BUSY Other large", await client.ExecuteAsync("SET", "new", value, "NX"), StringComparison.Ordinal);
+        Assert.StartsWith("-BUSY GET: Other large", await client.ExecuteAsync("GET", "k"), StringComparison.Ordinal);
+        Assert.Equal(":0", await client.ExecuteAsync("EXISTS", "new"));
+    }
+
+    [Fact]
+    public async Task Server_stops_slow_reads_when_the_client_disconnects()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 60 s", [1]);
+        await using var halfClosed = await cluster.ConnectAsync();
+        await using var reset = await cluster.ConnectAsync();
+        Assert.Equal(["+PONG", "+PONG"], [await halfClosed.ExecuteAsync("PING"), await reset.ExecuteAsync("PING")]);
+        var server = cluster.Resp(0);
+        var connections = server.Clients.ToArray();
+        using (await OccupyAsync(server.Work))
+        {
+            await reset.SendAsync(RespClient.EncodeCommand("LCS", "a", "b"));
+            await halfClosed.SendAsync("LCS a b\r\nSET k v\r\n"u8.ToArray());
+            await UntilAsync(() => server.Work.Count == 2);
+            reset.Socket.Close(timeout: 0);
+            halfClosed.Socket.Shutdown(SocketShutdown.Send);
+            await UntilAsync(() => connections.Any(c => c.Session.Flow.IsClosed));
+            await UntilAsync(() => connections.Any(c => c.ReadsStopped.IsCancellationRequested));
+        }
+        Assert.StartsWith("-ERR LCS was stopped", await halfClosed.ReadAsync(), StringComparison.Ordinal);
+        Assert.Equal("+OK", await halfClosed.ReadAsync());
+        await UntilAsync(() => server.ClientCount == 0 && server.Work.Count == 0);
+    }
+
+    [Fact]
+    public async Task Server_rejects_oversized_names_and_patterns()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var client = await cluster.ConnectAsync();
+        var (name, pattern) = (new string('a', 1025), "*" + new string('a', 512));
+        var responses = await client.PipelineAsync(
+            ["CLIENT", "SETNAME", name],
+            ["CLIENT", "SETINFO", "LIB-VER", name],
+            ["HELLO", "2", "SETNAME", name],
+            ["KEYS", pattern],
+            ["SCAN", "0", "MATCH", pattern],
+            ["HSCAN", "h", "0", "MATCH", pattern],
+            ["CONFIG", "GET", pattern],
+            ["COMMAND", "LIST", "FILTERBY", "PATTERN", pattern],
+            ["INFO", new string('a', 65537)]
+        );
+        Assert.All(responses, response => Assert.Matches("^-ERR .* but the limit is \\d+\\. Use a shorter", response));
+        Assert.Equal(":1", await client.ExecuteAsync("HSET", "h", new string('a', 100_000), "v"));
+        Assert.Contains("too long to match", await client.ExecuteAsync("HSCAN", "h", "0", "MATCH", pattern[..500] + "b"), StringComparison.Ordinal);
+    }
+
+    // Blocks the thread of the queue until the result is disposed.
+    private static async Task<Occupation> OccupyAsync(FairWorkQueue work)
+    {
+        var (started, occupation) = (new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously), new Occupation());
+        work.TakeTurn(Flow.Internal, TimeSpan.Zero)
+            .OnCompleted(() =>
+            {
+                started.SetResult();
+                occupation.Ended.Task.Wait(MaxWait);
+            });
+        await started.Task.WaitAsync(MaxWait);
+        return occupation;
+    }
+
+    private static async Task UntilAsync(Func<bool> condition)
+    {
+        for (var deadline = DateTime.UtcNow + MaxWait; !condition(); await Task.Delay(10))
+            Assert.True(DateTime.UtcNow < deadline, "The condition was not met in time.");
+    }
+
+    private sealed class Occupation : IDisposable
+    {
+        public TaskCompletionSource Ended { get; } = new();
+
+        public void Dispose() => Ended.SetResult();
+    }
+}
