@@ -42,6 +42,28 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
             await AttackAsync(1, Encode(Enumerable.Range(0, 200).Select(i => new[] { "DEL", $"{huge[..1000]}{i}" })));
         });
 
+    [Fact]
+    [Trait("Category", "Soak")]
+    public async Task Node_completes_or_refuses_large_writes_from_2000_connections()
+    {
+        var large = new Target { HeapBytes = 1536 << 20 };
+        try
+        {
+            await large.InitializeAsync();
+            var tests = new RespAbuseTests(large, output);
+            await tests.WhileServingAsync(async () =>
+            {
+                var puts = await tests.AttackAsync(2000, Encode([AbusiveCommands.Fixtures["large"]]));
+                output.WriteLine(string.Join(", ", puts.CountBy(response => response[..Math.Min(response.Length, 20)].Trim())));
+                Assert.All(puts, response => Assert.Matches("^(\\+OK|-BUSY)", response));
+            });
+        }
+        finally
+        {
+            await large.DisposeAsync();
+        }
+    }
+
     private static byte[] Encode(IEnumerable<string[]> commands)
     {
         using var bytes = new MemoryStream();
@@ -95,26 +117,36 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
     }
 
     // Sends the request on new connections, closes their sending sides, and returns the start of each connection's output.
-    private Task<string[]> AttackAsync(int connections, byte[] request) =>
-        Task.WhenAll(
-            Enumerable
-                .Range(0, connections)
-                .Select(async _ =>
-                {
-                    await using var client = await ConnectAsync("attacker");
-                    var reading = DrainAsync(client.Socket);
-                    try
-                    {
-                        await client.SendAsync(request);
-                        client.Socket.Shutdown(SocketShutdown.Send);
-                    }
-                    catch (Exception e) when (e is IOException or SocketException)
-                    {
-                        // The server may disconnect an attacker.
-                    }
-                    return await reading.WaitAsync(TimeSpan.FromMinutes(2));
-                })
-        );
+    private async Task<string[]> AttackAsync(int connections, byte[] request)
+    {
+        var clients = new List<RespTestClient>();
+        try
+        {
+            while (clients.Count < connections)
+                clients.Add(await ConnectAsync("attacker"));
+            return await Task.WhenAll(clients.Select(client => SendAndDrainAsync(client, request))).WaitAsync(TimeSpan.FromMinutes(2));
+        }
+        finally
+        {
+            foreach (var client in clients)
+                await client.DisposeAsync();
+        }
+    }
+
+    private static async Task<string> SendAndDrainAsync(RespTestClient client, byte[] request)
+    {
+        var reading = DrainAsync(client.Socket);
+        try
+        {
+            await client.SendAsync(request);
+            client.Socket.Shutdown(SocketShutdown.Send);
+        }
+        catch (Exception e) when (e is IOException or SocketException)
+        {
+            // The server may disconnect an attacker.
+        }
+        return await reading;
+    }
 
     private static async Task<string> DrainAsync(Socket socket)
     {
@@ -133,17 +165,9 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
 
     private async Task<RespTestClient> ConnectAsync(string user)
     {
-        await target.Logins.WaitAsync();
-        try
-        {
-            var client = await RespTestClient.ConnectAsync(target.Port);
-            Assert.Equal("+OK", await client.ExecuteAsync("AUTH", user, Password));
-            return client;
-        }
-        finally
-        {
-            target.Logins.Release();
-        }
+        var client = await RespTestClient.ConnectAsync(target.Port);
+        Assert.Equal("+OK", await client.ExecuteAsync("AUTH", user, Password));
+        return client;
     }
 
     private async Task WhileServingAsync(Func<Task> attack)
@@ -170,13 +194,12 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         }
     }
 
-    /// <summary>A node with a heap of 384 MiB and the users "attacker" and "other".</summary>
+    /// <summary>A node with a limited heap and the users "attacker" and "other".</summary>
     public sealed class Target : IAsyncLifetime
     {
-        internal int Port { get; } = FreePorts.Tcp(1)[0];
+        internal long HeapBytes { get; init; } = 384 << 20;
 
-        /// <summary>Serializes the logins, because the node limits the connections that have not logged in.</summary>
-        internal SemaphoreSlim Logins { get; } = new(1);
+        internal int Port { get; } = FreePorts.Tcp(1)[0];
 
         internal ProcessCluster Cluster { get; private set; } = null!;
 
@@ -191,7 +214,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
                     Settings = $"""firecloud.resp.users = ["attacker {hash} write", "other {hash} write"]""",
                 }
             );
-            Cluster.Start(0, heapLimit: 384 << 20);
+            Cluster.Start(0, heapLimit: HeapBytes);
             await Cluster.UntilReadyAsync();
         }
 

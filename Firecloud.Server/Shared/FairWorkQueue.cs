@@ -77,8 +77,19 @@ internal sealed class FairWorkQueue : IDisposable
             pause += turn.Run();
             if (pause < MinPause)
                 continue;
-            Thread.Sleep(pause < MaxPause ? pause : MaxPause);
+            Pause(pause < MaxPause ? pause : MaxPause);
             pause = TimeSpan.Zero;
+        }
+    }
+
+    // Blocks only the dedicated thread. A new turn does not end the pause, but disposing the queue does.
+    private void Pause(TimeSpan duration)
+    {
+        var startedAt = Stopwatch.GetTimestamp();
+        lock (_turns)
+        {
+            while (!_isDisposed && duration - Stopwatch.GetElapsedTime(startedAt) is { Ticks: > 0 } remaining)
+                Monitor.Wait(_turns, (int)Math.Ceiling(remaining.TotalMilliseconds));
         }
     }
 
