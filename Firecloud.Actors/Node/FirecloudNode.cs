@@ -69,6 +69,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <summary>Gets the maximum sizes of keys and values.</summary>
     internal SizeLimits Limits => Settings.Limits;
 
+    /// <summary>Gets the sizes of the large values in the local store.</summary>
+    internal LargeValueSizes LargeValues => _context.LargeValues;
+
     /// <summary>
     /// Gets or sets a value indicating whether the node is warming up. During warm-up the node serves requests but reports that
     /// it is not ready.

@@ -81,6 +81,8 @@ internal static class PushCommands
                 return Fail(
                     $"ERR The channel name of {channel.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.MaxKeyBytes} bytes."
                 );
+            if (isPattern && Glob.Validate(channel) is { } patternError)
+                return Fail(patternError);
             if (GetKeyPrefix(channel, isPattern) is not { } prefix)
                 return Fail(
                     $"ERR '{RespErrors.Excerpt(channel)}' would never receive a message. Use {KeySpace}KEY, {KeyEvent}set, {KeyEvent}del or {KeyEvent}expired."
