@@ -44,8 +44,9 @@ internal static class FirecloudLocks
             var hasTimedOut =
                 (wait != Timeout.InfiniteTimeSpan && clock.Elapsed >= wait)
                 || (options.Wait is null && !result.IsDone && clock.Elapsed - lastSuccess >= client.OperationTimeout);
-            var isInvalid = result is Refused<FirecloudLock?> { Reason: RefusalReason.InvalidRequest };
-            if (hasTimedOut || isInvalid || cancellationToken.IsCancellationRequested || !client.IsOpen)
+            var isPermanent =
+                result is Refused<FirecloudLock?> { Reason: RefusalReason.InvalidRequest or RefusalReason.PermissionDenied };
+            if (hasTimedOut || isPermanent || cancellationToken.IsCancellationRequested || !client.IsOpen)
             {
                 key.ReleaseIfUnconfirmed(client);
                 cancellationToken.ThrowIfCancellationRequested();

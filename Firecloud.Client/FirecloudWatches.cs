@@ -164,10 +164,10 @@ internal static class FirecloudWatches
                     yield return new WatchEvent(WatchEventKind.Gap, default, null) { ResumeToken = GapToken };
                 if (!options.OnlyChanges)
                 {
+                    var watched = KeyInterval.ForPrefix(watchRequest.Prefix);
                     var listing = watchRequest.IsExactKey
                         ? ReadAsync(client, monitor, [new Key(watchRequest.Prefix)], cancellationToken)
-                        : (options.Scope ?? RangeScope.Unrestricted)
-                            .GetParts(KeyInterval.ForPrefix(watchRequest.Prefix))
+                        : (options.Scope?.GetParts(watched) ?? [watched])
                             .ToAsyncEnumerable()
                             .SelectMany(part => ListAsync(client, monitor, part, cancellationToken));
                     await foreach (var (key, result) in listing.ConfigureAwait(false))
@@ -238,7 +238,8 @@ internal static class FirecloudWatches
                 var page = await client.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
                 if (page.Refusal is not { } refusal)
                     return page;
-                if (!client.IsOpen || refusal.Reason is RefusalCode.BadRequest or RefusalCode.Cancelled)
+                var isFinal = refusal.Reason is RefusalCode.BadRequest or RefusalCode.Cancelled or RefusalCode.PermissionDenied;
+                if (!client.IsOpen || isFinal)
                     throw ResultConverter.GetException(refusal, stop)!;
                 lastError = $"The keys cannot be listed. {refusal.Message}";
                 await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
@@ -272,6 +273,8 @@ internal static class FirecloudWatches
                 stop.ThrowIfCancellationRequested();
                 if (!client.IsOpen)
                     throw new FirecloudRefusedException("The client was closed.");
+                if (Array.FindIndex(results, r => r.Reason == RefusalCode.PermissionDenied) is >= 0 and var denied)
+                    throw ResultConverter.GetException(results[denied], stop)!;
                 var reads = remaining.Zip(results).ToArray();
                 done.AddRange(reads.Where(r => r.Second.Kind == ResultKind.Done));
                 var failed = Array.FindAll(reads, r =>

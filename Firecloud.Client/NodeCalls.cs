@@ -46,11 +46,17 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
 
     /// <inheritdoc cref="FirecloudClient.StatusAsync"/>
     public async Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) =>
-        await RequestAsync(node, ActorNames.Clients, new StatusRequest(), timeout).ConfigureAwait(false) is StatusReply reply
-            ? NodeStatus.FromJson(reply.Json)!
-            : throw new FirecloudRefusedException(
+        await RequestAsync(node, ActorNames.Clients, new StatusRequest(), timeout).ConfigureAwait(false) switch
+        {
+            StatusReply reply => NodeStatus.FromJson(reply.Json)!,
+            AdminReply { IsDenied: true } denial => throw new FirecloudRefusedException(
+                RefusalReason.PermissionDenied,
+                denial.Message
+            ),
+            _ => throw new FirecloudRefusedException(
                 $"{node} did not return its status. Check that the node runs a compatible version."
-            );
+            ),
+        };
 
     /// <summary>Sends an admin command to a node.</summary>
     public Task<AdminReply> ExecuteCommandAsync(

@@ -20,7 +20,7 @@ internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeo
     /// <summary>Sends a request, and retries at other nodes until a node serves it.</summary>
     /// <param name="request">The request to send.</param>
     /// <param name="stop">A token that cancels the request.</param>
-    /// <exception cref="FirecloudException">The client was closed.</exception>
+    /// <exception cref="FirecloudException">The client was closed, or it lacks the rights for the watch.</exception>
     public async Task<WatchResponse> RequestAsync(WatchRequest request, CancellationToken stop)
     {
         while (client.IsOpen)
@@ -35,7 +35,13 @@ internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeo
                     _failedNodes.Clear();
                     return expected;
                 }
+                if (response is AdminReply { IsDenied: true } denial)
+                    throw new FirecloudRefusedException(RefusalReason.PermissionDenied, denial.Message);
                 LastError = $"{_node}: {(response as AdminReply)?.Message ?? "Unexpected response; check the node's version."}";
+            }
+            catch (FirecloudRefusedException e) when (e.Reason == RefusalReason.PermissionDenied)
+            {
+                throw;
             }
             catch (Exception e) when (e is FirecloudException || !(client.IsOpen || stop.IsCancellationRequested))
             {

@@ -100,7 +100,7 @@ internal sealed class RangeCall(RangeCalls calls, RangeRequest request) : IDispo
             var response = Decode(frame.Result, channel.Node);
             if (response.Refusal is null && _tried.Count > 1)
                 calls.Prefer(channel.Node);
-            if (response.Refusal is not { Reason: not RefusalCode.BadRequest } refusal)
+            if (response.Refusal is not { Reason: not (RefusalCode.BadRequest or RefusalCode.PermissionDenied) } refusal)
                 return response;
             // A timeout does not replace an earlier refusal, because the last attempt before the deadline often times out.
             if (refusal.Reason == RefusalCode.TimedOut)

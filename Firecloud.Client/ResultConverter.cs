@@ -88,6 +88,7 @@ internal static class ResultConverter
             RefusalCode.TimedOut => RefusalReason.TimedOut,
             RefusalCode.DiskFull => RefusalReason.DiskFull,
             RefusalCode.BadRequest => RefusalReason.InvalidRequest,
+            RefusalCode.PermissionDenied => RefusalReason.PermissionDenied,
             _ => RefusalReason.Unavailable,
         };
 }

@@ -108,7 +108,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     /// The address of the peer, for example <c>Sender.Path.Address</c>. Unless the foreign-senders setting is on, a peer cannot
     /// forge the sender address of a message.
     /// </param>
-    /// <returns>The identity, or null if there is no session with the peer.</returns>
+    /// <returns>The identity, or null if the peer has no session or if peers with different secrets claim the address.</returns>
     public static PeerIdentity? FindPeer(ActorSystem system, Address address)
     {
         ArgumentNullException.ThrowIfNull(system);

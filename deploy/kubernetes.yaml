@@ -4,6 +4,7 @@
 #   kubectl apply -f kubernetes.yaml
 # Redis and HTTP clients log in as one of these users; separate several users with commas. The health probes need no login.
 # Library clients use the secret that `firecloud client-secret` derives from the cluster secret.
+# Only pods in this namespace with the label firecloud-client: "true" can connect. See the NetworkPolicy below.
 apiVersion: v1
 kind: Service
 metadata:
@@ -28,6 +29,44 @@ spec:
   selector: { app.kubernetes.io/name: firecloud }
   ports:
     - { name: redis, port: 6379, targetPort: redis, protocol: TCP }
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: firecloud
+  labels: { app.kubernetes.io/name: firecloud }
+spec:
+  # The policy needs a network plugin that enforces it. The kubelet's health probes are always allowed.
+  podSelector:
+    matchLabels: { app.kubernetes.io/name: firecloud }
+  policyTypes: [Ingress, Egress]
+  ingress:
+    - from:
+        - podSelector: { matchLabels: { app.kubernetes.io/name: firecloud } }
+        - podSelector: { matchLabels: { firecloud-client: "true" } }
+      ports:
+        - { port: 8808, protocol: UDP }
+    - from:
+        - podSelector: { matchLabels: { firecloud-client: "true" } }
+      ports:
+        - { port: 7379, protocol: TCP }
+        - { port: 9808, protocol: TCP }
+    # Prometheus reads the metrics from a namespace with this label.
+    - from:
+        - namespaceSelector: { matchLabels: { firecloud-monitoring: "true" } }
+      ports:
+        - { port: 9808, protocol: TCP }
+  egress:
+    # A node also sends datagrams to library clients, which use any UDP port.
+    - to:
+        - podSelector: { matchLabels: { app.kubernetes.io/name: firecloud } }
+        - podSelector: { matchLabels: { firecloud-client: "true" } }
+      ports:
+        - { protocol: UDP }
+    # The nodes resolve the names of the members. The destination is open, because the location of the resolver varies.
+    - ports:
+        - { port: 53, protocol: UDP }
+        - { port: 53, protocol: TCP }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -5,6 +5,7 @@
 // automatically under load.
 using System.Diagnostics;
 using Akka.Actor;
+using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
@@ -12,7 +13,6 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport;
 using Firecloud.Transport.Common;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
@@ -98,6 +98,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _meter.Record(pending, result);
             _traces.OnCompleted(pending, result);
         };
+        if (_node.Settings.Resp.Audit == AuditKind.Writes)
+            _coordinator.RemoteRequestEnded = new ClientWriteAudit(Context.System).OnRequestEnded;
         _coordinator.OnTick(NowMs);
         _ticker = new AdaptiveTicker(Timers, _node.Settings.TickMs, IdleTickMs) { IsBusy = true };
     }
@@ -123,8 +125,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 AcceptRequest(pending);
                 break;
             case Frame frame:
-                if (!IsClientRequestFrame(frame) || _clientQueue.AdmitOrEnqueue(frame, Sender))
-                    OnFrame(frame, Sender);
+                OnFrame(frame);
                 break;
             case RefreshRequest refresh:
                 _coordinator.OnRefresh(refresh);
@@ -247,21 +248,29 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.Proposer.OnResponse(response);
     }
 
-    private bool IsClientRequestFrame(Frame frame) =>
-        Codec.PeekKind(frame.Bytes.Span) is MessageKind.Requests or MessageKind.RequestReport
-        && !_node.IsMember(Sender.Path.Address);
+    // The sender of requests is identified on arrival, because its session may end while the frame waits in the queue.
+    private void OnFrame(Frame frame)
+    {
+        if (Codec.PeekKind(frame.Bytes.Span) is not (MessageKind.Requests or MessageKind.RequestReport))
+            ProcessFrame(frame, Sender, caller: default);
+        else if (
+            Caller.Identify(_node, Context.System, Sender) is { } caller
+            && (caller.Requester.Principal is null || _clientQueue.AdmitOrEnqueue(frame, Sender, caller))
+        )
+            ProcessFrame(frame, Sender, caller);
+    }
 
     private bool ProcessQueuedClientFrames()
     {
         _clientQueue.OnFlush();
         if (_clientQueue.IsEmpty)
             return false;
-        while (_clientQueue.TryDequeue(out var frame, out var sender))
-            OnFrame(frame, sender);
+        while (_clientQueue.TryDequeue(out var frame, out var sender, out var caller))
+            ProcessFrame(frame, sender, caller);
         return true;
     }
 
-    private void OnFrame(Frame frame, IActorRef sender)
+    private void ProcessFrame(Frame frame, IActorRef sender, Caller caller)
     {
         if (!_node.TryDecode(frame, out var message))
         {
@@ -276,7 +285,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 OnResponse(response);
                 break;
             case RequestBatch batch:
-                OnRequests(batch, sender);
+                OnRequests(batch, sender, caller);
                 break;
             case RequestReport report:
                 _meter.Record(report);
@@ -296,33 +305,25 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
     }
 
-    // The sender address can be trusted because the transport has authenticated it. The address is used to enforce per-client
-    // quotas and to prevent one sender from submitting requests under the ID of another.
-    private void OnRequests(RequestBatch batch, IActorRef sender)
+    // The requests of a client are authorized here, before they can be forwarded, because the shard owner trusts this node.
+    private void OnRequests(RequestBatch batch, IActorRef sender, Caller caller)
     {
-        var address = sender.Path.Address;
-        var isMember = _node.IsMember(address);
+        var isMember = caller.Requester.Principal is null;
         if (!isMember && batch.Requests.Count > MaxRequestsPerClientFrame)
         {
             _node.Counters.CountBadFrame();
             return;
         }
-        var peer = isMember ? null : UdpTransport.FindPeer(Context.System, address);
-        var requester = new Requester(address, address.Host, IsTrusted: isMember || peer is { Client: null })
-        {
-            Principal = isMember ? null : peer?.Client ?? "members",
-        };
-        if (batch.Requests.Any(r => Validate(r.Key, r.Operation, isMember) is not null))
+        if (batch.Requests.Any(r => (caller.GetDenial(r) ?? Validate(r.Key, r.Operation, isMember)) is not null))
         {
             batch = batch with
             {
                 Requests =
                 [
                     .. batch.Requests.Select(r =>
-                        r with
-                        {
-                            ValidationError = r.ValidationError ?? Validate(r.Key, r.Operation, isMember),
-                        }
+                        caller.GetDenial(r) is { } denial
+                            ? r with { ValidationError = denial, IsDenied = true }
+                            : r with { ValidationError = r.ValidationError ?? Validate(r.Key, r.Operation, isMember) }
                     ),
                 ],
             };
@@ -334,7 +335,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 _replies.Send(sender, new ReplyBatch(_node.Self, replies));
         }
         _traces.StartOwnerActivities(batch);
-        _coordinator.OnRequests(batch, new ReplyTarget(sender), requester);
+        _coordinator.OnRequests(batch, new ReplyTarget(sender), caller.Requester);
     }
 
     // Validates the key and value sizes. Only members and local callers may use the keys reserved for cluster metadata. The

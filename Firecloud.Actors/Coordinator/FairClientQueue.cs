@@ -1,40 +1,41 @@
 // Limits the number of client bytes that the coordinator processes between two flushes. Without a limit, a burst from one client
 // could keep the coordinator busy for minutes and delay the responses from other members.
 using Akka.Actor;
+using Firecloud.Actors.Shared;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Coordinator;
 
 /// <summary>
-/// Queues client frames until the coordinator can process them, and serves them round-robin by machine and then by client. The
-/// frames of each client keep their order. This type is not thread-safe.
+/// Queues client frames until the coordinator can process them, and serves them round-robin by principal and then by client.
+/// The frames of each client keep their order. This type is not thread-safe.
 /// </summary>
 /// <param name="maxBytesPerFlush">
 /// The number of frame bytes to process between two flushes. At least one frame is always processed.
 /// </param>
 /// <param name="maxQueuedBytes">
-/// The approximate limit for all queued frames, in bytes. Above the limit, frames from a machine that exceeds its fair share are
-/// dropped, and the client must retry.
+/// The approximate limit for all queued frames, in bytes. Above the limit, frames from a principal that exceeds its fair share
+/// are dropped, and the client must retry.
 /// </param>
 internal sealed class FairClientQueue(int maxBytesPerFlush, long maxQueuedBytes)
 {
-    private readonly Dictionary<string, Machine> _machines = []; // Contains only machines that have queued frames.
-    private readonly Queue<Machine> _readyMachines = [];
+    private readonly Dictionary<string, Group> _groups = []; // Contains only principals that have queued frames.
+    private readonly Queue<Group> _readyGroups = [];
     private long _remainingBudgetBytes = maxBytesPerFlush;
     private long _queuedBytes;
 
-    public bool IsEmpty => _readyMachines.Count == 0;
+    public bool IsEmpty => _readyGroups.Count == 0;
 
     /// <summary>Admits a client frame for immediate processing if nothing is queued and the byte budget is not used up.</summary>
     /// <returns>True if the caller must process the frame now; false if the frame was queued or dropped.</returns>
-    public bool AdmitOrEnqueue(Frame frame, IActorRef sender)
+    public bool AdmitOrEnqueue(Frame frame, IActorRef sender, Caller caller)
     {
-        if (_readyMachines.Count == 0 && _remainingBudgetBytes > 0)
+        if (_readyGroups.Count == 0 && _remainingBudgetBytes > 0)
         {
             _remainingBudgetBytes -= frame.Bytes.Length;
             return true;
         }
-        Enqueue(frame, sender);
+        Enqueue(frame, sender, caller);
         return false;
     }
 
@@ -45,55 +46,55 @@ internal sealed class FairClientQueue(int maxBytesPerFlush, long maxQueuedBytes)
     public void OnFlush() => _remainingBudgetBytes = maxBytesPerFlush;
 
     /// <summary>Dequeues the next frame in round-robin order, unless the queue is empty or the byte budget is used up.</summary>
-    public bool TryDequeue(out Frame frame, out IActorRef sender)
+    public bool TryDequeue(out Frame frame, out IActorRef sender, out Caller caller)
     {
-        (frame, sender) = (null!, null!);
-        if (_remainingBudgetBytes <= 0 || !_readyMachines.TryDequeue(out var machine))
+        (frame, sender, caller) = (null!, null!, default);
+        if (_remainingBudgetBytes <= 0 || !_readyGroups.TryDequeue(out var group))
             return false;
-        var client = machine.ReadyClients.Dequeue();
-        (frame, sender) = client.Frames.Dequeue();
+        var client = group.ReadyClients.Dequeue();
+        (frame, sender, caller) = client.Frames.Dequeue();
         _remainingBudgetBytes -= frame.Bytes.Length;
         _queuedBytes -= frame.Bytes.Length;
-        machine.QueuedBytes -= frame.Bytes.Length;
+        group.QueuedBytes -= frame.Bytes.Length;
         if (client.Frames.Count > 0)
-            machine.ReadyClients.Enqueue(client);
+            group.ReadyClients.Enqueue(client);
         else
-            machine.Clients.Remove(client.Address);
-        if (machine.ReadyClients.Count > 0)
-            _readyMachines.Enqueue(machine);
+            group.Clients.Remove(client.Address);
+        if (group.ReadyClients.Count > 0)
+            _readyGroups.Enqueue(group);
         else
-            _machines.Remove(machine.Host);
+            _groups.Remove(group.Name);
         return true;
     }
 
-    private void Enqueue(Frame frame, IActorRef sender)
+    private void Enqueue(Frame frame, IActorRef sender, Caller caller)
     {
         var address = sender.Path.Address;
-        var host = address.Host ?? "";
-        if (!_machines.TryGetValue(host, out var machine))
-            machine = new Machine(host);
+        var name = caller.Requester.Principal ?? "";
+        if (!_groups.TryGetValue(name, out var group))
+            group = new Group(name);
         var length = frame.Bytes.Length;
         if (
             _queuedBytes + length > maxQueuedBytes
-            && machine.QueuedBytes + length > maxQueuedBytes / Math.Max(1, _machines.Count)
+            && group.QueuedBytes + length > maxQueuedBytes / Math.Max(1, _groups.Count)
         )
             return;
-        if (!machine.Clients.TryGetValue(address, out var client))
+        if (!group.Clients.TryGetValue(address, out var client))
         {
-            machine.Clients.Add(address, client = new Client(address));
-            machine.ReadyClients.Enqueue(client);
+            group.Clients.Add(address, client = new Client(address));
+            group.ReadyClients.Enqueue(client);
         }
-        if (_machines.TryAdd(host, machine))
-            _readyMachines.Enqueue(machine);
+        if (_groups.TryAdd(name, group))
+            _readyGroups.Enqueue(group);
         // Copy the bytes, because a slice would keep the entire receive buffer alive.
-        client.Frames.Enqueue((new Frame(frame.Bytes.ToArray()), sender));
-        machine.QueuedBytes += length;
+        client.Frames.Enqueue((new Frame(frame.Bytes.ToArray()), sender, caller));
+        group.QueuedBytes += length;
         _queuedBytes += length;
     }
 
-    private sealed class Machine(string host)
+    private sealed class Group(string name)
     {
-        public string Host => host;
+        public string Name => name;
 
         public long QueuedBytes { get; set; }
 
@@ -106,6 +107,6 @@ internal sealed class FairClientQueue(int maxBytesPerFlush, long maxQueuedBytes)
     {
         public Address Address => address;
 
-        public Queue<(Frame Frame, IActorRef Sender)> Frames { get; } = [];
+        public Queue<(Frame Frame, IActorRef Sender, Caller Caller)> Frames { get; } = [];
     }
 }

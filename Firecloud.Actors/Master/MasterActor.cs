@@ -1,6 +1,7 @@
 // Despite its name, this actor runs on every node, not only on the master. The master is the member that has the most votes and
 // therefore breaks ties.
 using Akka.Actor;
+using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
@@ -19,7 +20,7 @@ namespace Firecloud.Actors.Master;
 /// </summary>
 internal sealed class MasterActor : UntypedActor, IWithTimers
 {
-    private sealed record TransportStatisticsReceived(IActorRef ReplyTo, bool AsFrame, TransportStatistics? Transport);
+    private sealed record TransportStatisticsReceived(IActorRef ReplyTo, Caller? Remote, TransportStatistics? Transport);
 
     private const int MaxClients = 100;
 
@@ -38,12 +39,17 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
 
     private readonly long _startedMs;
     private readonly RequestForwarder _forwarder = new((ExtendedActorSystem)Context.System);
+    private readonly AdminAudit _audit;
     private NodeContext _node;
     private MembershipChangeRunner _changes = null!;
     private AdaptiveTicker _ticker = null!;
     private MembershipViewChanged? _membershipView;
 
-    public MasterActor(NodeContext node) => (_node, _startedMs) = (node, node.Time.MonotonicMs());
+    public MasterActor(NodeContext node)
+    {
+        (_node, _startedMs) = (node, node.Time.MonotonicMs());
+        _audit = new AdminAudit(node.Settings.Resp.Audit, Logging.GetLogger(Context.System, "admin"));
+    }
 
     public ITimerScheduler Timers { get; set; } = null!;
 
@@ -76,19 +82,18 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             case Tick:
                 _changes.OnTick(HealthyMembers);
                 break;
-            case MemberRequest request:
-                ExecuteMembershipCommand(request, reply => reply);
+            case IssuedCommand command:
+                Execute(command, reply => reply);
                 break;
             case StatusRequest:
-                QueryTransportStatistics(asFrame: false);
+                QueryTransportStatistics(remote: null);
+                break;
+            case TransportStatisticsReceived { Remote: { } caller } received:
+                var visible = caller.Restrict(BuildStatus(received.Transport));
+                received.ReplyTo.Tell(_node.Encode(new StatusReply(visible.ToJson())), Self);
                 break;
             case TransportStatisticsReceived received:
-                received.ReplyTo.Tell(
-                    received.AsFrame
-                        ? _node.Encode(new StatusReply(BuildStatus(received.Transport).ToJson()))
-                        : BuildStatus(received.Transport),
-                    Self
-                );
+                received.ReplyTo.Tell(BuildStatus(received.Transport), Self);
                 break;
             case Frame frame:
                 OnFrame(frame);
@@ -101,25 +106,11 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
 
     private void OnFrame(Frame frame)
     {
-        var isDecoded = _node.TryDecode(frame, out var message);
-        if (isDecoded && message is AdminRequest or MemberRequest && !IsAuthorizedAdmin(Sender))
+        switch (_node.TryDecode(frame, out var message) ? message : null)
         {
-            var reply = new AdminReply(false, "Admin commands require the members' secret (--secret-file). Nothing was changed.");
-            Sender.Tell(_node.Encode(reply), Self);
-            return;
-        }
-        if (isDecoded && message is AdminRequest command)
-        {
-            Context
-                .Parent.Ask<AdminReply>(command, TimeSpan.FromSeconds(5))
-                .PipeTo(Sender, Self, reply => _node.Encode(reply), _ => _node.Encode(TimedOut));
-            return;
-        }
-        switch (isDecoded ? message : null)
-        {
-            case MemberRequest request:
-                var node = _node;
-                ExecuteMembershipCommand(request, reply => node.Encode(reply));
+            case AdminRequest or MemberRequest or StatusRequest or ForwardRequest:
+                if (Caller.Identify(_node, Context.System, Sender) is { } caller)
+                    OnRestrictedRequest(message, caller);
                 break;
             case ScanResponse page:
                 _changes.OnPage(page);
@@ -128,13 +119,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 // An AdminReply means that a member could not return a page of keys during a membership change. Ignore the
                 // reply, because the request for that page is retried.
                 break;
-            case StatusRequest:
-                QueryTransportStatistics(asFrame: true);
-                break;
-            case ForwardRequest forward:
-                _forwarder.Forward(_node, forward, Sender);
-                break;
             case ConfigurationRequest:
+                // Every client may read the configuration, because it must connect before it can receive a refusal.
                 Sender.Tell(_node.Encode(BuildConfigurationReply()), Self);
                 break;
             default:
@@ -143,25 +129,46 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         }
     }
 
-    // Local actors may always send admin commands. The dead-letter actor does not count as local, because Akka substitutes it
-    // when a remote message has no sender.
-    private bool IsAuthorizedAdmin(IActorRef sender)
+    private void OnRestrictedRequest(object request, Caller caller)
     {
-        if (sender.Path.Address == Self.Path.Address && !sender.Equals(Context.System.DeadLetters))
-            return true;
-        var principal = _node.Settings.Access.ForPeer(UdpTransport.FindPeer(Context.System, sender.Path.Address));
-        return AccessPolicy.Authorize(principal, AccessLevel.Admin) == AccessDecision.Allowed;
+        var node = _node;
+        if (request is AdminRequest or MemberRequest)
+        {
+            var address = Caller.DescribeAddress(Context.System, caller.Requester);
+            var command = new IssuedCommand(request, caller.Principal.Name, address);
+            if (caller.GetDenial(AccessLevel.Admin) is { } reason)
+                Sender.Tell(node.Encode(_audit.OnEnded(command, AdminReply.Denied(reason))), Self);
+            else
+                Execute(command, node.Encode);
+        }
+        else if (caller.GetDenial(AccessLevel.Status) is { } denial)
+            Sender.Tell(node.Encode(AdminReply.Denied(denial)), Self);
+        else if (request is ForwardRequest forward)
+            _forwarder.Forward(node, forward, Sender, caller);
+        else
+            QueryTransportStatistics(caller);
     }
 
-    private void ExecuteMembershipCommand(MemberRequest request, Func<AdminReply, object> toMessage)
+    // Executes an admin command that has been authorized. The commands of all listeners pass through this method.
+    private void Execute(IssuedCommand issued, Func<AdminReply, object> toMessage)
     {
         var requester = Sender;
-        _changes.OnTick(HealthyMembers);
-        _changes.Execute(request, reply => requester.Tell(toMessage(reply), ActorRefs.NoSender));
+        _audit.OnStarted(issued);
+        if (issued.Command is MemberRequest request)
+        {
+            _changes.OnTick(HealthyMembers);
+            _changes.Execute(request, reply => requester.Tell(Complete(reply), ActorRefs.NoSender));
+            return;
+        }
+        Context
+            .Parent.Ask<AdminReply>(issued.Command, TimeSpan.FromSeconds(5))
+            .PipeTo(requester, Self, Complete, _ => Complete(TimedOut));
+
+        object Complete(AdminReply reply) => toMessage(_audit.OnEnded(issued, reply));
     }
 
     // Fetches fresh transport statistics each time the node's status is requested, so that the status shows the current routes.
-    private void QueryTransportStatistics(bool asFrame)
+    private void QueryTransportStatistics(Caller? remote)
     {
         var replyTo = Sender;
         UdpTransport
@@ -169,8 +176,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             .PipeTo(
                 Self,
                 Self,
-                transport => new TransportStatisticsReceived(replyTo, asFrame, transport),
-                _ => new TransportStatisticsReceived(replyTo, asFrame, null)
+                transport => new TransportStatisticsReceived(replyTo, remote, transport),
+                _ => new TransportStatisticsReceived(replyTo, remote, null)
             );
     }
 

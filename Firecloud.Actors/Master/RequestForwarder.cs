@@ -1,8 +1,9 @@
 using Akka.Actor;
+using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Master;
@@ -24,14 +25,14 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
     // The latest status request to each member. All requesters share it until it completes.
     private readonly Dictionary<ActorPath, (Task<byte[]?> Response, Dictionary<Address, int> Waiters)> _statuses = [];
 
-    /// <summary>Forwards a request, and sends the member's response to the requester unchanged.</summary>
-    public void Forward(NodeContext node, ForwardRequest request, IActorRef requester)
+    /// <summary>Forwards a request, and sends the member's response to the requester.</summary>
+    public void Forward(NodeContext node, ForwardRequest request, IActorRef requester, Caller caller)
     {
         var client = requester.Path.Address;
         var isAllowed = Codec.PeekKind(request.Request) switch
         {
             MessageKind.StatusRequest => true,
-            MessageKind.ScanRequest => UdpTransport.FindPeer(system, client) is { Client: null },
+            MessageKind.ScanRequest => caller.GetDenial(AccessLevel.Admin) is null,
             _ => false,
         };
         if (!isAllowed || !node.TryDecode(new Frame(request.Request), out var message))
@@ -50,19 +51,25 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
         {
             _scans.RemoveAll(scan => scan.Response.IsCompleted);
             if (_scans.Count(scan => scan.Member.Equals(member)) < MaxPendingScans)
-                _scans.Add((member, ReplyAsync(AskAsync(member / ActorNames.Scans, frame), requester)));
+                _scans.Add((member, ReplyAsync(AskAsync(member / ActorNames.Scans, frame), requester, page => page)));
             return;
         }
         if (!_statuses.TryGetValue(member, out var status) || status.Response.IsCompleted)
             _statuses[member] = status = (AskAsync(member / ActorNames.Clients, frame), []);
         if ((status.Waiters[client] = status.Waiters.GetValueOrDefault(client) + 1) <= MaxWaitersPerClient)
-            _ = ReplyAsync(status.Response, requester);
+            _ = ReplyAsync(status.Response, requester, caller.Principal.Level == AccessLevel.Admin ? full => full : Restrict);
+
+        // The member returns the status that this node may see, which can be more than the caller may see.
+        Frame Restrict(Frame response) =>
+            node.TryDecode(response, out var reply) && reply is StatusReply full && NodeStatus.FromJson(full.Json) is { } parsed
+                ? node.Encode(new StatusReply(caller.Restrict(parsed).ToJson()))
+                : node.Encode(new AdminReply(false, "The member returned no valid status."));
     }
 
-    private static async Task ReplyAsync(Task<byte[]?> response, IActorRef requester)
+    private static async Task ReplyAsync(Task<byte[]?> response, IActorRef requester, Func<Frame, Frame> restrict)
     {
         if (await response.ConfigureAwait(false) is { } bytes)
-            requester.Tell(new Frame(bytes), ActorRefs.NoSender);
+            requester.Tell(restrict(new Frame(bytes)), ActorRefs.NoSender);
     }
 
     private async Task<byte[]?> AskAsync(ActorPath target, Frame request)

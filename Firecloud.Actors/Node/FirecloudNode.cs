@@ -1,13 +1,14 @@
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Event;
+using Firecloud.Actors.Master;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
@@ -191,15 +192,26 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// </summary>
     /// <param name="timeout">The maximum time to wait for the result.</param>
     /// <returns>A human-readable description of the result.</returns>
-    public async Task<string> ForceRecoveryAsync(TimeSpan timeout) =>
-        (await _supervisor.Ask<AdminReply>(new AdminRequest(AdminCommand.ForceRecovery), timeout)).Message;
+    public async Task<string> ForceRecoveryAsync(TimeSpan timeout)
+    {
+        var command = new IssuedCommand(new AdminRequest(AdminCommand.ForceRecovery), Flow.Local.Principal, null);
+        return (await _supervisor.Ask<AdminReply>(command, timeout)).Message;
+    }
 
     /// <summary>Adds a client request that a server executed as several internal requests to the request metrics.</summary>
     internal void Report(CompletedRequest request) => _coordinator.Tell(new RequestReport([request]), ActorRefs.NoSender);
 
     /// <summary>Executes a membership command and returns the reply.</summary>
-    internal Task<AdminReply> ExecuteMembershipCommandAsync(MemberRequest request, TimeSpan timeout) =>
-        _supervisor.Ask<AdminReply>(request, timeout);
+    /// <param name="request">The command, which the caller has authorized.</param>
+    /// <param name="timeout">The maximum time to wait for the reply.</param>
+    /// <param name="user">The user for the audit log, or null if the command comes from this process.</param>
+    /// <param name="clientAddress">The address of the client for the audit log.</param>
+    internal Task<AdminReply> ExecuteMembershipCommandAsync(
+        MemberRequest request,
+        TimeSpan timeout,
+        Principal? user = null,
+        object? clientAddress = null
+    ) => _supervisor.Ask<AdminReply>(new IssuedCommand(request, user?.Name ?? Flow.Local.Principal, clientAddress), timeout);
 
     /// <summary>Reads the first keys of an interval. The result omits all keys that the user may not read.</summary>
     /// <param name="request">The request, which the node validates.</param>
@@ -207,8 +219,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <param name="cancellationToken">A token that ends the wait for the response.</param>
     internal Task<RangeResponse> ReadRangeAsync(RangeRequest request, Principal user, CancellationToken cancellationToken)
     {
-        var scope = user.Prefixes.Count == 0 ? RangeScope.Unrestricted : new RangeScope(user.Prefixes);
-        var local = new LocalRangeRequest(request, scope, user.Name);
+        var local = new LocalRangeRequest(request, user.Scope, user.Name);
         _context.Peers[_context.Self].Ranges.Tell(local, ActorRefs.NoSender);
         return local.Completion.Task.WaitAsync(cancellationToken);
     }

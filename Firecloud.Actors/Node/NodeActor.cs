@@ -190,7 +190,7 @@ internal sealed class NodeActor : UntypedActor
             case AdminRequest:
                 _membership.Forward(message);
                 break;
-            case MemberRequest:
+            case IssuedCommand:
                 _master.Forward(message);
                 break;
             default:

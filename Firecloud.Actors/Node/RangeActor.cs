@@ -81,8 +81,17 @@ internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
             _reader.OnPage(page, now, _node.Time.UnixMs());
         else if (_node.TestHooks?.FilterRangeRequest() is { } refusal)
             _reader.Responses.Add((new ReplyTarget(Sender), RangeResponse.Refused(refusal)));
+        else if (Caller.Identify(_node, Context.System, Sender) is { } caller)
+            OnClientRequest((RangeRequest)message, caller, now);
+    }
+
+    private void OnClientRequest(RangeRequest request, Caller caller, long now)
+    {
+        var replyTo = new ReplyTarget(Sender);
+        if (caller.GetDenial(request.Interval) is { } error)
+            _reader.Responses.Add((replyTo, RangeResponse.Refused(OperationResult.Refused(RefusalCode.PermissionDenied, error))));
         else
-            _reader.OnRequest((RangeRequest)message, RangeScope.Unrestricted, new ReplyTarget(Sender), Sender.Path.Address, now);
+            _reader.OnRequest(request, caller.Principal.Scope, replyTo, caller.Requester.Principal ?? "", now);
     }
 
     private void SendOutput()

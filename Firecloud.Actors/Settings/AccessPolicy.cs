@@ -1,5 +1,7 @@
 using System.Text;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Transport.Management;
+using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Actors.Settings;
 
@@ -47,6 +49,9 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
     /// <summary>True if the client has not authenticated as a user.</summary>
     public bool IsAnonymous { get; init; }
 
+    /// <summary>Gets the keys that a range read may return. The caller must check the level.</summary>
+    public RangeScope Scope { get; } = Prefixes.Count == 0 ? RangeScope.Unrestricted : new RangeScope(Prefixes);
+
     /// <summary>Creates the principal of a configured user.</summary>
     public static Principal From(RespUserSettings user) =>
         new(
@@ -80,9 +85,10 @@ internal sealed class AccessPolicy
         + "To add a user, run firecloud hash-password and add \"NAME HASH read|write|admin\" to that list. "
         + "To allow access without a login, set firecloud.anonymous-access to status, read, write or admin.";
 
-    private static readonly Principal Member = new("members", AccessLevel.Admin, []);
+    /// <summary>The principal of the UDP peers that have the members' secret, or of all peers if there is no secret.</summary>
+    public static readonly Principal Member = new("members", AccessLevel.Admin, []);
 
-    private readonly bool _hasSecret;
+    private readonly Dictionary<string, Principal> _users;
 
     /// <param name="anonymous">The value of the <c>anonymous-access</c> setting, or null if the setting is <c>auto</c>.</param>
     /// <param name="kv739">Whether the kv739 text protocol is enabled, or null if the setting is <c>auto</c>.</param>
@@ -92,7 +98,9 @@ internal sealed class AccessPolicy
     /// </param>
     public AccessPolicy(AccessLevel? anonymous, bool? kv739, bool hasSecret, RespSettings resp)
     {
-        _hasSecret = hasSecret;
+        HasSecret = hasSecret;
+        _users = resp.Users.ToDictionary(user => user.Name, user => Principal.From(user).WithoutAdmin(), StringComparer.Ordinal);
+        _users.TryAdd(KeyRing.DefaultClientName, new Principal(KeyRing.DefaultClientName, AccessLevel.Write, []));
         var isSecured = hasSecret || resp.Users.Count > 0 || resp.ClientCa.Length > 0;
         var level = anonymous ?? (isSecured ? AccessLevel.None : AccessLevel.Admin);
         Anonymous = new Principal("default", level, []) { IsAnonymous = true };
@@ -103,6 +111,9 @@ internal sealed class AccessPolicy
             _ => null,
         };
     }
+
+    /// <summary>True if UDP peers must authenticate with a secret.</summary>
+    public bool HasSecret { get; }
 
     /// <summary>The principal of a RESP or HTTP client that has not logged in.</summary>
     public Principal Anonymous { get; }
@@ -127,21 +138,22 @@ internal sealed class AccessPolicy
             return principal.IsAnonymous ? AccessDecision.Unauthenticated : AccessDecision.Forbidden;
         if (key is null || principal.Prefixes.Count == 0)
             return AccessDecision.Allowed;
-        foreach (var prefix in principal.Prefixes)
+        for (var i = 0; i < principal.Prefixes.Count; i++)
         {
-            if (key.AsSpan().StartsWith(prefix))
+            if (key.AsSpan().StartsWith(principal.Prefixes[i]))
                 return AccessDecision.Allowed;
         }
         return AccessDecision.KeyForbidden;
     }
 
     /// <summary>
-    /// Returns the principal of a UDP peer. If the cluster has no secret, peers cannot be authenticated, so every peer is treated
-    /// as a member.
+    /// Returns the principal of a UDP peer. A client secret has the rights of the user with the same name except for admin
+    /// rights, and a name without a user has no rights. If the cluster has no secret, peers cannot be authenticated, so every
+    /// peer is treated as a member.
     /// </summary>
     /// <param name="peer">The authenticated identity of the peer, or null if the peer has no session.</param>
     public Principal? ForPeer(PeerIdentity? peer) =>
-        !_hasSecret || peer is { Client: null } ? Member
-        : peer is { Client: { } name } ? new Principal(name, AccessLevel.Write, [])
+        !HasSecret || peer is { Client: null } ? Member
+        : peer is { Client: { } name } ? _users.GetValueOrDefault(name) ?? new Principal(name, AccessLevel.None, [])
         : null;
 }

@@ -30,6 +30,10 @@ internal sealed class PasswordHash
         return new PasswordHash(iterations, salt, Derive(password, salt, iterations));
     }
 
+    /// <summary>Creates a hash that no password matches. Checking a password takes as long as with any other hash.</summary>
+    public static PasswordHash CreateUnmatchable() =>
+        new(Iterations, RandomNumberGenerator.GetBytes(SaltSize), RandomNumberGenerator.GetBytes(HashSize));
+
     /// <summary>Parses a hash in the format that <see cref="ToString"/> produces.</summary>
     /// <param name="text">
     /// The text in the format <c>scheme:iterations:salt:hash</c>, with the salt and the hash in Base64.

@@ -15,7 +15,7 @@ internal enum AuditKind
     Writes,
 }
 
-/// <summary>Describes a user account for the Redis protocol (RESP) and HTTP listeners.</summary>
+/// <summary>Describes a user, whose rights apply to RESP, to HTTP and to the client secret with the same name.</summary>
 /// <param name="Name">The user name for the AUTH command. A client that sends no name logs in as "default".</param>
 /// <param name="Password">The hash of the user's password.</param>
 /// <param name="CanWrite">True if the user may modify keys.</param>
@@ -148,7 +148,7 @@ internal sealed class RespSettings
     /// </summary>
     public bool IsProtected { get; }
 
-    /// <summary>Gets the users who may log in over RESP and HTTP.</summary>
+    /// <summary>Gets the users of all listeners.</summary>
     public IReadOnlyList<RespUserSettings> Users { get; }
 
     /// <summary>Gets a value indicating whether the FLUSHALL command is allowed.</summary>
@@ -190,13 +190,14 @@ internal sealed class RespSettings
             throw InvalidUser(
                 "the entry must have the format \"NAME HASH RIGHTS [PREFIX …]\". Run 'firecloud hash-password' to create the HASH."
             );
-        if (!PasswordHash.TryParse(parts[1], out var password))
+        if (!PasswordHash.TryParse(parts[1], out var password) && parts[1] != "-")
             throw InvalidUser("the second field is not a password hash. Run 'firecloud hash-password' to create a hash.");
         if (parts[2] is not ("read" or "write" or "admin"))
             throw InvalidUser($"'{parts[2]}' is not a valid access level. Use read, write or admin.");
         if (parts[3..].Any(prefix => PasswordHash.TryParse(prefix, out _)))
             throw InvalidUser("the entry contains a second password hash. Separate users with commas.");
-        return new RespUserSettings(name, password!, parts[2] != "read", parts[2] == "admin", parts[3..]);
+        password ??= PasswordHash.CreateUnmatchable();
+        return new RespUserSettings(name, password, parts[2] != "read", parts[2] == "admin", parts[3..]);
 
         ConfigurationException InvalidUser(string remedy) => reader.InvalidSetting("users", $"\"{name} …\"", remedy);
     }

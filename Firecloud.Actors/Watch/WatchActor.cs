@@ -3,7 +3,6 @@ using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Watch;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
@@ -84,15 +83,19 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         else if (message is WatchRequest && Sender.Equals(Context.System.DeadLetters))
             // A remote request without a sender is rejected, because it would be mistaken for a request from a local client.
             _node.Counters.CountBadFrame();
-        else if (message is WatchRequest request)
-            _hub.OnRequest(
-                request,
-                new ReplyTarget(Sender),
-                now,
-                new Requester(Sender.Path.Address, Sender.Path.Address.Host, IsTrusted: false)
-            );
+        else if (message is ChangesResponse changes)
+            _hub.OnChangesResponse(changes, now);
+        else if (Caller.Identify(_node, Context.System, Sender) is { } caller)
+            OnClientRequest((WatchRequest)message, caller, now);
+    }
+
+    // The hub shares a channel only between requests that select the same keys, so restricting the request is sufficient.
+    private void OnClientRequest(WatchRequest request, Caller caller, long now)
+    {
+        if (caller.Restrict(ref request) is { } denial)
+            Sender.Tell(_node.Encode(AdminReply.Denied(denial)), Self);
         else
-            _hub.OnChangesResponse((ChangesResponse)message, now);
+            _hub.OnRequest(request, new ReplyTarget(Sender), now, caller.Requester);
     }
 
     private void Send(long now)

@@ -108,7 +108,7 @@ internal sealed class PutPipeline : IAsyncDisposable
             if (result.Kind == ResultKind.Done)
                 return;
             _stop.Token.ThrowIfCancellationRequested();
-            if (result.Reason == RefusalCode.BadRequest || clock.Elapsed > RetryTimeout)
+            if (result.Reason is RefusalCode.BadRequest or RefusalCode.PermissionDenied || clock.Elapsed > RetryTimeout)
             {
                 throw new FirecloudOutcomeUnknownException(
                     $"The key {FormatKey(record.Key)} could not be written: {result.Message}"

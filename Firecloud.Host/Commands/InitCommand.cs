@@ -157,7 +157,8 @@ internal static class InitCommand
                 $$"""
                 # To print all settings, including defaults, run: firecloud config --config firecloud.conf
                 akka.remote.firecloud-udp.secrets = ["file:/etc/firecloud/secret"]
-                # Applications use the secret that `firecloud client-secret` prints. To give each application its own secret, replace this line with client-secrets.
+                # Applications use the secret that `firecloud client-secret` prints. To give each application its own
+                # secret, replace the next line with client-secrets, and add a user with the name of each secret.
                 akka.remote.firecloud-udp.derived-client-secret = on
                 firecloud {
                   # The zero-based index of this machine in the members list. All other lines are identical on every machine.

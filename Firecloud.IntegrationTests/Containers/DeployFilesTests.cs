@@ -44,7 +44,7 @@ public sealed class DeployFilesTests
         var labels = $"{StatefulSetSpec["template"]["metadata"]["labels"]}";
         foreach (var resource in _objects)
         {
-            var selector = resource["spec"]["selector"];
+            var selector = resource["spec"][Text(resource["kind"]) == "NetworkPolicy" ? "podSelector" : "selector"];
             Assert.Equal(labels, $"{(Text(resource["kind"]) == "Service" ? selector : selector["matchLabels"])}");
         }
         foreach (var probe in new[] { "livenessProbe", "readinessProbe", "startupProbe" })
@@ -56,6 +56,27 @@ public sealed class DeployFilesTests
         Assert.Contains(_objects, o =>
             Text(o["kind"]) == "Service" && Text(o["metadata"]["name"]) == Text(StatefulSetSpec["serviceName"])
         );
+    }
+
+    [Fact]
+    public void Network_policy_opens_each_container_port_only_to_selected_pods()
+    {
+        var policy = _objects.Single(o => Text(o["kind"]) == "NetworkPolicy")["spec"];
+        Assert.Equal(["Ingress", "Egress"], Items(policy["policyTypes"]).Select(Text));
+        var rules = Items(policy["ingress"]).ToList();
+        Assert.Equal(
+            Items(Container["ports"]).Select(p => $"{p["containerPort"]}/{p["protocol"]}").Order(),
+            rules.SelectMany(r => Items(r["ports"])).Select(p => $"{p["port"]}/{p["protocol"]}").Distinct().Order()
+        );
+        // An empty list of sources or an empty selector would admit everyone.
+        Assert.All(rules, rule => Assert.NotEmpty(Items(rule["from"])));
+        foreach (var source in rules.SelectMany(rule => Items(rule["from"])).Cast<YamlMappingNode>())
+            Assert.NotEmpty((YamlMappingNode)source.Single().Value["matchLabels"]);
+        var nodes = $"{StatefulSetSpec["template"]["metadata"]["labels"]}";
+        Assert.Equal(nodes, $"{rules[0]["from"][0]["podSelector"]["matchLabels"]}");
+        Assert.Equal(GetContainerPort("nodes"), int.Parse(Text(rules[0]["ports"][0]["port"]), null));
+        Assert.Equal(nodes, $"{policy["egress"][0]["to"][0]["podSelector"]["matchLabels"]}");
+        Assert.Contains(Items(policy["egress"][1]["ports"]), p => $"{p["port"]}/{p["protocol"]}" == "53/UDP");
     }
 
     private static string GetVariableValue(YamlNode variable, int node) =>

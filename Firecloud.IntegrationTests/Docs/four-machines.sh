@@ -2,7 +2,8 @@
 # Usage: four-machines.sh SCRIPT
 #
 # Runs a script on a simulated administrator's machine that can reach four simulated servers, 10.0.0.1 to 10.0.0.4, with ssh and scp.
-# Each server is a network namespace with its own /etc, /opt and /var/lib. A systemctl stub runs the ExecStart command of a unit.
+# Each server is a network namespace with its own /etc, /opt and /var/lib. A systemctl stub runs the ExecStart command of a unit
+# as the user of that unit.
 set -euo pipefail
 export PATH="$PATH:/usr/sbin:/sbin"
 script="$(realpath "$1")"
@@ -61,8 +62,13 @@ cat > "$bin/systemctl" <<'SYSTEMCTL'
 # A stub that supports only this form: systemctl enable --now UNIT
 set -euo pipefail
 [[ "$1 $2" == "enable --now" ]]
-read -r -a command < <(sed -n 's/^ExecStart=//p' "/etc/systemd/system/$3.service")
-setsid "${command[@]}" > "$machine/log" 2>&1 < /dev/null &
+unit="/etc/systemd/system/$3.service"
+setting() { sed -n "s/^$1=//p" "$unit"; }
+read -r -a command < <(setting ExecStart)
+install -d -o "$(setting User)" -g "$(setting Group)" -m "$(setting StateDirectoryMode)" "/var/lib/$(setting StateDirectory)"
+cd /
+setsid setpriv --reuid "$(setting User)" --regid "$(setting Group)" --init-groups --no-new-privs \
+    "${command[@]}" > "$machine/log" 2>&1 < /dev/null &
 echo $! > "$machine/pid"
 SYSTEMCTL
 chmod +x "$bin"/*

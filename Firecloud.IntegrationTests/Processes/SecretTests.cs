@@ -31,7 +31,7 @@ public sealed class SecretTests : IAsyncLifetime
                 Votes = [1, 1],
                 OnDisk = true,
                 RootDirectory = _directory,
-                Settings = "akka.remote.firecloud-udp.derived-client-secret = on",
+                Settings = "akka.remote.firecloud-udp.derived-client-secret = on\nfirecloud.resp.users = [\"clients - write k\"]",
                 WrapCommand = (node, _) =>
                     node == 0
                         ? Command.Host("--config", ConfigFile(0), "--secret-file", MembersFile)
@@ -66,6 +66,13 @@ public sealed class SecretTests : IAsyncLifetime
         Assert.True(put is { ExitCode: 0, Output: "done\n" }, $"{put}\n{Logs}");
         var get = await Command.RunAsync(WithSecret(ClientsFile, "get", "k", "--node", _addresses[1]));
         Assert.True(get is { ExitCode: 0, Output: "v\n" }, $"{get}\n{Logs}");
+
+        foreach (var command in new string[][] { ["get", "other"], ["scan", "other"], ["watch", "other"] })
+        {
+            var denied = await Command.RunAsync(WithSecret(ClientsFile, [.. command, "--node", _addresses[1]]));
+            Assert.Contains("Permission denied", denied.Errors, StringComparison.Ordinal);
+            Assert.Equal(3, denied.ExitCode);
+        }
 
         var adminRun = await Command.RunAsync(Command.Host("bootstrap", "--node", _addresses[0], "--secret-file", ClientsFile));
         Assert.Contains("Admin commands require the members' secret", $"{adminRun}", StringComparison.Ordinal);

@@ -41,6 +41,16 @@ public sealed class SystemdServiceTests : IDisposable
         Assert.True(run is { ExitCode: 0, Errors: "" }, $"{run}");
     }
 
+    [SystemdFact]
+    public async Task Service_runs_as_its_own_user_in_a_sandbox()
+    {
+        var file = Path.Combine(Command.Root, "deploy", "firecloud.service");
+        Assert.Contains("User=firecloud", await File.ReadAllLinesAsync(file));
+        // The exposure level ranges from 0 to 100, and the command fails above the threshold.
+        var run = await Command.RunAsync(Command.Program("systemd-analyze", "security", "--offline=yes", "--threshold=20", file));
+        Assert.True(run.ExitCode == 0, $"{run}");
+    }
+
     /// <summary>Marks a test that needs systemd-analyze, which is part of the systemd package.</summary>
     [AttributeUsage(AttributeTargets.Method)]
     private sealed class SystemdFactAttribute : FactAttribute

@@ -22,6 +22,11 @@ internal static class FailureResults
     public static OperationResult Busy(string reason) =>
         OperationResult.Refused(RefusalCode.Busy, $"{reason} Nothing was written. Retry with fewer concurrent requests.");
 
+    public static OperationResult Denied(PendingRequest pending, string reason) =>
+        pending.MayHaveRun
+            ? Create(pending, RefusalCode.PermissionDenied, reason)
+            : OperationResult.Refused(RefusalCode.PermissionDenied, $"{reason} Nothing was written.");
+
     public static OperationResult AlreadyInProgress() =>
         OperationResult.Unknown(
             "A request with the same ID is already in progress on this node. The result of that request determines the outcome."

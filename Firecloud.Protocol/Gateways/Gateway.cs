@@ -217,6 +217,9 @@ internal sealed class Gateway
             case ReplyStatus.Invalid:
                 Finish(pending, FailureResults.Create(pending, RefusalCode.BadRequest, $"{GetMemberName(from)}: {reply.Reason}"));
                 break;
+            case ReplyStatus.Denied:
+                Finish(pending, FailureResults.Denied(pending, reply.Reason));
+                break;
             case ReplyStatus.Unknown:
                 Finish(pending, FailureResults.DedupEntryEvicted());
                 break;

@@ -30,11 +30,17 @@ internal sealed record AdminReply(bool Done, string Message)
     /// <summary>True if the command was refused only because the node had no quorum. A retry may succeed.</summary>
     public bool IsRetryable { get; init; }
 
+    /// <summary>True if the request was refused because the client lacks the rights. A retry will also fail.</summary>
+    public bool IsDenied { get; init; }
+
     /// <summary>
     /// The membership record that the command committed, which includes the target membership. Null if the command committed no
     /// record.
     /// </summary>
     public ConfigurationRecord? Committed { get; init; }
+
+    /// <summary>Creates the reply to a request for which the client lacks the rights.</summary>
+    public static AdminReply Denied(string reason) => new(false, reason) { IsDenied = true };
 }
 
 /// <summary>Requests the status of a node.</summary>

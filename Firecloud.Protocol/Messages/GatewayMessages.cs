@@ -39,6 +39,11 @@ internal sealed record Request(
     /// is not serialized.
     /// </summary>
     public string? ValidationError { get; init; }
+
+    /// <summary>
+    /// Gets a value indicating whether the <see cref="ValidationError"/> is a lack of rights. This property is not serialized.
+    /// </summary>
+    public bool IsDenied { get; init; }
 }
 
 /// <summary>Specifies how a coordinator may handle a request.</summary>
@@ -119,6 +124,9 @@ internal enum ReplyStatus : byte
     /// reason.
     /// </summary>
     Invalid = 10,
+
+    /// <summary>The request was rejected permanently, because the client lacks the rights. The reply has the reason.</summary>
+    Denied = 11,
 }
 
 /// <summary>A coordinator's reply to one attempt of a request.</summary>
@@ -209,7 +217,10 @@ internal sealed record Reply
     /// </summary>
     public int VotesReachable { get; init; }
 
-    /// <summary>Gets the human-readable error message. Set only if the status is <see cref="ReplyStatus.Invalid"/>.</summary>
+    /// <summary>
+    /// Gets the human-readable error message. Set only if the status is <see cref="ReplyStatus.Invalid"/> or
+    /// <see cref="ReplyStatus.Denied"/>.
+    /// </summary>
     public string Reason { get; init; } = "";
 
     /// <summary>Converts this reply into an operation result. The operation must have completed.</summary>

@@ -39,6 +39,9 @@ internal enum RefusalCode : byte
 
     /// <summary>The members with free disk space do not form a quorum.</summary>
     DiskFull = 7,
+
+    /// <summary>The client's principal lacks the rights for the operation or for the key.</summary>
+    PermissionDenied = 8,
 }
 
 /// <summary>The result that a gateway returns for a request.</summary>

@@ -60,7 +60,7 @@ internal sealed class Admission(Proposer proposer)
         var (request, gateway) = (origin.Request, origin.Gateway);
         if (request.ValidationError is { } error)
         {
-            Refuse(origin, error);
+            Refuse(origin, error, request.IsDenied ? ReplyStatus.Denied : ReplyStatus.Invalid);
             return false;
         }
         var owner = GetOwner(request);
@@ -195,8 +195,8 @@ internal sealed class Admission(Proposer proposer)
 
     private ShardOwner GetOwner(Request request) => proposer.GetOwner(request.Key.Shard(_context.Configuration.Shards));
 
-    private void Refuse(RemoteRequest origin, string reason) =>
-        _context.Outbox.Reply(origin, CreateReply(origin.Request, ReplyStatus.Invalid) with { Reason = reason });
+    private void Refuse(RemoteRequest origin, string reason, ReplyStatus status = ReplyStatus.Invalid) =>
+        _context.Outbox.Reply(origin, CreateReply(origin.Request, status) with { Reason = reason });
 
     private Reply CreateReply(Request request, ReplyStatus status) =>
         new()

@@ -110,6 +110,12 @@ internal sealed class Coordinator
 
     public Gateway Gateway { get; }
 
+    /// <summary>
+    /// Gets or sets a callback that receives each request of a remote gateway when this node has finished with it. The reply is
+    /// null if the request was forwarded to the shard owner.
+    /// </summary>
+    public Action<RemoteRequest, Reply?>? RemoteRequestEnded { get; set; }
+
     /// <summary>Gets a value indicating whether a request of a remote client is waiting or in flight.</summary>
     public bool HasClientRequests => !_clientRequests.IsIdle;
 
@@ -363,6 +369,7 @@ internal sealed class Coordinator
         if (owner < 0 || !responsive.Contains(owner))
         {
             _clientRequests.Release(remote);
+            RemoteRequestEnded?.Invoke(remote, reply);
             QueueReply(remote.Gateway, reply);
             return;
         }
@@ -378,6 +385,7 @@ internal sealed class Coordinator
             return;
         }
         _clientRequests.Release(remote);
+        RemoteRequestEnded?.Invoke(remote, null);
         _forwardedRequests.Add(new ForwardedRequest(remote.Gateway, remote.Request), owner);
         Gateway.Outbox[owner].Add(request);
     }

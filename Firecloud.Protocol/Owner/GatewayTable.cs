@@ -11,19 +11,15 @@ namespace Firecloud.Protocol.Owner;
 /// <param name="Address">
 /// The address of the peer. Gateway IDs are scoped to this address, so one peer cannot impersonate another peer's gateway.
 /// </param>
-/// <param name="Host">The host of the peer. The gateway table groups its entries by host for eviction.</param>
+/// <param name="Principal">
+/// The name to which the requests and quotas of a client are charged: its principal, or its verified IP address if the cluster
+/// has no secret. The value is null for a member, which has already charged its requests to its own clients.
+/// </param>
 /// <param name="IsTrusted">
 /// True if the peer has authenticated as a cluster member. Members are exempt from the limits on how far and how often a client
 /// may raise a ballot.
 /// </param>
-internal readonly record struct Requester(object? Address, string? Host, bool IsTrusted)
-{
-    /// <summary>
-    /// Gets the principal to which the requests of a client are charged, or null for a member. A member has already charged its
-    /// requests to its own clients.
-    /// </summary>
-    public string? Principal { get; init; }
-}
+internal readonly record struct Requester(object? Address, string? Principal, bool IsTrusted);
 
 /// <summary>The state that a coordinator keeps for a remote gateway, which belongs to another node or to a client.</summary>
 /// <param name="id">The random ID of the gateway.</param>
@@ -72,7 +68,7 @@ internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo,
 
 /// <summary>
 /// A bounded table that tracks the order of the batches from remote gateways. When the table is full, it evicts an entry from the
-/// host that has the most entries. A host that floods the table therefore displaces only its own gateways.
+/// principal that has the most entries. A principal that floods the table therefore displaces only its own gateways.
 /// </summary>
 /// <param name="limit">The maximum number of tracked gateways.</param>
 internal sealed class GatewayTable(int limit)
@@ -80,20 +76,20 @@ internal sealed class GatewayTable(int limit)
     private readonly Dictionary<GatewayKey, LinkedListNode<GatewayPeer>> _byId = [];
 
     // Each list is ordered from least to most recently used.
-    private readonly Dictionary<string, LinkedList<GatewayPeer>> _byHost = [];
+    private readonly Dictionary<string, LinkedList<GatewayPeer>> _byGroup = [];
     private bool _hasEvicted;
 
     public int Count => _byId.Count;
 
     /// <summary>
-    /// Returns the gateways that have sent requests since the given time, grouped by host. The hosts with the fewest gateways
-    /// come first. Within a host, the most recently used gateway comes first.
+    /// Returns the gateways that have sent requests since the given time, grouped by principal. The groups with the fewest
+    /// gateways come first. Within a group, the most recently used gateway comes first.
     /// </summary>
     /// <param name="sinceMs">The earliest time of last use, in monotonic milliseconds.</param>
     /// <param name="maxCount">The maximum number of gateways to return.</param>
     public IEnumerable<GatewayPeer> GetRecent(long sinceMs, int maxCount)
     {
-        foreach (var gateways in _byHost.Values.OrderBy(g => g.Count))
+        foreach (var gateways in _byGroup.Values.OrderBy(g => g.Count))
         {
             for (
                 var node = gateways.Last;
@@ -127,27 +123,26 @@ internal sealed class GatewayTable(int limit)
         // for delayed, out-of-order requests by passing a nonzero sequence number.
         var peer = new GatewayPeer(id, from, replyTo, _hasEvicted ? Math.Max(1, sequence) : 0);
         var group = GetGroup(from);
-        if (!_byHost.TryGetValue(group, out var groupEntries))
-            _byHost.Add(group, groupEntries = new LinkedList<GatewayPeer>());
+        if (!_byGroup.TryGetValue(group, out var groupEntries))
+            _byGroup.Add(group, groupEntries = new LinkedList<GatewayPeer>());
         _byId.Add(new GatewayKey(from.Address, id), groupEntries.AddLast(peer));
         return peer;
     }
 
     private void EvictOne()
     {
-        var largest = _byHost.Values.MaxBy(g => g.Count)!;
+        var largest = _byGroup.Values.MaxBy(g => g.Count)!;
         var oldest = largest.First!.Value;
         largest.RemoveFirst();
         oldest.Flow.Close();
         _byId.Remove(new GatewayKey(oldest.From.Address, oldest.Id));
         if (largest.Count == 0)
-            _byHost.Remove(GetGroup(oldest.From));
+            _byGroup.Remove(GetGroup(oldest.From));
         _hasEvicted = true;
     }
 
-    // Entries are grouped by host for eviction. Cluster members form a separate group, so that a client on a member's host
-    // cannot evict that member's entries.
-    private static string GetGroup(Requester from) => from.IsTrusted ? "" : from.Host ?? "?";
+    // Cluster members form a separate group, so that a client cannot evict their entries.
+    private static string GetGroup(Requester from) => from.Principal ?? (from.IsTrusted ? "" : "?");
 
     private readonly record struct GatewayKey(object? Address, ulong Id)
     {

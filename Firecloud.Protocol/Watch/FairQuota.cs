@@ -6,18 +6,18 @@ namespace Firecloud.Protocol.Watch;
 /// <summary>
 /// Divides a fixed number of slots fairly among clients, without taking slots back. A client gets another slot only while more
 /// slots are free than it already holds. One client can therefore hold at most half of the slots. A similar rule limits all
-/// clients on one machine together to seven eighths of the slots.
+/// clients of one principal together to seven eighths of the slots.
 /// </summary>
 /// <param name="capacity">The total number of slots.</param>
 /// <remarks>The algorithm is the dynamic threshold scheme of Choudhury and Hahne (1998).</remarks>
 internal sealed class FairQuota(int capacity)
 {
-    // The clients on one machine get another slot only while they hold fewer than this many times the number of free slots.
-    // One machine can therefore use at most 7/8 of the quota.
-    private const int MachineFactor = 7;
+    // The clients of one principal get another slot only while they hold fewer than this many times the number of free slots.
+    // One principal can therefore use at most 7/8 of the quota.
+    private const int PrincipalFactor = 7;
 
     private readonly Dictionary<Requester, int> _byClient = [];
-    private readonly Dictionary<string, int> _byMachine = [];
+    private readonly Dictionary<string, int> _byPrincipal = [];
     private int _used;
 
     private int Free => capacity - _used;
@@ -27,14 +27,16 @@ internal sealed class FairQuota(int capacity)
     /// <param name="resourceName">The plural name of the limited resource, for the error message.</param>
     public string? GetRejectionReason(Requester client, string resourceName)
     {
-        var (clientCount, machineCount) = (_byClient.GetValueOrDefault(client), _byMachine.GetValueOrDefault(client.Host ?? ""));
-        return clientCount < Free && machineCount < MachineFactor * Free
+        var clientCount = _byClient.GetValueOrDefault(client);
+        var principalCount = _byPrincipal.GetValueOrDefault(client.Principal ?? "");
+        return clientCount < Free && principalCount < PrincipalFactor * Free
             ? null
-            : $"This client already has {clientCount} {resourceName} on this node, and its machine has {machineCount}. The remaining {Free} of {capacity} are reserved for "
-                + "other clients. Use another node, or watch a common prefix.";
+            : $"This client already has {clientCount} {resourceName} on this node, and its principal has {principalCount}. "
+                + $"The remaining {Free} of {capacity} are reserved for other clients. "
+                + "Use another node, or watch a common prefix.";
     }
 
-    /// <summary>Returns the number of additional slots that a client could get, ignoring the per-machine limit.</summary>
+    /// <summary>Returns the number of additional slots that a client could get, ignoring the per-principal limit.</summary>
     public int RemainingFor(Requester client) => Math.Max(0, (Free - _byClient.GetValueOrDefault(client) + 1) / 2);
 
     public void Acquire(Requester client) => Adjust(client, 1);
@@ -45,7 +47,7 @@ internal sealed class FairQuota(int capacity)
     {
         _used += delta;
         Adjust(_byClient, client, delta);
-        Adjust(_byMachine, client.Host ?? "", delta);
+        Adjust(_byPrincipal, client.Principal ?? "", delta);
     }
 
     private static void Adjust<T>(Dictionary<T, int> counts, T client, int delta)

@@ -112,7 +112,8 @@ internal static class GatewayCodec
         {
             var kind = (OperationKind)reader.ReadEnum((byte)OperationKind.Update);
             var result = (ResultKind)reader.ReadEnum((byte)ResultKind.Unknown);
-            var reason = result == ResultKind.Refused ? (RefusalCode)reader.ReadEnum((byte)RefusalCode.DiskFull) : default;
+            var reason =
+                result == ResultKind.Refused ? (RefusalCode)reader.ReadEnum((byte)RefusalCode.PermissionDenied) : default;
             requests[i] = new CompletedRequest(kind, result, reason, reader.ReadInt32());
         }
         return new RequestReport(requests);
@@ -318,7 +319,7 @@ internal static class GatewayCodec
             writer.WriteInt32(reply.VotesReachable);
         if (reply.Status == ReplyStatus.Deposed)
             writer.WriteVersion(reply.AssignedVersion);
-        if (reply.Status == ReplyStatus.Invalid)
+        if (reply.Status is ReplyStatus.Invalid or ReplyStatus.Denied)
             writer.WriteString(reply.Reason);
         if (reply.Status != ReplyStatus.Done)
             return;
@@ -342,7 +343,7 @@ internal static class GatewayCodec
 
     private static Reply ReadReply(ref ByteReader reader)
     {
-        var status = (ReplyStatus)reader.ReadEnum((byte)ReplyStatus.Invalid);
+        var status = (ReplyStatus)reader.ReadEnum((byte)ReplyStatus.Denied);
         var id = reader.ReadRequestId();
         var attempt = (int)Math.Min(reader.ReadVarint(), int.MaxValue);
         var (shard, ballot, chosen) = (reader.ReadShard(), reader.ReadBallot(), reader.ReadVersion());
@@ -362,7 +363,7 @@ internal static class GatewayCodec
                 ? (int)Math.Min(reader.ReadVarint(), int.MaxValue)
                 : 0,
             AssignedVersion = status == ReplyStatus.Deposed ? reader.ReadVersion() : RecordVersion.None,
-            Reason = status == ReplyStatus.Invalid ? reader.ReadString() : "",
+            Reason = status is ReplyStatus.Invalid or ReplyStatus.Denied ? reader.ReadString() : "",
             Outcome = outcome,
             ValueKnown = (flags & ValueKnown) != 0,
             IsOutcomeRecorded = (flags & IsOutcomeRecorded) != 0,

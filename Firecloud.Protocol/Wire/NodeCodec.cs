@@ -16,6 +16,7 @@ internal static class NodeCodec
     private const byte IsUnknown = 2;
     private const byte HasRecord = 4;
     private const byte IsRetryable = 8;
+    private const byte IsDenied = 16;
 
     public static void Write(ByteWriter writer, Heartbeat heartbeat)
     {
@@ -152,7 +153,7 @@ internal static class NodeCodec
     public static void Write(ByteWriter writer, AdminReply reply)
     {
         var outcome = (reply.Done ? IsDone : 0) | (reply.IsUnknown ? IsUnknown : 0) | (reply.IsRetryable ? IsRetryable : 0);
-        writer.WriteByte((byte)(outcome | (reply.Committed is null ? 0 : HasRecord)));
+        writer.WriteByte((byte)(outcome | (reply.IsDenied ? IsDenied : 0) | (reply.Committed is null ? 0 : HasRecord)));
         writer.WriteString(reply.Message);
         if (reply.Committed is { } record)
             ConfigurationCodec.Write(writer, record);
@@ -160,11 +161,12 @@ internal static class NodeCodec
 
     public static AdminReply ReadAdminReply(ref ByteReader reader)
     {
-        var flags = reader.ReadFlags(IsDone | IsUnknown | HasRecord | IsRetryable);
+        var flags = reader.ReadFlags(IsDone | IsUnknown | HasRecord | IsRetryable | IsDenied);
         return new AdminReply((flags & IsDone) != 0, reader.ReadString())
         {
             IsUnknown = (flags & IsUnknown) != 0,
             IsRetryable = (flags & IsRetryable) != 0,
+            IsDenied = (flags & IsDenied) != 0,
             Committed = (flags & HasRecord) != 0 ? ConfigurationCodec.Read(ref reader) : null,
         };
     }

@@ -62,7 +62,8 @@ internal static class RangeCodec
         var flags = reader.ReadFlags(HasRemaining | IsRefused);
         if ((flags & IsRefused) != 0)
         {
-            var refusal = OperationResult.Refused((RefusalCode)reader.ReadEnum((byte)RefusalCode.DiskFull), reader.ReadString());
+            var reason = (RefusalCode)reader.ReadEnum((byte)RefusalCode.PermissionDenied);
+            var refusal = OperationResult.Refused(reason, reader.ReadString());
             return RangeResponse.Refused(refusal with { VotesReachable = reader.ReadInt32(), VotesNeeded = reader.ReadInt32() });
         }
         var remaining = (flags & HasRemaining) != 0 ? ReadInterval(ref reader) : null;

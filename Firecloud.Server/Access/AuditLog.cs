@@ -1,6 +1,7 @@
 using System.Text;
 using Akka.Event;
 using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
 using Firecloud.Server.Shared;
 using Firecloud.Transport.Logs;
 
@@ -12,9 +13,10 @@ namespace Firecloud.Server.Access;
 /// <param name="time">The clock that limits the rate of warnings.</param>
 internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider time)
 {
-    private const int MaxKeys = 8;
-    private const int MaxNameLength = 128;
+    // Percent-encoding triples the length of a key, and must not push the key out of the entry.
+    private const int MaxRequestLength = 32 + 3 * AuditWriter.MaxArgumentBytes;
 
+    private readonly AuditWriter _writer = new(log);
     private readonly RateLimitedWarning _loginWarning = new(log, 311, time);
 
     /// <summary>Gets the kinds of commands that are logged.</summary>
@@ -28,20 +30,13 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
     /// <param name="command">The name of the command.</param>
     /// <param name="arguments">The keys of the command, or the arguments of an admin subcommand.</param>
     /// <param name="error">The first error in the command's response, or null if the command succeeded.</param>
-    public void LogCommand(Principal? user, object? clientAddress, string command, IReadOnlyList<byte[]> arguments, string? error)
-    {
-        var argumentText = string.Concat(arguments.Take(MaxKeys).Select(k => " " + FormatArgument(k)));
-        var omittedText = arguments.Count > MaxKeys ? $" and {arguments.Count - MaxKeys} more" : "";
-        log.Info(
-            "F301 Audit: {User} at {ClientAddress} {Outcome} {Command}{Arguments}{OmittedArguments}",
-            user?.Name ?? "(nobody)",
-            clientAddress,
-            DescribeOutcome(error),
-            command,
-            argumentText,
-            omittedText
-        );
-    }
+    public void LogCommand(
+        Principal? user,
+        object? clientAddress,
+        string command,
+        IReadOnlyList<byte[]> arguments,
+        string? error
+    ) => _writer.Write(user?.Name ?? "(nobody)", clientAddress, DescribeOutcome(error), command, arguments);
 
     /// <summary>Writes an audit entry for an HTTP request that modifies a key or the cluster.</summary>
     /// <param name="user">The user who sent the request.</param>
@@ -54,15 +49,15 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
         if (kind == AuditKind.Off || (!isAdmin && kind != AuditKind.Writes))
             return;
         var outcome =
-            status < 400 ? "ran"
-            : status == 504 ? "may have run"
-            : "was refused";
+            status < 400 ? AuditWriter.Ran
+            : status == 504 ? AuditWriter.MayHaveRun
+            : AuditWriter.WasRefused;
         log.Info(
             "F302 Audit: {User} at {ClientAddress} {Outcome} {Request}",
             user.Name,
             clientAddress,
             outcome,
-            LogText.Sanitize(methodAndPath, MaxNameLength)
+            Escaping.Line(LogText.Sanitize(methodAndPath, MaxRequestLength))
         );
     }
 
@@ -71,8 +66,8 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
     {
         if (kind == AuditKind.Off)
             return;
-        var text =
-            $"Audit: {clientAddress} {(login.User is not null ? "logged in" : "failed to log in")} as user {FormatArgument(Encoding.UTF8.GetBytes(name))}";
+        var user = AuditWriter.FormatArgument(Encoding.UTF8.GetBytes(name));
+        var text = $"Audit: {clientAddress} {(login.User is not null ? "logged in" : "failed to log in")} as user {user}";
         if (login.WasVerified)
             log.Info("F303 {LoginAttempt}", text);
         else
@@ -82,14 +77,9 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
             ); // Rate-limit this warning, because a client can cause these rejections at an unlimited rate.
     }
 
-    // Formats a key or name for the audit log. Spaces are escaped as well as control characters, so that one key cannot be
-    // mistaken for several keys or for the text of another entry.
-    private static string FormatArgument(byte[] bytes) =>
-        bytes.Length <= MaxNameLength ? Escaping.Word(bytes) : $"{Escaping.Word(bytes.AsSpan(0, MaxNameLength))}…";
-
     private static string DescribeOutcome(string? error) =>
-        error is null ? "ran"
+        error is null ? AuditWriter.Ran
         : error.StartsWith("UNKNOWN", StringComparison.Ordinal) || error.StartsWith("PARTIAL", StringComparison.Ordinal)
-            ? "may have run"
-        : "was refused";
+            ? AuditWriter.MayHaveRun
+        : AuditWriter.WasRefused;
 }

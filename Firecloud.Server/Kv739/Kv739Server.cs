@@ -13,8 +13,10 @@ using System.IO.Hashing;
 using System.Net;
 using System.Text;
 using Akka.Actor;
+using Akka.Event;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -96,6 +98,8 @@ internal sealed class Kv739Server : IAsyncDisposable
                 error is not null ? OperationResult.Refused(RefusalCode.BadRequest, error)
                 : request.IsPut ? await PutAsync(request, reply.From)
                 : await RunAsync(new PendingCall(new Key(request.Key), Operation.Get, TimeoutMs));
+            if (request.IsPut && _node.Settings.Resp.Audit == AuditKind.Writes)
+                Audit(request, reply.From, result);
             var hasResult =
                 result is { Kind: ResultKind.Done, ValueKnown: true, ValueKind: ValueKind.String }
                 && Kv739Request.CanEncodeValue(result.Value);
@@ -108,6 +112,18 @@ internal sealed class Kv739Server : IAsyncDisposable
         {
             _inFlight.TryRemove((reply.From, request.Id), out _);
         }
+    }
+
+    private void Audit(Kv739Request put, IPEndPoint client, in OperationResult result)
+    {
+        var outcome = result.Kind switch
+        {
+            ResultKind.Done => AuditWriter.Ran,
+            ResultKind.Refused => AuditWriter.WasRefused,
+            _ => AuditWriter.MayHaveRun,
+        };
+        var writer = new AuditWriter(Logging.GetLogger(_system, "kv739"));
+        writer.Write(_node.Settings.Access.Anonymous.Name, client, outcome, "PUT", [put.Key]);
     }
 
     // The claim and the write are internal requests. The request metrics count them together as one put, and skip a copy of a

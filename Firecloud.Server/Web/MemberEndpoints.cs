@@ -36,7 +36,8 @@ internal static class MemberEndpoints
         }
         try
         {
-            await WriteReplyAsync(context, await node.ExecuteMembershipCommandAsync(request, CommandTimeout));
+            var (user, address) = (WebAccess.GetUser(context), context.Connection.RemoteIpAddress);
+            await WriteReplyAsync(context, await node.ExecuteMembershipCommandAsync(request, CommandTimeout, user, address));
         }
         catch (AskTimeoutException)
         {

@@ -45,7 +45,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
 
         // The membership change first stores the target member list. The operator and the other members are notified only after
         // that write has committed.
-        SendLocal(ReplaceMember3, from: Client);
+        SendLocal(new IssuedCommand(ReplaceMember3, "admin", null), from: Client);
         RespondToRead();
         var (write, goal) = ExpectCompareAndSet();
         Assert.Equal((1u, "node4:1000"), (goal.Configuration.Epoch, $"{goal.Goal!.Members[3]}"));
@@ -73,7 +73,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     public void Membership_change_is_refused_when_a_concurrent_change_is_committed_first()
     {
         StartMasterActor(Master);
-        SendLocal(ReplaceMember3, from: Client);
+        SendLocal(new IssuedCommand(ReplaceMember3, "admin", null), from: Client);
         RespondToRead();
 
         ExpectCompareAndSet().Request.Complete(new OperationResult(ResultKind.Done) { Outcome = Outcome.NotMatched });
@@ -86,7 +86,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     public void Membership_change_is_not_broadcast_when_its_write_has_an_unknown_outcome()
     {
         StartMasterActor(Master);
-        SendLocal(ReplaceMember3, from: Client);
+        SendLocal(new IssuedCommand(ReplaceMember3, "admin", null), from: Client);
         RespondToRead();
 
         ExpectCompareAndSet().Request.Complete(OperationResult.Unknown("The write timed out."));
@@ -99,7 +99,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     public void Membership_change_is_refused_as_retryable_when_the_membership_cannot_be_read()
     {
         StartMasterActor(Master);
-        SendLocal(ReplaceMember3, from: Client);
+        SendLocal(new IssuedCommand(ReplaceMember3, "admin", null), from: Client);
 
         ExpectRequest(OperationKind.Get).Complete(OperationResult.Refused(RefusalCode.NoQuorum, "No quorum is reachable."));
 

@@ -24,7 +24,8 @@ public sealed class ClientAttackTests
     private const string MaliciousAssembly = "firecloud-evil-assembly";
     private const string Settings =
         $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]\n"
-        + $"akka.remote.firecloud-udp.client-secrets = [\"{TestSecrets.Clients}\", {{ name = billing, secret = \"{TestSecrets.Other}\" }}]\n";
+        + $"akka.remote.firecloud-udp.client-secrets = [\"{TestSecrets.Clients}\", {{ name = billing, secret = \"{TestSecrets.Other}\" }}]\n"
+        + "firecloud.resp.users = [\"billing - write\"]\n";
 
     // A forged sender could redirect a response to a third party, or submit requests as the gateway of another node.
     [Theory]
@@ -118,10 +119,11 @@ public sealed class ClientAttackTests
             new Frame(RandomMessages.Codec.Encode(new StatusRequest()))
         );
         var peer = UdpTransport.FindPeer(cluster.System(0), billing.Address);
-        Assert.Equal(new PeerIdentity(billing.Address, -1, "billing") { Version = VersionRange.Supported.Max }, peer);
+        var (version, source) = (VersionRange.Supported.Max, "127.0.0.1");
+        Assert.Equal(new PeerIdentity(billing.Address, -1, "billing") { Version = version, SourceAddress = source }, peer);
         var member = new Address("akka.udp", "firecloud", "127.0.0.1", cluster.Ports[1]);
         Assert.Equal(
-            new PeerIdentity(member, 1, null) { Version = VersionRange.Supported.Max },
+            new PeerIdentity(member, 1, null) { Version = version, SourceAddress = source },
             UdpTransport.FindPeer(cluster.System(0), member)
         );
         Assert.Null(UdpTransport.FindPeer(cluster.System(0), member.WithPort(1)));
@@ -129,7 +131,8 @@ public sealed class ClientAttackTests
             [node],
             new FirecloudClientOptions { Secret = TestSecrets.Clients }
         );
-        var status = await client.StatusAsync(node, TimeSpan.FromSeconds(5));
+        await client.StatusAsync(node, TimeSpan.FromSeconds(5));
+        var status = await cluster.Node(0).StatusAsync(TimeSpan.FromSeconds(5));
         Assert.Contains(status.Clients, c => c.Name == "billing" && c.Address == $"127.0.0.1:{billing.Address.Port}");
         Assert.Contains(status.Clients, c => c.Name == KeyRing.DefaultClientName);
         await billing.Manage(new Crash());

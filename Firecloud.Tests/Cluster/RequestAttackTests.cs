@@ -185,6 +185,7 @@ public sealed class RequestAttackTests
         await using var attacker = StartAttacker();
         var codec = Codec(cluster);
         var target = ResolveClientRouter(attacker, cluster, 0);
+        var sender = attacker.System.ActorOf(Props.Empty); // A node drops requests without a sender, because they have no rights.
         var number = 0ul;
         for (var serial = 1ul; serial <= 600; serial++)
         {
@@ -201,7 +202,7 @@ public sealed class RequestAttackTests
                     RequestMode.Any
                 );
             }
-            target.Tell(new Frame(codec.Encode(new RequestBatch(9, serial, requests))));
+            target.Tell(new Frame(codec.Encode(new RequestBatch(9, serial, requests))), sender);
         }
         var counters = cluster.Node(0).Counters;
         var before = counters.ReplicaResponsesReceived;

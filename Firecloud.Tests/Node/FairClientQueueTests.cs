@@ -1,5 +1,8 @@
 using Akka.Actor;
 using Firecloud.Actors.Coordinator;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Owner;
 using Firecloud.Transport.Remoting;
 using Xunit;
 
@@ -24,7 +27,7 @@ public class FairClientQueueTests
     }
 
     [Fact]
-    public void Queue_dequeues_round_robin_by_host_and_then_by_client()
+    public void Queue_dequeues_round_robin_by_principal_and_then_by_client()
     {
         for (var i = 0; i < 6; i++)
             Offer(new Client("a", 1), i); // The first three frames are processed immediately, and the rest are queued.
@@ -42,7 +45,7 @@ public class FairClientQueueTests
     }
 
     [Fact]
-    public void Full_client_queue_drops_frames_only_from_the_host_that_filled_the_queue()
+    public void Full_client_queue_drops_frames_only_from_the_principal_that_filled_the_queue()
     {
         for (var i = 0; i < 100; i++)
             Offer(new Client("a", i % 7), i);
@@ -67,19 +70,22 @@ public class FairClientQueueTests
         Assert.True(Offer(new Client("a", 1), 2));
     }
 
-    private bool Offer(IActorRef client, int number, int length = FrameBytes) =>
-        _queue.AdmitOrEnqueue(new Frame((byte[])[(byte)number, .. new byte[length - 1]]), client);
+    private bool Offer(Client client, int number, int length = FrameBytes) =>
+        _queue.AdmitOrEnqueue(new Frame((byte[])[(byte)number, .. new byte[length - 1]]), client, client.Caller);
 
     private IEnumerable<string> Drain()
     {
-        while (_queue.TryDequeue(out var frame, out var sender))
-            yield return $"{sender.Path.Address.Host}{sender.Path.Address.Port}:{frame.Bytes.Span[0]}";
+        while (_queue.TryDequeue(out var frame, out var sender, out var caller))
+            yield return $"{caller.Requester.Principal}{sender.Path.Address.Port}:{frame.Bytes.Span[0]}";
     }
 
-    private sealed class Client(string host, int port) : MinimalActorRef
+    private sealed class Client(string principal, int port) : MinimalActorRef
     {
+        public Caller Caller => new(AccessPolicy.Member, new Requester(Path.Address, principal, IsTrusted: false));
+
+        // Each client claims another host name, which must not affect its share.
         public override ActorPath Path { get; } =
-            new RootActorPath(new Address("akka.udp", "client", host, port)) / "user" / "client";
+            new RootActorPath(new Address("akka.udp", "client", $"{principal}-{port}", port)) / "user" / "client";
 
         public override IActorRefProvider Provider => throw new NotSupportedException();
     }

@@ -213,7 +213,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_limits_the_number_of_watched_prefixes_per_client_and_per_machine()
+    public void WatchHub_limits_the_number_of_watched_prefixes_per_client_and_per_principal()
     {
         var (bench, prefixes) = (new WatchHubHarness(Rules.Protocol), 0);
         Assert.Equal(512, WatchUntilRejected("greedy", "a"));
@@ -224,9 +224,9 @@ public sealed class WatchHubTests
         bench.Hub.Responses.Clear();
         Assert.Equal(512, WatchUntilRejected("greedy", "a"));
 
-        int WatchUntilRejected(object client, string machine)
+        int WatchUntilRejected(object client, string principal)
         {
-            var (taken, from) = (0, new Requester(client, machine, IsTrusted: false));
+            var (taken, from) = (0, new Requester(client, principal, IsTrusted: false));
             while (bench.SendAndTakeRawResponse(new WatchRequest(BitConverter.GetBytes(prefixes++), 0, 0, null), from) is null)
                 taken++;
             return taken;

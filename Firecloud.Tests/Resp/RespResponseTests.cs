@@ -237,7 +237,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
             $"Audit: {from} logged in as user reader",
             $"Audit: {from} logged in as user default",
             $"Audit: default at {from} ran FLUSHALL",
-            $"Audit: default at {from} was refused FLUSHALL",
+            $"Audit: default at {from} was refused FLUSHALL NOW",
             $"Audit: default at {from} ran CLIENT KILL ID 999999",
             $"Audit: default at {from} ran CLIENT list",
         ];

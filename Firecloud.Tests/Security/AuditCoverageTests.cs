@@ -1,7 +1,11 @@
 using System.Net;
+using System.Net.Sockets;
 using System.Text.RegularExpressions;
 using Akka.Actor;
 using Akka.Event;
+using Firecloud.Client;
+using Firecloud.Protocol.Messages;
+using Firecloud.Server.Kv739;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -84,6 +88,48 @@ public sealed partial class AuditCoverageTests
         Assert.Equal("ran DELETE /api/v1/keys?prefix=a%FF", ReadNextAuditEntry(inbox));
     }
 
+    [Fact]
+    public async Task Audit_log_records_an_admin_command_with_its_arguments_for_every_listener()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings + "\nfirecloud.anonymous-access = admin");
+        var (resp, web) = (await cluster.StartRespServerAsync(0), await cluster.StartWebServerAsync(0));
+        using var inbox = Subscribe(cluster);
+        using var http = new HttpClient();
+        http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
+        foreach (var path in new[] { "/api/v1/members", "/api/v1/members/", "/API/V1/%4Dembers/?x" })
+        {
+            using var body = new StringContent("""{ "action": "move-master", "new": "a b\n:1", "dryRun": true }""");
+            using var response = await http.PostAsync(new Uri($"http://{web.Address}{path}"), body);
+            Assert.Equal(@"started Member.MoveMaster a\x20b\n:1 --dry-run", ReadNextAuditEntry(inbox));
+            Assert.Equal(@"was refused Member.MoveMaster a\x20b\n:1 --dry-run", ReadNextAuditEntry(inbox));
+            Assert.StartsWith("was refused POST ", ReadNextAuditEntry(inbox), StringComparison.Ordinal);
+        }
+        await using var redis = await RespTestClient.ConnectAsync(resp.Address.Port);
+        await redis.ExecuteAsync("FIRECLOUD.MEMBER", "REMOVE", "x:1");
+        Assert.Equal("started Member.Remove x:1", ReadNextAuditEntry(inbox));
+        Assert.Equal("was refused Member.Remove x:1", ReadNextAuditEntry(inbox));
+        Assert.Equal("was refused FIRECLOUD.MEMBER REMOVE x:1", ReadNextAuditEntry(inbox));
+        await using var client = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(0)]);
+        var (node, timeout) = (cluster.GetEndpoint(0), TimeSpan.FromSeconds(10));
+        await client.Nodes.ExecuteCommandAsync(node, AdminCommand.Bootstrap, timeout);
+        Assert.Equal("started Admin.Bootstrap", ReadNextAuditEntry(inbox));
+        Assert.Equal("was refused Admin.Bootstrap", ReadNextAuditEntry(inbox));
+        await client.Nodes.ExecuteCommandAsync(node, new MemberRequest(MembershipCommand.RaiseEpoch, "", "", 5), timeout);
+        Assert.Equal("started Member.RaiseEpoch 5", ReadNextAuditEntry(inbox));
+        Assert.Equal("ran Member.RaiseEpoch 5", ReadNextAuditEntry(inbox));
+    }
+
+    [Fact]
+    public async Task Audit_log_records_a_kv739_put()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings);
+        await using var server = await Kv739Server.StartAsync(cluster.System(0), cluster.Node(0));
+        using var inbox = Subscribe(cluster);
+        using var udp = new UdpClient("127.0.0.1", cluster.Ports[0]);
+        await udp.SendAsync("PUT [k] [hidden] [1]"u8.ToArray());
+        Assert.Equal("ran PUT k", ReadNextAuditEntry(inbox));
+    }
+
     private static Inbox Subscribe(InProcessCluster cluster)
     {
         var inbox = Inbox.Create(cluster.System(0));
@@ -101,6 +147,6 @@ public sealed partial class AuditCoverageTests
         }
     }
 
-    [GeneratedRegex(@"Audit: default at \S+ (.*)")]
+    [GeneratedRegex(@"Audit: (?:default|members) at \S+ (.*)")]
     private static partial Regex AuditEntryPattern();
 }

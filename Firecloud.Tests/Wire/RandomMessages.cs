@@ -88,6 +88,7 @@ internal sealed class RandomMessages(Random random)
             {
                 IsUnknown = NextBool(),
                 IsRetryable = NextBool(),
+                IsDenied = NextBool(),
                 Committed = NextBool() ? ConfigurationRecord() : null,
             },
             MessageKind.ScanRequest => new ScanRequest(Epoch(), NextUInt64(), Position(), NextBool(), (ScanOrder)random.Next(2)),
@@ -189,7 +190,7 @@ internal sealed class RandomMessages(Random random)
 
     private KeyInterval Interval() => new(Bytes(9), NextBool() ? Bytes(9) : null);
 
-    private OperationResult Refusal() => OperationResult.Refused((RefusalCode)random.Next(1, 8), $"reason {NextUInt64()}");
+    private OperationResult Refusal() => OperationResult.Refused((RefusalCode)random.Next(1, 9), $"reason {NextUInt64()}");
 
     private WatchToken Token() =>
         new([new LogPosition(0, NextUInt64(), random.NextInt64()), new LogPosition(1 + random.Next(2), NextUInt64(), 0)]);
@@ -411,7 +412,7 @@ internal sealed class RandomMessages(Random random)
         {
             Id = Id(),
             Attempt = random.Next(),
-            Status = (ReplyStatus)random.Next(1, 11),
+            Status = (ReplyStatus)random.Next(1, 12),
             Shard = Shard(),
             Ballot = Ballot(),
             Chosen = Version(),
@@ -420,7 +421,7 @@ internal sealed class RandomMessages(Random random)
             return reply with { VotesReachable = random.Next(800) };
         if (reply.Status == ReplyStatus.Deposed)
             return reply with { AssignedVersion = Version() };
-        if (reply.Status == ReplyStatus.Invalid)
+        if (reply.Status is ReplyStatus.Invalid or ReplyStatus.Denied)
             return reply with { Reason = $"zu groß: {NextUInt64()}" };
         if (reply.Status != ReplyStatus.Done)
             return reply;

@@ -124,12 +124,16 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
     {
         if (Address is null)
             return;
+        var previous = _identity;
         _identity = new PeerIdentity(Address, Member, IsClient ? Secret!.Owner.Name : null)
         {
             // A session is established only if the version ranges overlap.
             Version = LocalHello.Versions.Negotiate(PeerHello.Versions)!.Value,
+            SourceAddress = remote.Address.ToString(),
         };
         node.Peers.Add(_identity);
+        if (previous is not null)
+            node.Peers.Remove(previous);
     }
 
     /// <summary>Clears the session secret and removes the peer from the node's directory of connected peers.</summary>
@@ -138,5 +142,6 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
         _agreedSecret = null;
         if (_identity is not null)
             node.Peers.Remove(_identity);
+        _identity = null;
     }
 }

@@ -1,5 +1,6 @@
 // Maps Akka addresses to authenticated peer identities, because actors only see the address of a sender.
 using System.Collections.Concurrent;
+using System.Net;
 using System.Runtime.CompilerServices;
 using Akka.Actor;
 
@@ -20,6 +21,9 @@ public sealed record PeerIdentity(Address Address, int Member, string? Client)
     /// <summary>The negotiated protocol version: the highest version that both the peer and this process support.</summary>
     public byte Version { get; init; }
 
+    /// <summary>Gets the IP address of the peer's datagrams. Unlike a host name in the address, it has been verified.</summary>
+    internal string? SourceAddress { get; init; }
+
     /// <summary>Returns a human-readable description of the peer.</summary>
     public override string ToString() =>
         Client is not null ? $"client {Client} at {Address}"
@@ -31,7 +35,12 @@ internal sealed class PeerDirectory
 {
     private static readonly ConditionalWeakTable<ActorSystem, PeerDirectory> Instances = [];
 
-    private readonly ConcurrentDictionary<Address, PeerIdentity> _peers = new();
+    // How long the claim to a host name outlives its session. The time covers the messages that are still in a mailbox.
+    private static readonly TimeSpan ClaimRetention = TimeSpan.FromSeconds(30);
+
+    // The peers that claim each address, oldest first. Writers hold the lock and replace the array.
+    private readonly ConcurrentDictionary<Address, PeerIdentity[]> _peers = new();
+    private readonly Lock _lock = new();
     private readonly ConcurrentDictionary<Address, bool> _reachable = new();
 
     /// <summary>
@@ -45,7 +54,21 @@ internal sealed class PeerDirectory
     /// </summary>
     public bool HasForwardedPeers { get; set; }
 
-    public PeerIdentity? Find(Address address) => _peers.GetValueOrDefault(address);
+    /// <summary>
+    /// Returns the identity at an address, or null if there is none or it is ambiguous. The host name of a non-member is not
+    /// verified, so peers with different secrets can claim the same address, and neither may get the rights of the other.
+    /// </summary>
+    public PeerIdentity? Find(Address address)
+    {
+        if (!_peers.TryGetValue(address, out var claims))
+            return null;
+        foreach (var claim in claims)
+        {
+            if (claim.Client != claims[0].Client)
+                return null;
+        }
+        return claims[^1];
+    }
 
     /// <summary>Returns true if the latest reachability event for an address was <see cref="PeerReachable"/>.</summary>
     public bool IsReachable(Address address) => _reachable.ContainsKey(address);
@@ -58,10 +81,30 @@ internal sealed class PeerDirectory
             _reachable.TryRemove(address, out _);
     }
 
-    public void Add(PeerIdentity peer) => _peers[peer.Address] = peer;
+    public void Add(PeerIdentity peer)
+    {
+        lock (_lock)
+            _peers[peer.Address] = [.. _peers.GetValueOrDefault(peer.Address, []), peer];
+    }
 
-    /// <summary>
-    /// Removes an identity only if it is still the current entry, because another peer may have taken over the address.
-    /// </summary>
-    public void Remove(PeerIdentity peer) => _peers.TryRemove(new KeyValuePair<Address, PeerIdentity>(peer.Address, peer));
+    /// <summary>Removes the identity of a session that has ended. A claim to an unverified host name remains longer.</summary>
+    public void Remove(PeerIdentity peer)
+    {
+        if (peer.Member >= 0 || IPAddress.TryParse(peer.Address.Host, out _))
+            RemoveClaim(peer);
+        else
+            _ = Task.Delay(ClaimRetention).ContinueWith(_ => RemoveClaim(peer), TaskScheduler.Default);
+    }
+
+    private void RemoveClaim(PeerIdentity peer)
+    {
+        lock (_lock)
+        {
+            var others = Array.FindAll(_peers.GetValueOrDefault(peer.Address, []), claim => !ReferenceEquals(claim, peer));
+            if (others.Length > 0)
+                _peers[peer.Address] = others;
+            else
+                _peers.TryRemove(peer.Address, out _);
+        }
+    }
 }

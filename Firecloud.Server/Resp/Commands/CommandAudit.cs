@@ -26,7 +26,7 @@ internal static class CommandAudit
         var isAuditedWrite = audit.Kind == AuditKind.Writes && call.Spec.Flags.HasFlag(CommandFlags.Write);
         if (!call.IsAdmin && !call.Spec.IsAlwaysAudited && !isAuditedWrite)
             return;
-        var auditsAllArguments = call.Spec.IsAlwaysAudited || call.Spec.AdminSubcommands.Count > 0;
+        var auditsAllArguments = call.IsAdmin || call.Spec.IsAlwaysAudited || call.Spec.AdminSubcommands.Count > 0;
         var auditedArguments = auditsAllArguments ? [.. call.Arguments.Skip(1)] : call.Spec.Keys.GetKeys(call.Arguments).ToList();
         audit.LogCommand(call.Session.User, call.Session.RemoteEndPoint, call.Spec.Name, auditedArguments, error);
     }

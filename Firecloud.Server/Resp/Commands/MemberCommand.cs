@@ -32,8 +32,9 @@ internal static class MemberCommand
         }
         try
         {
+            var session = call.Session;
             var reply = await call
-                .Server.Node.ExecuteMembershipCommandAsync(request, CommandTimeout)
+                .Server.Node.ExecuteMembershipCommandAsync(request, CommandTimeout, session.User, session.RemoteEndPoint)
                 .WaitAsync(call.Server.Stopping);
             return writer =>
             {

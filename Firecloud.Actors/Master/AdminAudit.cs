@@ -1,0 +1,61 @@
+using System.Globalization;
+using System.Text;
+using Akka.Event;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Messages;
+
+namespace Firecloud.Actors.Master;
+
+/// <summary>An admin command with its origin. The master actor accepts commands only in this form, so all are audited.</summary>
+/// <param name="Command">A <see cref="MemberRequest"/> or an <see cref="AdminRequest"/>.</param>
+/// <param name="User">The name of the principal that sent the command.</param>
+/// <param name="ClientAddress">The address of the client.</param>
+internal sealed record IssuedCommand(object Command, string User, object? ClientAddress);
+
+/// <summary>Writes the audit entries of admin commands, whichever listener received them. This class is thread-safe.</summary>
+/// <param name="kind">The configured audit level.</param>
+/// <param name="log">The node's log.</param>
+internal sealed class AdminAudit(AuditKind kind, ILoggingAdapter log)
+{
+    private readonly AuditWriter _writer = new(log);
+
+    /// <summary>Records that a command starts. This entry remains if the node stops before the outcome is known.</summary>
+    public void OnStarted(IssuedCommand command) => Write(command, "started");
+
+    /// <summary>Records the outcome of a command, and returns the reply.</summary>
+    public AdminReply OnEnded(IssuedCommand command, AdminReply reply)
+    {
+        Write(
+            command,
+            reply.Done ? AuditWriter.Ran
+                : reply.IsUnknown ? AuditWriter.MayHaveRun
+                : AuditWriter.WasRefused
+        );
+        return reply;
+    }
+
+    private void Write(IssuedCommand issued, string outcome)
+    {
+        if (kind == AuditKind.Off)
+            return;
+        var (name, arguments) = issued.Command is MemberRequest request
+            ? ($"Member.{request.Command}", GetArguments(request))
+            : ($"Admin.{((AdminRequest)issued.Command).Command}", []);
+        _writer.Write(issued.User, issued.ClientAddress, outcome, name, arguments);
+    }
+
+    private static byte[][] GetArguments(MemberRequest request)
+    {
+        var hasNumber = request.Command is MembershipCommand.Add or MembershipCommand.RaiseEpoch;
+        string[] arguments =
+        [
+            request.Member,
+            request.Address,
+            hasNumber ? request.Number.ToString(CultureInfo.InvariantCulture) : "",
+            request.IsDryRun ? "--dry-run" : "",
+            request.IsForced ? "--force" : "",
+        ];
+        return [.. arguments.Where(argument => argument.Length > 0).Select(Encoding.UTF8.GetBytes)];
+    }
+}

@@ -1,0 +1,253 @@
+using System.Text;
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
+using Firecloud.Client;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Wire;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Firecloud.Transport.Management;
+using Xunit;
+
+namespace Firecloud.Tests.Security;
+
+/// <summary>Checks that a .NET client has exactly the rights of the user that its secret names.</summary>
+public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClassFixture<ClientRightsTests.Fixture>
+{
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
+
+    private FirecloudClient App => fixture.App;
+
+    [Fact]
+    public async Task Client_is_refused_every_operation_on_a_key_outside_its_prefixes()
+    {
+        await fixture.Cluster.PutAsync(0, "private", "v");
+        Func<string, Task>[] operations =
+        [
+            key => App.GetAsync(key),
+            key => App.PutAsync(key, "1"),
+            key => App.IncrementAsync(key),
+            key => App.ExpireAsync(key, Expiry.After(TimeSpan.FromHours(1))),
+            key => App.GetAndDeleteAsync(key),
+            key => App.HashSetAsync(key, "field", "v"),
+            key => App.HashGetAllAsync(key),
+            async key => await (await App.LockAsync(key)).DisposeAsync(),
+            key => App.GetPageAsync(KeyRange.Prefix(key), 10),
+            key => App.WatchAsync(key).FirstAsync().AsTask(),
+            key => App.WatchKeyAsync(key).FirstAsync().AsTask(),
+            key => App.DeletePrefixAsync(key),
+        ];
+        foreach (var operation in operations)
+        {
+            await operation("app:own").WaitAsync(Timeout);
+            await AssertDeniedAsync(() => operation("private"), "private is outside the key prefixes of user app");
+        }
+        Assert.Equal("v"u8.ToArray(), (await fixture.Cluster.GetAsync(1, "private")).Value);
+    }
+
+    [Fact]
+    public async Task Read_only_client_cannot_write_lock_or_delete()
+    {
+        await fixture.Cluster.PutAsync(0, "shared", "v");
+        await AssertDeniedAsync(() => fixture.Reader.PutAsync("shared", "w"), "may only read");
+        await AssertDeniedAsync(() => fixture.Reader.LockAsync("shared"), "may only read");
+        await AssertDeniedAsync(() => fixture.Reader.DeletePrefixAsync("shared"), "may only read");
+        Assert.Equal("v", (await fixture.Reader.GetAsync("shared"))!.Text);
+    }
+
+    [Fact]
+    public async Task Client_has_no_rights_when_its_secret_names_no_user()
+    {
+        var (client, node) = (fixture.Unlisted, fixture.Cluster.GetEndpoint(0));
+        const string Remedy = "Add \"unlisted - read|write";
+        await AssertDeniedAsync(() => client.GetAsync("k"), Remedy);
+        await AssertDeniedAsync(() => client.PutAsync("k", "v"), Remedy);
+        await AssertDeniedAsync(() => client.GetPageAsync(KeyRange.All, 1), Remedy);
+        await AssertDeniedAsync(() => client.WatchAsync("").FirstAsync().AsTask(), Remedy);
+        await AssertDeniedAsync(() => client.StatusAsync(node, Timeout), Remedy);
+        Assert.True(await ForwardStatusAsync(client) is AdminReply { IsDenied: true });
+    }
+
+    [Fact]
+    public async Task Scan_and_watch_of_all_keys_omit_the_keys_of_others()
+    {
+        await fixture.Cluster.PutAsync(0, "aaa", "v");
+        await App.PutAsync("app:listed", "v");
+        Assert.All(await App.KeysAsync(KeyRange.All).ToListAsync(), AssertOwnKey);
+        // An unrestricted watch of the same prefix must not share its changes with the restricted one.
+        using var stop = new CancellationTokenSource(Timeout);
+        await using var all = fixture.Reader.WatchAsync("", cancellationToken: stop.Token).GetAsyncEnumerator(stop.Token);
+        await ReadUntilAsync(all, e => e.Kind == WatchEventKind.CaughtUp);
+        await using var own = App.WatchAsync("", cancellationToken: stop.Token).GetAsyncEnumerator(stop.Token);
+        var events = await ReadUntilAsync(own, e => e.Kind == WatchEventKind.CaughtUp);
+        await fixture.Cluster.PutAsync(0, "hidden", "v");
+        await ReadUntilAsync(all, e => $"{e.Key}" == "hidden");
+        await App.PutAsync("app:last", "v");
+        var options = new WatchOptions { ResumeAfter = events[^1].ResumeToken };
+        events.AddRange(await ReadUntilAsync(own, e => $"{e.Key}" == "app:last"));
+        await using var resumed = App.WatchAsync("", options, stop.Token).GetAsyncEnumerator(stop.Token);
+        events.AddRange(await ReadUntilAsync(resumed, e => $"{e.Key}" == "app:last"));
+        Assert.All(events.Where(e => e.Kind is WatchEventKind.Set or WatchEventKind.Deleted).Select(e => e.Key), AssertOwnKey);
+    }
+
+    [Theory]
+    [InlineData("", "", "a: b:")]
+    [InlineData("a", "", "a:")]
+    [InlineData("a:x", "", "")]
+    [InlineData("", "a:x b c", "b: a:x")]
+    [InlineData("", "c", null)]
+    [InlineData("c", "", null)]
+    public void Caller_narrows_the_filter_of_a_watch_to_its_prefixes(string prefix, string filter, string? expected)
+    {
+        var caller = new Caller(new Principal("user", AccessLevel.Read, ToBytes("a: b:")), default);
+        var request = new WatchRequest(Encoding.UTF8.GetBytes(prefix), 0, 0, null) { Filter = ToBytes(filter) };
+        var denial = caller.Restrict(ref request);
+        Assert.Equal(expected, denial is null ? string.Join(' ', request.Filter.Select(Encoding.UTF8.GetString)) : null);
+
+        static byte[][] ToBytes(string words) =>
+            [.. words.Split(' ', StringSplitOptions.RemoveEmptyEntries).Select(Encoding.UTF8.GetBytes)];
+    }
+
+    [Fact]
+    public async Task Status_hides_the_other_clients_from_a_client_secret_even_when_it_is_forwarded()
+    {
+        await App.StatusAsync(fixture.Cluster.GetEndpoint(1), Timeout);
+        Assert.NotEmpty((await fixture.Cluster.Node(1).StatusAsync(Timeout)).Clients);
+        Assert.Empty((await App.StatusAsync(fixture.Cluster.GetEndpoint(1), Timeout)).Clients);
+        Assert.Empty(NodeStatus.FromJson(Assert.IsType<StatusReply>(await ForwardStatusAsync(App)).Json)!.Clients);
+    }
+
+    [Fact]
+    public async Task Audit_log_records_the_writes_of_a_client_under_its_user()
+    {
+        using var inbox = Inbox.Create(fixture.Cluster.System(0));
+        foreach (var node in fixture.Cluster.RunningNodes)
+            fixture.Cluster.System(node).EventStream.Subscribe(inbox.Receiver, typeof(Info));
+        await App.GetAsync("app:audited");
+        await App.PutAsync("app:audited\n x", "hidden");
+        Assert.Matches(@"Audit: app at 127\.0\.0\.1:\d+ ran Put app:audited\\n\\x20x$", ReadEntry("app:audited"));
+        await AssertDeniedAsync(() => App.TryLockAsync(new string('j', 200)), "outside");
+        Assert.Matches(@"Audit: app at \S+ was refused Lock\.\S+ j{128}…$", ReadEntry("jjj"));
+
+        string ReadEntry(string key) =>
+            $"{((Info)inbox.Receive(Timeout)).Message}" is var text && text.Contains(key, StringComparison.Ordinal)
+                ? text
+                : ReadEntry(key);
+    }
+
+    [Theory]
+    [InlineData(true, "billing")]
+    [InlineData(false, "10.0.0.9")]
+    public void Caller_is_charged_to_its_principal_or_source_address_whatever_host_name_it_claims(bool hasSecret, string name)
+    {
+        var secrets = hasSecret ? $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]" : "";
+        var config = $"firecloud {{ members = [\"127.0.0.1:1\"], votes = [1], node = 0 }}\n{secrets}";
+        var settings = NodeSettings.From(FirecloudNode.SystemConfig(config));
+        var system = fixture.Cluster.System(0);
+        var node = new NodeContext(settings, null, 1, NoLogger.Instance, TimeProvider.System);
+        node.SetPeerResolver(_ => [Peer.Vacant]);
+        foreach (var host in new[] { $"invented-{hasSecret}", $"another-{hasSecret}" })
+        {
+            var address = new Address("akka.udp", "client", host, 1);
+            PeerDirectory.For(system).Add(new PeerIdentity(address, -1, hasSecret ? name : null) { SourceAddress = "10.0.0.9" });
+            Assert.Equal(name, Caller.Identify(node, system, new Sender(address))!.Value.Requester.Principal);
+        }
+    }
+
+    [Fact]
+    public void PeerDirectory_identifies_nobody_at_a_host_name_that_two_secrets_have_claimed()
+    {
+        var (directory, address) = (new PeerDirectory(), new Address("akka.udp", "client", "app-host", 1));
+        var attacker = new PeerIdentity(address, -1, "reader");
+        directory.Add(attacker);
+        directory.Add(new PeerIdentity(address, -1, "app"));
+        Assert.Null(directory.Find(address));
+        directory.Remove(attacker); // The attacker's frames may still be in a mailbox.
+        Assert.Null(directory.Find(address));
+    }
+
+    [Fact]
+    public void User_without_a_password_cannot_log_in()
+    {
+        var user = fixture.Cluster.Node(0).Settings.Resp.Users[0];
+        Assert.False(user.Password.Matches("-"u8));
+    }
+
+    private static void AssertOwnKey(StoreKey key) => Assert.StartsWith("app:", $"{key}", StringComparison.Ordinal);
+
+    private static async Task AssertDeniedAsync(Func<Task> operation, string message)
+    {
+        // The outcome of a write is unknown if the client suspects a slow node and sends a second attempt.
+        var failure = await Assert.ThrowsAnyAsync<FirecloudException>(() => operation().WaitAsync(Timeout));
+        for (var retries = 0; failure.IsOutcomeUnknown && retries < 10; retries++)
+            failure = await Assert.ThrowsAnyAsync<FirecloudException>(() => operation().WaitAsync(Timeout));
+        var refusal = Assert.IsType<FirecloudRefusedException>(failure);
+        Assert.Equal(RefusalReason.PermissionDenied, refusal.Reason);
+        Assert.Contains(message, refusal.Message, StringComparison.Ordinal);
+    }
+
+    private static async Task<List<WatchEvent>> ReadUntilAsync(IAsyncEnumerator<WatchEvent> watch, Predicate<WatchEvent> isLast)
+    {
+        var events = new List<WatchEvent>();
+        while ((events.Count == 0 || !isLast(events[^1])) && await watch.MoveNextAsync())
+            events.Add(watch.Current);
+        return events;
+    }
+
+    private Task<object> ForwardStatusAsync(FirecloudClient client)
+    {
+        var request = new ForwardRequest(fixture.Cluster.GetEndpoint(1), new Codec(2, 1).Encode(new StatusRequest()));
+        return client.Nodes.RequestAsync(fixture.Cluster.GetEndpoint(0), ActorNames.Clients, request, Timeout);
+    }
+
+    /// <summary>A cluster of two nodes with one client for each kind of user.</summary>
+    public sealed class Fixture : IAsyncLifetime
+    {
+        private const string Settings = $$"""
+            akka { loglevel = INFO, stdout-loglevel = OFF, loggers = [] }
+            akka.remote.firecloud-udp.secrets = ["{{TestSecrets.Members}}"]
+            akka.remote.firecloud-udp.client-secrets = [
+              { name = app, secret = "{{TestSecrets.Clients}}" },
+              { name = reader, secret = "{{TestSecrets.Old}}" },
+              { name = unlisted, secret = "{{TestSecrets.Other}}" }
+            ]
+            firecloud { cluster = off, resp.audit = writes, resp.users = ["app - admin app:", "reader - read"] }
+            """;
+
+        internal InProcessCluster Cluster { get; private set; } = null!;
+
+        internal FirecloudClient App { get; private set; } = null!;
+
+        internal FirecloudClient Reader { get; private set; } = null!;
+
+        internal FirecloudClient Unlisted { get; private set; } = null!;
+
+        public async Task InitializeAsync()
+        {
+            Cluster = await InProcessCluster.StartAsync([2, 1], Settings);
+            App = await ConnectAsync(TestSecrets.Clients);
+            Reader = await ConnectAsync(TestSecrets.Old);
+            Unlisted = await ConnectAsync(TestSecrets.Other);
+        }
+
+        public async Task DisposeAsync()
+        {
+            await Task.WhenAll(new[] { App, Reader, Unlisted }.Select(client => client.DisposeAsync().AsTask()));
+            await Cluster.DisposeAsync();
+        }
+
+        private Task<FirecloudClient> ConnectAsync(string secret) =>
+            FirecloudClient.ConnectAsync([Cluster.GetEndpoint(0)], new FirecloudClientOptions { Secret = secret });
+    }
+
+    private sealed class Sender(Address address) : MinimalActorRef
+    {
+        public override ActorPath Path { get; } = new RootActorPath(address) / "user" / "client";
+
+        public override IActorRefProvider Provider => throw new NotSupportedException();
+    }
+}
