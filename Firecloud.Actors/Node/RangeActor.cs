@@ -83,13 +83,18 @@ internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
             _reader.OnPage(page, now, _node.Time.UnixMs());
         else if (_node.TestHooks?.FilterRangeRequest() is { } refusal)
             _reader.Responses.Add((new ReplyTarget(Sender), RangeResponse.Refused(refusal)));
-        else
-            _reader.OnRequest((RangeRequest)message, RangeScope.Unrestricted, new ReplyTarget(Sender), CreateFlow(), now);
+        else if (Caller.Identify(_node, Context.System, Sender) is { } caller)
+            OnClientRequest((RangeRequest)message, caller, now);
     }
 
-    // A client without a name is charged by its address.
-    private Flow CreateFlow() =>
-        new(UdpTransport.FindPeer(Context.System, Sender.Path.Address)?.Client ?? Sender.Path.Address.ToString());
+    private void OnClientRequest(RangeRequest request, Caller caller, long now)
+    {
+        var replyTo = new ReplyTarget(Sender);
+        if (caller.GetDenial(request.Interval) is { } error)
+            _reader.Responses.Add((replyTo, RangeResponse.Refused(OperationResult.Refused(RefusalCode.PermissionDenied, error))));
+        else
+            _reader.OnRequest(request, caller.Principal.Scope, replyTo, new Flow(caller.Requester.Principal ?? ""), now);
+    }
 
     private void SendOutput()
     {

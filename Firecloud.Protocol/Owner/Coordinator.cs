@@ -114,6 +114,12 @@ internal sealed class Coordinator
 
     public Gateway Gateway { get; }
 
+    /// <summary>
+    /// Gets or sets a callback that receives each request of a remote gateway when this node has finished with it. The reply is
+    /// null if the request was forwarded to the shard owner.
+    /// </summary>
+    public Action<RemoteRequest, Reply?>? RemoteRequestEnded { get; set; }
+
     /// <summary>Gets a value indicating whether a request of a remote client is waiting or in flight.</summary>
     public bool HasClientRequests => !_clientRequests.IsIdle;
 
@@ -378,6 +384,7 @@ internal sealed class Coordinator
         if (owner < 0 || !responsive.Contains(owner))
         {
             _clientRequests.Release(remote);
+            RemoteRequestEnded?.Invoke(remote, reply);
             QueueReply(remote.Gateway, reply);
             return;
         }
@@ -392,6 +399,7 @@ internal sealed class Coordinator
             Proposer.Submit(request, remote);
             return;
         }
+        RemoteRequestEnded?.Invoke(remote, null);
         if (_forwardedRequests.TryAdd(remote, owner, _context.NowMs))
             Gateway.Outbox[owner].Add(request);
     }
