@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 
@@ -36,11 +37,12 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
     public async Task<OperationResult[]> RunBatchAsync(
         IReadOnlyList<(StoreKey Key, Operation Operation)> operations,
         TimeSpan timeout,
+        Flow? flow,
         bool isInternal,
         CancellationToken cancellationToken
     )
     {
-        var calls = operations.Select(o => RegisterCall(o.Key, o.Operation, r => r, timeout, null)).ToArray();
+        var calls = operations.Select(o => RegisterCall(o.Key, o.Operation, r => r, timeout, flow, null)).ToArray();
         PendingRequest[] sent = [.. calls.Where(call => !call.IsCompleted)];
         foreach (var call in sent)
             call.IsInternal = isInternal;
@@ -62,8 +64,9 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         StoreKey key,
         Operation operation,
         TimeSpan timeout,
+        Flow? flow,
         CancellationToken cancellationToken
-    ) => SubmitAsync(RegisterCall(key, operation, r => r, timeout, null), cancellationToken);
+    ) => SubmitAsync(RegisterCall(key, operation, r => r, timeout, flow, null), cancellationToken);
 
     /// <summary>Submits one operation and converts its result. The task faults if the operation fails.</summary>
     public Task<T> CallAsync<T>(
@@ -71,8 +74,9 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         Operation operation,
         Func<OperationResult, T> convert,
         TimeSpan timeout,
+        Flow? flow,
         CancellationToken cancellationToken
-    ) => SubmitAsync(RegisterCall(key, operation, convert, timeout, cancellationToken), cancellationToken);
+    ) => SubmitAsync(RegisterCall(key, operation, convert, timeout, flow, cancellationToken), cancellationToken);
 
     /// <summary>Stops tracking a call that has completed.</summary>
     public void OnCompleted(ClientCall call, in OperationResult result)
@@ -109,6 +113,7 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         Operation operation,
         Func<OperationResult, T> convert,
         TimeSpan timeout,
+        Flow? flow,
         CancellationToken? throwingToken
     )
     {
@@ -120,6 +125,8 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
                 operation = operation with { Value = operation.Value?.ToArray(), Expected = operation.Expected?.ToArray() };
         }
         var call = new ClientCall<T>(new Key(key.Bytes), operation, (int)timeout.TotalMilliseconds, convert, throwingToken, this);
+        if (flow is not null)
+            call.Flow = flow;
         _inFlightCalls.TryAdd(call, true);
         if (key.ValidationError is { } error)
             call.Complete(OperationResult.Refused(RefusalCode.BadRequest, error));

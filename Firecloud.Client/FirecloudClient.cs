@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
@@ -25,7 +26,8 @@ public sealed class FirecloudClient : IFirecloudClient
     private readonly IClusterConnection _connection;
     private readonly FirecloudClientOptions _options;
     private readonly CallDispatcher _calls;
-    private readonly bool _isView; // True if WithTimeout created this instance, which then does not own the connection.
+    private readonly bool _isView; // True if this instance shares the connection of another client and does not own it.
+    private readonly Flow? _flow;
 
     private FirecloudClient(IClusterConnection connection, FirecloudClientOptions options)
     {
@@ -36,11 +38,11 @@ public sealed class FirecloudClient : IFirecloudClient
         (Watches, Ranges) = (new SharedWatches(Nodes), new RangeCalls(connection, options, Log));
     }
 
-    private FirecloudClient(FirecloudClient owner, TimeSpan timeout)
+    private FirecloudClient(FirecloudClient owner, TimeSpan timeout, Flow? flow)
     {
         (_connection, _options, _calls, _isView) = (owner._connection, owner._options, owner._calls, true);
         (Log, Nodes, Watches, Ranges) = (owner.Log, owner.Nodes, owner.Watches, owner.Ranges);
-        (Time, OperationTimeout) = (owner.Time, timeout);
+        (Time, OperationTimeout, _flow) = (owner.Time, timeout, flow);
     }
 
     /// <summary>
@@ -200,7 +202,10 @@ public sealed class FirecloudClient : IFirecloudClient
 
     /// <inheritdoc cref="IFirecloudClient.WithTimeout"/>
     public FirecloudClient WithTimeout(TimeSpan timeout) =>
-        new(this, FirecloudClientOptions.ValidateTimeout(timeout, nameof(timeout)));
+        new(this, FirecloudClientOptions.ValidateTimeout(timeout, nameof(timeout)), _flow);
+
+    /// <summary>Returns a view of an embedded node's client that charges its operations on keys to a flow.</summary>
+    internal FirecloudClient WithFlow(Flow flow) => new(this, OperationTimeout, flow);
 
     IFirecloudClient IFirecloudClient.WithTimeout(TimeSpan timeout) => WithTimeout(timeout);
 
@@ -453,7 +458,7 @@ public sealed class FirecloudClient : IFirecloudClient
         Operation operation,
         TimeSpan? timeout,
         CancellationToken cancellationToken
-    ) => _calls.RunAsync(key, operation, GetTimeout(timeout), cancellationToken);
+    ) => _calls.RunAsync(key, operation, GetTimeout(timeout), _flow, cancellationToken);
 
     /// <summary>
     /// Submits several independent operations as one batch, and returns their results in the order of the input.
@@ -463,7 +468,7 @@ public sealed class FirecloudClient : IFirecloudClient
         TimeSpan? timeout,
         CancellationToken cancellationToken,
         bool isInternal = false
-    ) => _calls.RunBatchAsync(operations, GetTimeout(timeout), isInternal, cancellationToken);
+    ) => _calls.RunBatchAsync(operations, GetTimeout(timeout), _flow, isInternal, cancellationToken);
 
     private TimeSpan GetTimeout(TimeSpan? timeout) =>
         timeout is { } value ? FirecloudClientOptions.ValidateTimeout(value, nameof(timeout)) : OperationTimeout;
@@ -473,7 +478,7 @@ public sealed class FirecloudClient : IFirecloudClient
         Operation operation,
         Func<OperationResult, T> convert,
         CancellationToken cancellationToken
-    ) => _calls.CallAsync(CheckCall(key), operation, convert, OperationTimeout, cancellationToken);
+    ) => _calls.CallAsync(CheckCall(key), operation, convert, OperationTimeout, _flow, cancellationToken);
 
     /// <summary>Throws if the client is closed or the key is empty, and otherwise returns the key.</summary>
     internal StoreKey CheckCall(StoreKey key)

@@ -73,6 +73,9 @@ public sealed record WatchOptions
     /// <summary>Gets the keys that a watch of a prefix may read and report, or null if the watch is not restricted.</summary>
     internal RangeScope? Scope { get; init; }
 
+    /// <summary>Gets the number of changed keys whose values the watch reads and holds at a time.</summary>
+    internal int ReadBatchSize { get; init; } = 256;
+
     /// <summary>An <see cref="OnStall"/> handler that ends the watch with a <see cref="FirecloudException"/>.</summary>
     internal static void FailOnStall(string message) => throw new FirecloudRefusedException(message);
 }
@@ -80,7 +83,6 @@ public sealed record WatchOptions
 /// <summary>Runs watches. <see cref="IFirecloudClient.WatchAsync"/> describes the guarantees.</summary>
 internal static class FirecloudWatches
 {
-    private const int ReadBatchSize = 256;
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
     // A healthy node responds within 3 s, even if no key has changed.
@@ -183,10 +185,17 @@ internal static class FirecloudWatches
                 yield return new WatchEvent(WatchEventKind.CaughtUp, default, null) { ResumeToken = token };
             }
             var events = changes.Select(CreateEvent).ToList();
-            await foreach (var (key, result) in ReadAsync(client, monitor, keysToRead, cancellationToken).ConfigureAwait(false))
+            foreach (var batch in keysToRead.Chunk(options.ReadBatchSize))
             {
-                reader.OnRead(key, result.Value is null ? result.Chosen : result.Version, client.Time.MonotonicMs());
-                events.Add(CreateEvent(key, result));
+                // The last event carries the resume token, so it is held back until no further event follows.
+                for (var i = 0; i < events.Count - 1; i++)
+                    yield return events[i];
+                events.RemoveRange(0, Math.Max(0, events.Count - 1));
+                await foreach (var (key, result) in ReadAsync(client, monitor, batch, cancellationToken).ConfigureAwait(false))
+                {
+                    reader.OnRead(key, result.Value is null ? result.Chosen : result.Version, client.Time.MonotonicMs());
+                    events.Add(CreateEvent(key, result));
+                }
             }
             for (var i = 0; i < events.Count; i++)
                 yield return i + 1 < events.Count ? events[i] : events[i] with { ResumeToken = token };
@@ -250,16 +259,13 @@ internal static class FirecloudWatches
     private static async IAsyncEnumerable<(Key Key, OperationResult Result)> ReadAsync(
         FirecloudClient client,
         StallMonitor monitor,
-        IReadOnlyList<Key> keys,
+        Key[] keys,
         [EnumeratorCancellation] CancellationToken stop
     )
     {
         var lastError = "";
-        foreach (var chunk in keys.Chunk(ReadBatchSize))
-        {
-            foreach (var read in await monitor.WaitAsync(ReadAllAsync(chunk), () => lastError).ConfigureAwait(false))
-                yield return read;
-        }
+        foreach (var read in await monitor.WaitAsync(ReadAllAsync(keys), () => lastError).ConfigureAwait(false))
+            yield return read;
 
         async Task<List<(Key Key, OperationResult Result)>> ReadAllAsync(Key[] remaining)
         {

@@ -69,6 +69,8 @@ internal sealed class NodeSettings
         };
         Resp = new RespSettings(reader.GetSection("resp"));
         Http = reader.ReadListenAddress("http.listen");
+        HttpMemoryBytes = reader.ReadMemoryLimit("http.memory", 128 << 20);
+        HttpPeerTimeoutMs = reader.ReadMilliseconds("http.peer-timeout", 2000, 3_600_000);
         AccessLevel? anonymous = reader.ReadString("anonymous-access") switch
         {
             "auto" => null,
@@ -158,6 +160,12 @@ internal sealed class NodeSettings
     /// Gets the address of the HTTP listener for the status page, metrics and health checks, or null if the listener is disabled.
     /// </summary>
     public ListenAddress? Http { get; }
+
+    /// <summary>Gets the memory limit for the request bodies and responses of all HTTP clients, in bytes.</summary>
+    public long HttpMemoryBytes { get; }
+
+    /// <summary>Gets the time after which an unresponsive HTTP client is disconnected, in milliseconds.</summary>
+    public int HttpPeerTimeoutMs { get; }
 
     /// <summary>Gets the authorization policy that all listeners use.</summary>
     internal AccessPolicy Access { get; }

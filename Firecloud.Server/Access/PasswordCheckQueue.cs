@@ -1,56 +1,7 @@
 // Password verification is deliberately slow, and unauthenticated clients can request it. This queue bounds the cost. It has a
 // fixed capacity, runs one check at a time, and serves client addresses round-robin. A queued check is dropped when its last
 // client stops waiting.
-using System.Net;
-
 namespace Firecloud.Server.Access;
-
-/// <summary>Tracks the login attempts from one client address, for throttling and fair scheduling.</summary>
-/// <param name="address">The client address, as normalized by <see cref="Shared.ConnectionLimiter.NormalizeAddress"/>.</param>
-internal sealed class LoginSource(IPAddress address)
-{
-    /// <summary>
-    /// The number of failed logins that are allowed before throttling starts, so that typing errors cause no delay.
-    /// </summary>
-    public const int FailuresBeforeThrottling = 8;
-
-    private const int InitialDelayMs = 200;
-    private const int MaxDelayMs = 5_000;
-    private const long FailureResetMs = 600_000;
-
-    private int _failures;
-    private long _lastFailureMs;
-    private long _throttledUntilMs;
-
-    public IPAddress Address => address;
-
-    /// <summary>True if a client has logged in successfully from this address.</summary>
-    public bool HasLoggedIn { get; set; }
-
-    /// <summary>
-    /// The position of this address in the round-robin order of password checks. The lowest value is served first.
-    /// </summary>
-    public long ScheduleOrder { get; set; }
-
-    /// <summary>
-    /// Returns the number of milliseconds until throttling of this address ends, or zero or less if the address is not throttled.
-    /// </summary>
-    public long GetRemainingDelayMs(long nowMs) => _throttledUntilMs - nowMs;
-
-    /// <summary>
-    /// Records a failed login. After <see cref="FailuresBeforeThrottling"/> failures, each further failure doubles the delay, up
-    /// to 5 seconds.
-    /// </summary>
-    public void RecordFailure(long nowMs)
-    {
-        if (nowMs - _lastFailureMs > FailureResetMs)
-            _failures = 0;
-        _lastFailureMs = nowMs;
-        var excessFailures = ++_failures - FailuresBeforeThrottling;
-        if (excessFailures > 0)
-            _throttledUntilMs = nowMs + Math.Min(MaxDelayMs, InitialDelayMs << Math.Min(excessFailures - 1, 10));
-    }
-}
 
 /// <summary>A bounded queue that runs slow password checks one at a time. This class is thread-safe.</summary>
 internal sealed class PasswordCheckQueue

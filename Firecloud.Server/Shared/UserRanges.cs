@@ -1,5 +1,6 @@
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -26,7 +27,8 @@ internal sealed record RangeDeletion(long Deleted, KeyInterval? Remaining, Opera
 /// <param name="node">The local node.</param>
 /// <param name="user">The user, whose access level the caller has already checked.</param>
 /// <param name="cancellationToken">A token that stops the work.</param>
-internal sealed class UserRanges(FirecloudNode node, Principal user, CancellationToken cancellationToken)
+/// <param name="flow">The flow to which the work is charged, or null for a new flow of the user.</param>
+internal sealed class UserRanges(FirecloudNode node, Principal user, CancellationToken cancellationToken, Flow? flow = null)
 {
     /// <summary>The limit of an operation that processes its whole range.</summary>
     public const long NoLimit = long.MaxValue;
@@ -38,6 +40,8 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     private const int MinResponses = 2;
 
     public Principal User => user;
+
+    public Flow Flow { get; } = flow ?? new Flow(user.Name);
 
     public CancellationToken CancellationToken => cancellationToken;
 
@@ -132,7 +136,9 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     private Task<OperationResult[]> DeleteKeysAsync(IReadOnlyList<RangeEntry> entries)
     {
         cancellationToken.ThrowIfCancellationRequested();
-        var deletes = entries.Select(e => new PendingCall(e.Key, DeleteIfExists, node.Settings.RequestTimeoutMs)).ToArray();
+        var deletes = entries
+            .Select(e => new PendingCall(e.Key, DeleteIfExists, node.Settings.RequestTimeoutMs) { Flow = Flow })
+            .ToArray();
         if (deletes.Length > 0)
             node.Submit(deletes);
         return Task.WhenAll(deletes.Select(delete => delete.Task)).WaitAsync(cancellationToken);

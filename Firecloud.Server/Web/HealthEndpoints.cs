@@ -25,6 +25,9 @@ internal static class HealthEndpoints
     private const int CacheDurationMs = 500;
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(2);
 
+    /// <summary>Returns true for a health probe, which needs no user and never waits for the capacity that users share.</summary>
+    public static bool IsProbe(HttpRequest request) => request.Path == LivenessPath || request.Path == ReadinessPath;
+
     public static void Map(WebApplication app, FirecloudNode node, TimeProvider time)
     {
         // The probes need no authentication, so cache the status to limit the load to two status requests per second.

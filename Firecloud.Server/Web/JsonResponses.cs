@@ -7,15 +7,32 @@ namespace Firecloud.Server.Web;
 /// <summary>Writes JSON responses for the HTTP API.</summary>
 internal static class JsonResponses
 {
+    private const int ChunkBytes = 32 << 10;
+    private const int TextSegmentBytes = 4 << 10;
+
     // Relaxed escaping is safe here, because the JSON is never embedded directly in HTML.
     private static readonly JsonWriterOptions Options = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
     /// <summary>Writes a response with the specified status code and a JSON object as its body.</summary>
     public static Task WriteAsync(HttpContext context, int statusCode, Action<Utf8JsonWriter> write)
     {
+        var body = SerializeWithoutCopy(write);
         context.Response.StatusCode = statusCode;
         context.Response.ContentType = "application/json";
-        return context.Response.BodyWriter.WriteAsync(Serialize(write), context.RequestAborted).AsTask();
+        context.Response.ContentLength = body.Length;
+        // The size is known now. The caller still holds the data, which is no larger than its JSON form.
+        context.Features.Get<RequestAccount>()?.ReduceTo(2L * body.Length);
+        return SendAsync(context, body, context.RequestAborted);
+    }
+
+    /// <summary>Sends a part of the response body in chunks, so that the server does not buffer a second copy.</summary>
+    public static async Task SendAsync(HttpContext context, ReadOnlyMemory<byte> bytes, CancellationToken cancellationToken)
+    {
+        for (var offset = 0; offset < bytes.Length; offset += ChunkBytes)
+        {
+            var chunk = bytes.Slice(offset, Math.Min(ChunkBytes, bytes.Length - offset));
+            await context.Response.BodyWriter.WriteAsync(chunk, cancellationToken);
+        }
     }
 
     /// <summary>Writes an error response.</summary>
@@ -33,7 +50,24 @@ internal static class JsonResponses
         });
 
     /// <summary>Serializes a JSON object to a single line of UTF-8.</summary>
-    public static byte[] Serialize(Action<Utf8JsonWriter> write)
+    public static byte[] Serialize(Action<Utf8JsonWriter> write) => SerializeWithoutCopy(write).ToArray();
+
+    /// <summary>
+    /// Writes a property whose value is UTF-8 text. The text is escaped in segments, because the writer would otherwise leave a
+    /// buffer of six times its size in each thread's pool.
+    /// </summary>
+    public static void WriteText(Utf8JsonWriter json, string name, ReadOnlySpan<byte> text)
+    {
+        json.WritePropertyName(name);
+        for (; text.Length > TextSegmentBytes; text = text[TextSegmentBytes..])
+        {
+            json.WriteStringValueSegment(text[..TextSegmentBytes], isFinalSegment: false);
+            json.Flush();
+        }
+        json.WriteStringValueSegment(text, isFinalSegment: true);
+    }
+
+    private static ReadOnlyMemory<byte> SerializeWithoutCopy(Action<Utf8JsonWriter> write)
     {
         using var bytes = new MemoryStream();
         using (var json = new Utf8JsonWriter(bytes, Options))
@@ -42,6 +76,6 @@ internal static class JsonResponses
             write(json);
             json.WriteEndObject();
         }
-        return bytes.ToArray();
+        return bytes.GetBuffer().AsMemory(0, (int)bytes.Length);
     }
 }

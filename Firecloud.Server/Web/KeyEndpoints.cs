@@ -6,6 +6,7 @@ using System.Text.Unicode;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
+using Firecloud.Protocol.Model;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
@@ -19,26 +20,29 @@ namespace Firecloud.Server.Web;
 internal sealed class KeyEndpoints
 {
     private const string PathPrefix = "/api/v1/keys/";
-    private const int MaxConcurrentRequests = 16; // Limits memory use, because each request may hold several copies of a value.
+    private const int MaxConditionalAttempts = 16;
 
-    private readonly SemaphoreSlim _requestSlots = new(MaxConcurrentRequests);
     private readonly FirecloudClient _client;
+    private readonly int _maxValueBytes;
 
-    private KeyEndpoints(FirecloudClient client) => _client = client;
+    private KeyEndpoints(FirecloudClient client, int maxValueBytes) => (_client, _maxValueBytes) = (client, maxValueBytes);
+
+    private delegate Task KeyHandler(HttpContext context, byte[] key, Preconditions preconditions);
 
     public static void Map(WebApplication app, FirecloudNode node, FirecloudClient client)
     {
-        var keys = new KeyEndpoints(client);
-        var ranges = new RangeEndpoints(node, keys._requestSlots);
-        app.MapGet(PathPrefix + "{**key}", Dispatch(ranges.ReadAsync, isWrite: false, keys.GetAsync));
-        app.MapPut(PathPrefix + "{**key}", (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.PutAsync)));
-        app.MapDelete(PathPrefix + "{**key}", Dispatch(ranges.DeleteAsync, isWrite: true, keys.DeleteAsync));
+        const string Pattern = PathPrefix + "{**key}";
+        var keys = new KeyEndpoints(client, node.Settings.Limits.MaxValueBytes);
+        var ranges = new RangeEndpoints(node);
+        app.MapMethods(Pattern, [HttpMethods.Get, HttpMethods.Head], Dispatch(ranges.ReadAsync, isWrite: false, keys.GetAsync));
+        app.MapPut(Pattern, (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.PutAsync)));
+        app.MapDelete(Pattern, Dispatch(ranges.DeleteAsync, isWrite: true, keys.DeleteAsync));
 
-        RequestDelegate Dispatch(RequestDelegate onRange, bool isWrite, Func<HttpContext, byte[], Task> onKey) =>
+        RequestDelegate Dispatch(RequestDelegate onRange, bool isWrite, KeyHandler onKey) =>
             c => RangeEndpoints.IsRangeRequest(c) ? onRange(c) : keys.HandleKeyRequestAsync(c, isWrite, onKey);
     }
 
-    private async Task HandleKeyRequestAsync(HttpContext context, bool isWrite, Func<HttpContext, byte[], Task> run)
+    private async Task HandleKeyRequestAsync(HttpContext context, bool isWrite, KeyHandler run)
     {
         if (GetKey(context) is not { Length: > 0 } key)
         {
@@ -59,10 +63,15 @@ internal sealed class KeyEndpoints
             );
             return;
         }
-        await _requestSlots.WaitAsync(context.RequestAborted);
+        var preconditions = new Preconditions(context.Request);
+        if (preconditions.Error is { } error)
+        {
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, error);
+            return;
+        }
         try
         {
-            await run(context, key);
+            await run(context, key, preconditions);
         }
         catch (FirecloudException e)
         {
@@ -72,20 +81,23 @@ internal sealed class KeyEndpoints
         {
             await WriteFailureAsync(context, new FirecloudRefusedException("The node is shutting down. Retry at another node."));
         }
-        finally
-        {
-            _requestSlots.Release();
-        }
     }
 
-    private async Task GetAsync(HttpContext context, byte[] key)
+    private FirecloudClient GetClient(HttpContext context) => _client.WithFlow(RequestAccount.Of(context).Flow);
+
+    private async Task GetAsync(HttpContext context, byte[] key, Preconditions preconditions)
     {
-        var entry = await _client.GetAsync(key, context.RequestAborted);
+        await RequestAccount.Of(context).ReserveResponseAsync(key.Length + _maxValueBytes);
+        var entry = await GetClient(context).GetAsync(key, context.RequestAborted);
         if (entry is null)
         {
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status404NotFound, "The key does not exist.");
             return;
         }
+        var tag = Preconditions.FormatTag(entry.Version);
+        context.Response.Headers.ETag = tag;
+        if (!await preconditions.CheckAsync(context, exists: true, tag))
+            return;
         await JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json =>
         {
             json.WriteString("key", Encoding.UTF8.GetString(key));
@@ -99,7 +111,10 @@ internal sealed class KeyEndpoints
         if (entry.Type == EntryType.String)
         {
             json.WriteString("type", "string");
-            json.WriteString("text", Utf8.IsValid(entry.Value.Span) ? entry.Text : null);
+            if (Utf8.IsValid(entry.Value.Span))
+                JsonResponses.WriteText(json, "text", entry.Value.Span);
+            else
+                json.WriteNull("text");
             json.WriteBase64String("base64", entry.Value.Span);
         }
         else
@@ -113,7 +128,7 @@ internal sealed class KeyEndpoints
             json.WriteNull("expiresAtMs");
     }
 
-    private async Task PutAsync(HttpContext context, byte[] key)
+    private async Task PutAsync(HttpContext context, byte[] key, Preconditions preconditions)
     {
         var request = context.Request;
         var expiry = Expiry.Never;
@@ -135,63 +150,63 @@ internal sealed class KeyEndpoints
             }
             expiry = Expiry.After(TimeSpan.FromMilliseconds(ms));
         }
-        using var value = new MemoryStream();
-        await request.Body.CopyToAsync(value, context.RequestAborted);
-        if (await ParseExpectedVersionAsync(context) is not (true, var expected))
-            return;
-        if (expected is null)
-        {
-            await WriteVersionAsync(context, await _client.PutAsync(key, value.ToArray(), expiry));
-        }
+        using var body = new MemoryStream((int)(request.ContentLength ?? 0));
+        await request.Body.CopyToAsync(body, context.RequestAborted);
+        var value = body.ToArray();
+        if (preconditions.IsEmpty)
+            await WriteVersionAsync(context, await GetClient(context).PutAsync(key, value, expiry));
         else
-        {
-            await WriteCompareAndSetResultAsync(
-                context,
-                await _client.CompareAndSetAsync(key, expected.Value, value.ToArray(), expiry)
-            );
-        }
+            await WriteIfAsync(context, key, preconditions, ClientOperations.CreateCompareAndSet(EntryVersion.None, value, expiry));
     }
 
-    private async Task DeleteAsync(HttpContext context, byte[] key)
+    private async Task DeleteAsync(HttpContext context, byte[] key, Preconditions preconditions)
     {
-        if (await ParseExpectedVersionAsync(context) is not (true, var expected))
-            return;
-        if (expected is null)
+        if (preconditions.IsEmpty)
         {
-            await _client.DeleteAsync(key);
+            await GetClient(context).DeleteAsync(key);
             await WriteVersionAsync(context, EntryVersion.None);
         }
         else
         {
-            await WriteCompareAndSetResultAsync(context, await _client.CompareAndDeleteAsync(key, expected.Value));
+            await WriteIfAsync(context, key, preconditions, ClientOperations.CreateCompareAndDelete(EntryVersion.None));
         }
     }
 
-    // Parses the expected version from the If-Match header. The version is null if the header is absent. If the header is
-    // invalid, this method sends an error response and returns false.
-    private static async Task<(bool, EntryVersion?)> ParseExpectedVersionAsync(HttpContext context)
+    // Evaluates the preconditions against the current version, and applies the write only if the key still has that version.
+    private async Task WriteIfAsync(HttpContext context, byte[] key, Preconditions preconditions, Operation write)
     {
-        var text = context.Request.Headers.IfMatch.ToString();
-        if (text.Length == 0)
-            return (true, null);
-        if (EntryVersion.TryParse(text.Trim('"'), out var version))
-            return (true, version);
-        await JsonResponses.WriteErrorAsync(
-            context,
-            StatusCodes.Status400BadRequest,
-            $"The If-Match header '{text}' is not a valid version. Use the version that a GET request for the key returns."
-        );
-        return (false, null);
-    }
-
-    private static Task WriteCompareAndSetResultAsync(HttpContext context, CompareAndSetResult result) =>
-        result.Swapped
-            ? WriteVersionAsync(context, result.Version)
-            : JsonResponses.WriteErrorAsync(
-                context,
-                StatusCodes.Status412PreconditionFailed,
-                "The key was modified and no longer has the expected version. Read the key again and retry."
+        var client = GetClient(context);
+        for (var attempt = 0; attempt < MaxConditionalAttempts; attempt++)
+        {
+            var version = await client.CallAsync(
+                key,
+                ClientOperations.Get,
+                result => ResultConverter.ToEntry(result)?.Version ?? EntryVersion.None,
+                context.RequestAborted
             );
+            if (!await preconditions.CheckAsync(context, exists: !version.IsNone, Preconditions.FormatTag(version)))
+                return;
+            var operation = preconditions.RequiresOnlyExistence
+                ? write with { Update = write.Update! with { If = UpdateCondition.Present } }
+                : write with { ExpectedVersion = version.Value };
+            var written =
+                write.DeletesKey && version.IsNone
+                    ? EntryVersion.None
+                    : await client.CallAsync(key, operation, GetWrittenVersion, CancellationToken.None);
+            if (written is not null)
+            {
+                await WriteVersionAsync(context, written.Value);
+                return;
+            }
+        }
+        throw new FirecloudRefusedException(
+            RefusalReason.Busy,
+            $"Other clients changed the key during each of {MaxConditionalAttempts} attempts. Nothing was written. Retry later."
+        );
+
+        static EntryVersion? GetWrittenVersion(OperationResult result) =>
+            ResultConverter.IsApplied(result) ? ResultConverter.ToVersion(result) : null;
+    }
 
     private static Task WriteVersionAsync(HttpContext context, EntryVersion version) =>
         JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json => json.WriteString("version", version.ToString()));

@@ -12,8 +12,7 @@ namespace Firecloud.Server.Web;
 
 /// <summary>Serves the HTTP requests that list, count and delete ranges of keys.</summary>
 /// <param name="node">The local node.</param>
-/// <param name="valueSlots">The semaphore that limits the number of requests that hold values in memory.</param>
-internal sealed class RangeEndpoints(FirecloudNode node, SemaphoreSlim valueSlots)
+internal sealed class RangeEndpoints(FirecloudNode node)
 {
     private const string Path = "/api/v1/keys";
     private const int DefaultKeysPerPage = 100;
@@ -48,13 +47,14 @@ internal sealed class RangeEndpoints(FirecloudNode node, SemaphoreSlim valueSlot
         var (defaultLimit, maxLimit) = isCount ? (UserRanges.NoLimit, UserRanges.NoLimit) : (DefaultKeysPerPage, MaxKeysPerPage);
         var invalid = query.Validate(defaultLimit, maxLimit, out var interval, out var limit);
         var conflict = withValues && isCount ? "A count has no values. Specify either 'values' or 'count'." : null;
-        if ((parameters.Error ?? conflict ?? invalid) is { } error)
+        var preconditions = new Preconditions(context.Request);
+        if ((parameters.Error ?? conflict ?? invalid ?? preconditions.Error) is { } error)
         {
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, error);
             return;
         }
-        if (withValues)
-            await valueSlots.WaitAsync(context.RequestAborted);
+        if (!await preconditions.CheckAsync(context, exists: true, tag: null))
+            return;
         try
         {
             if (isCount)
@@ -65,11 +65,6 @@ internal sealed class RangeEndpoints(FirecloudNode node, SemaphoreSlim valueSlot
         catch (KeyScanException e)
         {
             await JsonResponses.WriteErrorAsync(context, GetRefusalStatus(e.Result), e.Message);
-        }
-        finally
-        {
-            if (withValues)
-                valueSlots.Release();
         }
     }
 
@@ -85,6 +80,10 @@ internal sealed class RangeEndpoints(FirecloudNode node, SemaphoreSlim valueSlot
 
     private async Task ListAsync(HttpContext context, RangeQuery query, KeyInterval interval, long limit, bool withValues)
     {
+        // The last response from the node may start just below the size at which the page ends, and may end with a large value.
+        var limits = node.Settings.Limits;
+        var maxValueBytes = withValues ? 2 * MaxPageBytes + limits.MaxValueBytes : 0;
+        await RequestAccount.Of(context).ReserveResponseAsync(limit * limits.MaxKeyBytes + maxValueBytes);
         var (entries, valueBytes, remaining) = (new List<RangeEntry>(), 0L, default(KeyInterval));
         await foreach (var page in GetRanges(context).ReadPagesAsync(interval, limit, query.IsReverse, withValues))
         {
@@ -110,11 +109,7 @@ internal sealed class RangeEndpoints(FirecloudNode node, SemaphoreSlim valueSlot
         var parameters = new QueryParameters(context.Request, "prefix", "limit", "cursor");
         var (query, ranges) = (CreateQuery(parameters), GetRanges(context));
         var invalid = query.Validate(UserRanges.NoLimit, UserRanges.NoLimit, out var interval, out var limit);
-        var misuse =
-            query.Prefix is null ? $"The key or prefix is missing. Use {Path}/KEY or {Path}?prefix=PREFIX."
-            : context.Request.Headers.IfMatch.Count > 0
-                ? "A deletion by prefix cannot be conditional. Remove the If-Match header."
-            : null;
+        var misuse = query.Prefix is null ? $"The key or prefix is missing. Use {Path}/KEY or {Path}?prefix=PREFIX." : null;
         if ((parameters.Error ?? misuse ?? invalid) is { } error)
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, error);
         else if (RangeQuery.GetDeletionDenial(ranges.User, query.Prefix!, node.Settings.Resp) is { } denial)
@@ -146,7 +141,8 @@ internal sealed class RangeEndpoints(FirecloudNode node, SemaphoreSlim valueSlot
         });
     }
 
-    private UserRanges GetRanges(HttpContext context) => new(node, WebAccess.GetUser(context), context.RequestAborted);
+    private UserRanges GetRanges(HttpContext context) =>
+        new(node, WebAccess.GetUser(context), context.RequestAborted, RequestAccount.Of(context).Flow);
 
     private static RangeQuery CreateQuery(QueryParameters parameters) =>
         new()

@@ -23,7 +23,12 @@ internal sealed class WatchEndpoint
 
     // The maximum number of watched key prefixes. A prefix still counts toward this limit for a short time after its watch ends.
     private const int MaxPrefixes = 128;
-    private const int KeepAliveMs = 15_000;
+
+    // An idle watch reports progress every 3 s, so each report sends a heartbeat.
+    private const int KeepAliveMs = 2000;
+
+    // A slow client makes its watch hold this many values until they have been sent.
+    private const int ReadBatchSize = 4;
 
     private readonly FirecloudClient _client;
     private readonly RateLimitedWarning _failures;
@@ -45,17 +50,18 @@ internal sealed class WatchEndpoint
             ? lastEventId
             : query["after"].ToString();
         using var cancellation = CancellationTokenSource.CreateLinkedTokenSource(context.RequestAborted, _stopping);
-        var keepAliveAtMs = 0L;
+        var (account, keepAliveAtMs) = (RequestAccount.Of(context), 0L);
         var options = new WatchOptions
         {
             OnlyChanges = query.ContainsKey("changes"),
             ResumeAfter = token.Length > 0 ? token : null,
             OnStall = WatchOptions.FailOnStall,
+            ReadBatchSize = ReadBatchSize,
             Scope = new RangeScope(user.Prefixes),
             // Send a periodic keep-alive comment in the event stream, so that the client can distinguish an idle stream from a
-            // dead connection.
+            // dead connection. The unacknowledged comment also makes the server close the connection of a vanished client.
             OnProgress = () =>
-                _client.Time.MonotonicMs() < keepAliveAtMs ? Task.CompletedTask : SendAsync([.. ": keep-alive\n\n"u8]),
+                _client.Time.MonotonicMs() < keepAliveAtMs ? Task.CompletedTask : SendAsync(": keep-alive\n\n"u8.ToArray()),
         };
         var (requester, prefix) = (new Requester(user.Name, null, IsTrusted: false), query["prefix"].ToString());
         if (!user.CanSeeAnyKeyWithPrefix(Encoding.UTF8.GetBytes(prefix)))
@@ -75,10 +81,13 @@ internal sealed class WatchEndpoint
         }
         try
         {
-            await foreach (var watchEvent in _client.WatchAsync(prefix, options, cancellation.Token))
+            await foreach (var watchEvent in _client.WithFlow(account.Flow).WatchAsync(prefix, options, cancellation.Token))
             {
-                if (watchEvent.Key.Bytes is null || user.CanSeeKey(watchEvent.Key.Bytes))
-                    await SendAsync(FormatEvent(watchEvent));
+                if (watchEvent.Key.Bytes is { } key && !user.CanSeeKey(key))
+                    continue;
+                await account.ReserveResponseAsync(watchEvent.Entry?.Value.Length ?? 0);
+                await SendAsync(FormatEvent(watchEvent));
+                account.ReduceTo(0);
             }
         }
         catch (ArgumentException e) when (!context.Response.HasStarted)
@@ -92,7 +101,7 @@ internal sealed class WatchEndpoint
             _failures.Log(e.Message);
             var error = JsonResponses.Serialize(json => json.WriteString("error", e.Message));
             if (context.Response.HasStarted)
-                await SendAsync([.. "event: error\ndata: "u8, .. error, .. "\n\n"u8]);
+                await SendAsync((byte[])[.. "event: error\ndata: "u8, .. error, .. "\n\n"u8]);
             else
                 await JsonResponses.WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, e.Message);
         }
@@ -105,11 +114,11 @@ internal sealed class WatchEndpoint
             ReleaseQuota(requester, prefix);
         }
 
-        async Task SendAsync(byte[] message)
+        async Task SendAsync(ReadOnlyMemory<byte> message)
         {
             context.Response.ContentType ??= "text/event-stream";
             keepAliveAtMs = _client.Time.MonotonicMs() + KeepAliveMs;
-            await context.Response.BodyWriter.WriteAsync(message, cancellation.Token);
+            await JsonResponses.SendAsync(context, message, cancellation.Token);
         }
     }
 
@@ -153,9 +162,11 @@ internal sealed class WatchEndpoint
         }
     }
 
-    private static byte[] FormatEvent(in WatchEvent watchEvent)
+    private static ReadOnlyMemory<byte> FormatEvent(in WatchEvent watchEvent)
     {
-        var output = new MemoryStream();
+        using var output = new MemoryStream();
+        var id = watchEvent.ResumeToken is null ? "" : $"id: {watchEvent.ResumeToken}\n";
+        output.Write(Encoding.UTF8.GetBytes($"{id}event: {watchEvent.Kind.ToString().ToLowerInvariant()}\ndata: "));
         using (var json = new Utf8JsonWriter(output))
         {
             json.WriteStartObject();
@@ -171,7 +182,7 @@ internal sealed class WatchEndpoint
                 if (entry.Type != EntryType.String)
                     ValueFormat.WriteJsonProperties(json, entry.Value.Span, entry.ValueKind);
                 else if (Utf8.IsValid(entry.Value.Span))
-                    json.WriteString("value", entry.Value.Span);
+                    JsonResponses.WriteText(json, "value", entry.Value.Span);
                 else
                     json.WriteBase64String("base64", entry.Value.Span);
                 json.WriteString("version", $"{entry.Version}");
@@ -180,8 +191,7 @@ internal sealed class WatchEndpoint
             }
             json.WriteEndObject();
         }
-        var id = watchEvent.ResumeToken is null ? "" : $"id: {watchEvent.ResumeToken}\n";
-        var head = $"{id}event: {watchEvent.Kind.ToString().ToLowerInvariant()}\ndata: ";
-        return [.. Encoding.UTF8.GetBytes(head), .. output.ToArray(), .. "\n\n"u8];
+        output.Write("\n\n"u8);
+        return output.GetBuffer().AsMemory(0, (int)output.Length);
     }
 }

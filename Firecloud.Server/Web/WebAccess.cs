@@ -8,10 +8,13 @@
 // node.
 using System.Net;
 using System.Net.Http.Headers;
+using System.Runtime.InteropServices;
+using System.Security.Cryptography;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Access;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
 
 namespace Firecloud.Server.Web;
 
@@ -36,6 +39,9 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
     /// <summary>Returns the principal that this middleware assigned to a request.</summary>
     public static Principal GetUser(HttpContext context) => (Principal)context.Items[typeof(Principal)]!;
 
+    /// <summary>Returns true unless the method of a request is GET or HEAD.</summary>
+    public static bool ChangesState(HttpRequest request) => !HttpMethods.IsGet(request.Method) && !HttpMethods.IsHead(request.Method);
+
     /// <summary>
     /// Passes an authorized request to the next middleware, and rejects any other request with an error response.
     /// </summary>
@@ -46,7 +52,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
         headers.XContentTypeOptions = "nosniff";
         headers.CacheControl = "no-store";
         var request = context.Request;
-        if (request.Path == HealthEndpoints.LivenessPath || request.Path == HealthEndpoints.ReadinessPath)
+        if (HealthEndpoints.IsProbe(request))
         {
             // Health probes need no authentication, because they reveal no sensitive information.
             await next(context);
@@ -61,7 +67,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             );
             return;
         }
-        var changesState = !HttpMethods.IsGet(request.Method) && !HttpMethods.IsHead(request.Method);
+        var changesState = ChangesState(request);
         if (changesState && !request.Headers.ContainsKey(CsrfHeader))
         {
             await JsonResponses.WriteErrorAsync(
@@ -139,8 +145,15 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             && TryDecodeCredentials(credentials, out var name, out var password)
         )
         {
+            // A connection stays logged in while its address is throttled. Any other credentials end that login, so that a client
+            // that shares the connection through a proxy cannot test guesses against it.
+            var connection = context.Features.GetRequiredFeature<HttpConnection>();
+            if (connection.Login is { } previous && AreEqual(previous.Credentials, credentials))
+                return previous.User;
+            connection.Login = null;
             var remoteAddress = context.Connection.RemoteIpAddress;
-            var login = await users.LogInAsync(name, password, remoteAddress, context.RequestAborted);
+            var login = await users.LogInAsync(name, password, remoteAddress, currentUser: null, context.RequestAborted);
+            connection.Login = login.User is null ? null : (credentials, login.User);
             if (login.User is not null)
                 // A successful login is not audited, because HTTP Basic logs in on every request. Requests that change state are
                 // audited separately.
@@ -195,6 +208,9 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             ? null
             : $"The host name '{host}' is not allowed for anonymous access. Use the IP address of the node, or configure firecloud.resp.users and log in.";
     }
+
+    private static bool AreEqual(string left, string right) =>
+        CryptographicOperations.FixedTimeEquals(MemoryMarshal.AsBytes(left.AsSpan()), MemoryMarshal.AsBytes(right.AsSpan()));
 
     private static bool TryDecodeCredentials(string text, out string name, out byte[] password)
     {

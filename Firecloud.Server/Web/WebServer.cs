@@ -1,7 +1,6 @@
 // The HTTP server provides the web UI, metrics, health probes, and the status, key and membership APIs. It shares its users and
 // TLS certificates with the Redis listener.
 using System.Collections;
-using System.Collections.Concurrent;
 using System.Diagnostics.Metrics;
 using System.Net;
 using System.Net.Sockets;
@@ -15,11 +14,11 @@ using Firecloud.Server.Access;
 using Firecloud.Server.Shared;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
-using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Hosting.Server;
 using Microsoft.AspNetCore.Hosting.Server.Features;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Routing;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.AspNetCore.Server.Kestrel.Https;
 using Microsoft.Extensions.Configuration;
@@ -36,7 +35,8 @@ internal sealed class WebServer : IAsyncDisposable
 {
     public const int MaxConnections = ConnectionQuota.MaxHttpConnections;
 
-    private const int MaxConnectionsPerAddress = MaxConnections / 4;
+    // The input that is buffered for each connection. The request line and the headers must fit.
+    private const int ReadBufferBytes = 64 << 10;
     private static readonly MinDataRate MinTransferRate = new(bytesPerSecond: 10_000, gracePeriod: TimeSpan.FromSeconds(5));
     private static readonly TimeSpan IdleTimeout = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(1);
@@ -45,7 +45,6 @@ internal sealed class WebServer : IAsyncDisposable
     private readonly ClusterStatusPoller _statusPoller;
     private readonly NodeMetrics _metrics;
     private readonly RevocationMonitor _revocations;
-    private readonly ConcurrentDictionary<IPAddress, int> _connectionsByAddress = [];
 
     private WebServer(ActorSystem system, FirecloudNode node, UserRegistry users, IPEndPoint address, ServerTls? tls)
     {
@@ -53,24 +52,30 @@ internal sealed class WebServer : IAsyncDisposable
         var client = FirecloudClient.For(system);
         (_statusPoller, _metrics) = (new ClusterStatusPoller(node, client), new NodeMetrics(node, system.Time()));
         _revocations = new RevocationMonitor(tls);
+        Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs);
+        Memory = new HttpMemory(
+            node.Settings.HttpMemoryBytes,
+            TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs),
+            system.Time()
+        );
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
         builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>();
         builder.Services.AddLogging().AddRoutingCore();
         AddTelemetry(builder);
         builder
             .WebHost.UseKestrelCore()
+            .UseSockets(options => options.MaxReadBufferSize = ReadBufferBytes)
             .UseKestrelHttpsConfiguration()
             .ConfigureKestrel(options =>
             {
                 options.AddServerHeader = false;
-                options.Limits.MaxConcurrentConnections = MaxConnections;
                 options.Limits.MaxRequestBodySize = Math.Max(node.Settings.Limits.MaxValueBytes, 10_000);
                 (options.Limits.MinRequestBodyDataRate, options.Limits.MinResponseDataRate) = (MinTransferRate, MinTransferRate);
                 (options.Limits.KeepAliveTimeout, options.Limits.RequestHeadersTimeout) = (IdleTimeout, IdleTimeout);
                 options.Listen(address, listen =>
                 {
                     listen.Protocols = HttpProtocols.Http1;
-                    listen.Use(next => context => LimitConnectionsAsync(context, next));
+                    listen.Use(next => context => Connections.RunAsync(context, next));
                     if (tls is null)
                         return;
                     var https = tls.CreateKestrelOptions(_ => { });
@@ -86,6 +91,11 @@ internal sealed class WebServer : IAsyncDisposable
         var audit = new AuditLog(node.Settings.Resp.Audit, Logging.GetLogger(system, "http"), system.Time());
         var access = new WebAccess(node.Settings, users, audit, tls?.RequiresClientCertificate == true);
         _app.Use(next => context => access.InvokeAsync(context, next));
+        _app.Use(next =>
+            context =>
+                HealthEndpoints.IsProbe(context.Request) ? next(context) : RequestAccount.RunAsync(context, next, Connections, Memory)
+        );
+        _app.Use(next => context => Preconditions.RefuseUnsupportedAsync(context, next));
         _app.UseRouting();
         HealthEndpoints.Map(_app, node, system.Time());
         StatusEndpoints.Map(_app, _statusPoller);
@@ -101,13 +111,21 @@ internal sealed class WebServer : IAsyncDisposable
         _app.MapPrometheusScrapingEndpoint(
             "/metrics",
             meterProvider: null,
-            configureBranchedPipeline: branch => branch.Use(next => context => PrefetchMetricsAsync(context, next)),
+            configureBranchedPipeline: branch => branch.Use(next => context => ServeMetricsAsync(context, next)),
             optionsName: null
         );
     }
 
     /// <summary>Gets the endpoint on which the server listens.</summary>
     public IPEndPoint Address { get; private set; } = new(IPAddress.None, 0);
+
+    public HttpConnections Connections { get; }
+
+    public HttpMemory Memory { get; }
+
+    /// <summary>Gets all routes of the server.</summary>
+    public IEnumerable<RouteEndpoint> Routes =>
+        ((IEndpointRouteBuilder)_app).DataSources.SelectMany(source => source.Endpoints).OfType<RouteEndpoint>();
 
     /// <summary>Starts the server on the address in firecloud.http.listen.</summary>
     /// <exception cref="ConfigurationException">
@@ -139,28 +157,16 @@ internal sealed class WebServer : IAsyncDisposable
         }
     }
 
-    private async Task PrefetchMetricsAsync(HttpContext context, RequestDelegate next)
+    private async Task ServeMetricsAsync(HttpContext context, RequestDelegate next)
     {
         await _metrics.PrefetchStatusAsync();
+        // The exporter blocks other scrapes while it writes a response, so it must not write to a client that may be slow.
+        var body = context.Response.Body;
+        using var buffer = new MemoryStream();
+        context.Response.Body = buffer;
         await next(context);
-    }
-
-    // Limits the connections per IP address, so that a single client cannot occupy all connection slots.
-    private async Task LimitConnectionsAsync(ConnectionContext context, ConnectionDelegate next)
-    {
-        var remoteAddress = (context.RemoteEndPoint as IPEndPoint)?.Address ?? IPAddress.None;
-        try
-        {
-            if (_connectionsByAddress.AddOrUpdate(remoteAddress, 1, (_, count) => count + 1) <= MaxConnectionsPerAddress)
-                await next(context);
-            else
-                context.Abort();
-        }
-        finally
-        {
-            if (_connectionsByAddress.AddOrUpdate(remoteAddress, 0, (_, count) => count - 1) == 0)
-                _connectionsByAddress.TryRemove(KeyValuePair.Create(remoteAddress, 0));
-        }
+        context.Response.Body = body;
+        await JsonResponses.SendAsync(context, buffer.GetBuffer().AsMemory(0, (int)buffer.Length), context.RequestAborted);
     }
 
     // Configures the Prometheus exporter. If OTEL_EXPORTER_OTLP_ENDPOINT is set, metrics and traces are also pushed over OTLP.

@@ -25,7 +25,7 @@ public sealed class RespLoginTests
     public async Task PasswordCheckQueue_delays_a_login_by_at_most_one_check_during_a_flood_from_another_address()
     {
         var (checks, order, gate) = (new PasswordCheckQueue(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
-        var (legitimate, attacker) = (new LoginSource(LegitimateAddress), new LoginSource(AttackerAddress));
+        var (legitimate, attacker) = (new LoginSource("legitimate"), new LoginSource("attacker"));
         var flood = Enumerable.Range(0, 300).Select(i => Enqueue(attacker, $"guess {i}")).ToList();
         // The queue holds at most MaxWaitingPerAddress password checks from one address. One more check may already be running.
         Assert.InRange(
@@ -55,11 +55,11 @@ public sealed class RespLoginTests
     public async Task PasswordCheckQueue_does_not_starve_a_login_during_a_flood_from_many_addresses()
     {
         var (checks, order, gate) = (new PasswordCheckQueue(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
-        var legitimate = new LoginSource(LegitimateAddress);
+        var legitimate = new LoginSource("legitimate");
         gate.Release(3);
-        foreach (var before in new[] { legitimate, new LoginSource(AttackerAddress), new LoginSource(AttackerAddress) })
+        foreach (var before in new[] { legitimate, new LoginSource("attacker"), new LoginSource("attacker") })
             await Enqueue(before, $"before {order.Count}")!;
-        var sources = Enumerable.Range(0, 8).Select(_ => new LoginSource(AttackerAddress)).ToArray();
+        var sources = Enumerable.Range(0, 8).Select(_ => new LoginSource("attacker")).ToArray();
         var flood = Enumerable
             .Range(0, 8 * PasswordCheckQueue.MaxWaitingPerAddress)
             .Select(i => Enqueue(sources[i / PasswordCheckQueue.MaxWaitingPerAddress], $"guess {i}"))
@@ -69,7 +69,7 @@ public sealed class RespLoginTests
         Assert.NotNull(login);
         // The attacker continues from new source addresses. These attempts must not starve the legitimate login that is already
         // queued.
-        var later = Enumerable.Range(0, 20).Select(i => Enqueue(new LoginSource(AttackerAddress), $"later {i}")).ToList();
+        var later = Enumerable.Range(0, 20).Select(i => Enqueue(new LoginSource("attacker"), $"later {i}")).ToList();
         gate.Release(1000);
         Assert.True(await login);
         await Task.WhenAll(flood.Concat(later).OfType<Task<bool?>>());
@@ -107,7 +107,7 @@ public sealed class RespLoginTests
         Task<bool?> Enqueue(string password, CancellationToken cancelled) =>
             checks.TryEnqueueAsync(
                 password,
-                new LoginSource(LegitimateAddress),
+                new LoginSource("legitimate"),
                 () =>
                 {
                     gate.Wait();
@@ -153,25 +153,7 @@ public sealed class RespLoginTests
         Assert.NotNull((await LogInAsync("open sesame", AttackerAddress)).User);
 
         Task<LoginResult> LogInAsync(string password, IPAddress from) =>
-            users.LogInAsync("default", Encoding.UTF8.GetBytes(password), from, CancellationToken.None);
-    }
-
-    // The legitimate client shares its address with the attacker, for example because both are behind the same proxy.
-    [Fact]
-    public async Task Login_succeeds_from_a_throttled_address_if_the_user_has_logged_in_from_it_before()
-    {
-        var users = new UserRegistry(
-            [new RespUserSettings("default", PasswordHash.Create("open sesame"u8.ToArray(), 1000), true, true, [])],
-            new FakeTimeProvider()
-        );
-        Assert.NotNull((await LogInAsync("open sesame")).User);
-        for (var i = 0; i < LoginSource.FailuresBeforeThrottling + 1; i++)
-            await LogInAsync($"guess {i}");
-        Assert.StartsWith("BUSY ", (await LogInAsync("another guess")).Error, StringComparison.Ordinal);
-        Assert.NotNull((await LogInAsync("open sesame")).User);
-
-        Task<LoginResult> LogInAsync(string password) =>
-            users.LogInAsync("default", Encoding.UTF8.GetBytes(password), AttackerAddress, CancellationToken.None);
+            users.LogInAsync("default", Encoding.UTF8.GetBytes(password), from, null, CancellationToken.None);
     }
 
     [Fact]

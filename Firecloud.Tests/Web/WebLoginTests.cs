@@ -2,9 +2,11 @@ using System.Net;
 using System.Net.Http.Headers;
 using System.Text;
 using Firecloud.Actors.Settings;
+using Firecloud.Server.Access;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
+using Microsoft.Extensions.Time.Testing;
 using Xunit;
 
 namespace Firecloud.Tests.Web;
@@ -25,6 +27,37 @@ public sealed class WebLoginTests
         Assert.Equal(HttpStatusCode.Forbidden, (await browser.PostAsync("/api/v1/members", command)).StatusCode);
         browser.DefaultRequestHeaders.Add("X-Forwarded-For", "192.0.2.1");
         Assert.Equal(HttpStatusCode.Forbidden, (await browser.GetAsync("/api/v1/status")).StatusCode);
+    }
+
+    [Fact]
+    public async Task Connection_stays_logged_in_while_guesses_from_its_address_are_throttled()
+    {
+        var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
+        await using var cluster = await InProcessCluster.StartAsync(
+            [1],
+            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.resp.users = [\"ann {hash} admin\"]"
+        );
+        var users = new UserRegistry(cluster.Node(0).Settings.Resp.Users, new FakeTimeProvider());
+        await using var server = await WebServer.StartAsync(cluster.System(0), cluster.Node(0), users);
+        using var ann = new HttpClient();
+        using var attacker = new HttpClient();
+        Assert.Equal(HttpStatusCode.OK, await GetAsync(ann, "sesame"));
+        for (var i = 0; i <= LoginSource.FailuresBeforeThrottling; i++)
+            Assert.Equal(HttpStatusCode.Unauthorized, await GetAsync(attacker, $"guess {i}"));
+        Assert.Equal(HttpStatusCode.Unauthorized, await GetAsync(attacker, "sesame"));
+        Assert.Equal(HttpStatusCode.OK, await GetAsync(ann, "sesame"));
+
+        // A proxy may send a guess over the connection that is logged in.
+        Assert.Equal(HttpStatusCode.Unauthorized, await GetAsync(ann, "guess"));
+        Assert.Equal(HttpStatusCode.Unauthorized, await GetAsync(ann, "sesame"));
+
+        async Task<HttpStatusCode> GetAsync(HttpClient client, string password)
+        {
+            var credentials = Convert.ToBase64String(Encoding.UTF8.GetBytes($"ann:{password}"));
+            client.DefaultRequestHeaders.Authorization = new AuthenticationHeaderValue("Basic", credentials);
+            using var response = await client.GetAsync($"http://{server.Address}/page.css");
+            return response.StatusCode;
+        }
     }
 
     [Fact]

@@ -1,6 +1,9 @@
 using System.Net;
 using System.Net.Http.Headers;
+using System.Net.Sockets;
+using System.Runtime.InteropServices;
 using System.Text;
+using System.Text.Json.Nodes;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Server.Web;
@@ -11,6 +14,8 @@ namespace Firecloud.Tests.Web;
 
 public sealed class WebWatchTests : IAsyncLifetime, IDisposable
 {
+    private const string Heartbeat = ": keep-alive";
+
     private readonly HttpClient _browser = new();
     private readonly List<HttpResponseMessage> _openResponses = [];
     private InProcessCluster _cluster = null!;
@@ -22,6 +27,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         _cluster = await InProcessCluster.StartAsync(
             [1],
             $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.resp.users = [\"ann {hash} admin\", \"bob {hash} read app:\"]"
+                + "\nfirecloud.http.peer-timeout = 2 s"
         );
         _server = await _cluster.StartWebServerAsync(0);
         _browser.BaseAddress = new Uri($"http://{_server.Address}");
@@ -66,6 +72,30 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
+    public async Task Watch_and_read_preserve_a_large_value_with_multibyte_characters()
+    {
+        var value = string.Concat(Enumerable.Repeat("€😀\n\"", 10_000));
+        await PutAsync("large", value);
+        using var events = new StreamReader(await (await WatchAsync("ann")).Content.ReadAsStreamAsync());
+        Assert.Equal(value, (string?)JsonNode.Parse((await ReadEventAsync(events)).Split("data: ")[1])!["value"]);
+        Assert.Equal(value, (string?)JsonNode.Parse(await _browser.GetStringAsync("/api/v1/keys/large"))!["text"]);
+    }
+
+    [Fact]
+    public async Task Watch_reports_every_change_when_large_values_need_several_reads()
+    {
+        using var events = new StreamReader(await (await WatchAsync("ann", "?changes")).Content.ReadAsStreamAsync());
+        Assert.Contains("event: caughtup", await ReadEventAsync(events), StringComparison.Ordinal);
+        await using var client = FirecloudClient.For(_cluster.System(0));
+        var keys = Enumerable.Range(0, 20).Select(i => $"k{i}").ToHashSet();
+        await Task.WhenAll(keys.Select(key => client.PutAsync(key, new string('v', 100_000))));
+        var last = "";
+        while (keys.Count > 0)
+            keys.Remove((string)JsonNode.Parse((last = await ReadEventAsync(events)).Split("data: ")[1])!["key"]!);
+        Assert.StartsWith("id: ", last, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Watch_and_read_return_a_hash_as_fields()
     {
         const string Fields = """{"key":"h","type":"hash","fields":{"a":"1"},"version":""";
@@ -100,13 +130,41 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         Assert.Equal(HttpStatusCode.OK, (await WatchAsync("ann")).StatusCode);
     }
 
+    [Fact]
+    public async Task Watch_ends_when_its_client_vanishes_but_not_when_it_only_receives()
+    {
+        if (!OperatingSystem.IsLinux())
+            return;
+        using var events = new StreamReader(await (await WatchAsync("ann", "?changes")).Content.ReadAsStreamAsync());
+        Assert.Contains("event: caughtup", await ReadEventAsync(events), StringComparison.Ordinal);
+        using var vanishing = new Socket(SocketType.Stream, ProtocolType.Tcp);
+        await vanishing.ConnectAsync(_server.Address);
+        var authorization = _browser.DefaultRequestHeaders.Authorization;
+        await vanishing.SendAsync(
+            Encoding.ASCII.GetBytes($"GET /api/v1/watch?changes HTTP/1.1\r\nHost: h\r\nAuthorization: {authorization}\r\n\r\n")
+        );
+        Assert.NotEqual(0, await vanishing.ReceiveAsync(new byte[1024]));
+        Assert.Equal(2, _server.Connections.Count);
+
+        // The socket filter (SO_ATTACH_FILTER) consists of the instruction "return 0", which drops every incoming packet.
+        var filter = GC.AllocateArray<long>(1, pinned: true);
+        filter[0] = 6;
+        vanishing.SetRawSocketOption(1, 26, MemoryMarshal.AsBytes<nint>([1, Marshal.UnsafeAddrOfPinnedArrayElement(filter, 0)]));
+        GC.KeepAlive(filter);
+        await PutAsync("a", "1"); // The event remains unacknowledged, which suppresses the keep-alive probes.
+        await WebAbuseTests.WaitUntilAsync(() => _server.Connections.Count == 2);
+
+        Assert.Contains("event: set", await ReadEventAsync(events), StringComparison.Ordinal);
+        Assert.Equal(Heartbeat, await ReadEventAsync(events, skipsHeartbeats: false));
+    }
+
     // Reads the next server-sent event and returns its lines joined with spaces.
-    private static async Task<string> ReadEventAsync(StreamReader events)
+    private static async Task<string> ReadEventAsync(StreamReader events, bool skipsHeartbeats = true)
     {
         var lines = new List<string>();
         while (await events.ReadLineAsync().WaitAsync(TimeSpan.FromSeconds(30)) is { Length: > 0 } line)
             lines.Add(line);
-        return string.Join(' ', lines);
+        return lines is [Heartbeat] && skipsHeartbeats ? await ReadEventAsync(events) : string.Join(' ', lines);
     }
 
     private async Task<HttpResponseMessage> WatchAsync(string user, string query = "")

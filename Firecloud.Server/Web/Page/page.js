@@ -443,11 +443,12 @@ async function saveKey() {
         showKeyDetails();
         if (existing.ok) return showResult("key-result", "warn", "This key already exists. Select “Save” again to overwrite its value.");
     }
-    // If the time to live was not edited, send "keep", so that a sliding expiration is preserved. A new key has the version "none".
+    // If the time to live was not edited, send "keep", so that a sliding expiration is preserved.
     const keepsExpiration = Boolean(seconds) && seconds === loadedKey?.ttlSeconds;
     const at = !seconds ? null : keepsExpiration ? loadedKey.expiresAtMs : serverNow() + seconds * 1000;
     const expires = at === null ? "" : `?expiresMs=${keepsExpiration ? "keep" : Math.max(1, Math.round(at - serverNow()))}`;
-    const reply = await callApi("PUT", keyPath(key) + expires, value, { "If-Match": loadedKey?.version ?? "none" });
+    const precondition = loadedKey ? { "If-Match": `"${loadedKey.version}"` } : { "If-None-Match": "*" };
+    const reply = await callApi("PUT", keyPath(key) + expires, value, precondition);
     if (!reply.ok) return showFailure("key-result", reply);
     loadedKey = { key, version: reply.version, expiresAtMs: at, ttlSeconds: seconds };
     showKeyDetails();

@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.Net.Sockets;
 
-namespace Firecloud.Server.Resp.Connections;
+namespace Firecloud.Server.Shared;
 
 /// <summary>Reads TCP statistics and configures TCP keep-alive for client sockets.</summary>
 internal static class TcpProgress
@@ -10,6 +10,7 @@ internal static class TcpProgress
     // stable, because new fields are only appended to struct tcp_info.
     private const int TcpProtocolLevel = 6;
     private const int TcpInfoOption = 11;
+    private const int TcpUserTimeoutOption = 18;
     private const int BytesAckedOffset = 120;
 
     /// <summary>
@@ -46,6 +47,10 @@ internal static class TcpProgress
             socket.SetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveTime, Math.Max(1, idleMs / 1000));
             socket.SetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveInterval, Math.Max(1, idleMs / 3000));
             socket.SetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveRetryCount, 3);
+            // No probes are sent while data is unacknowledged, which is the normal state of a subscriber that has vanished. This
+            // option applies the same time limit to such a connection.
+            if (OperatingSystem.IsLinux())
+                socket.SetRawSocketOption(TcpProtocolLevel, TcpUserTimeoutOption, BitConverter.GetBytes(2 * Math.Max(1000, idleMs)));
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
         {

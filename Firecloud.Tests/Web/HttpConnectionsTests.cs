@@ -1,0 +1,54 @@
+using System.Net;
+using Firecloud.Actors.Settings;
+using Firecloud.Server.Web;
+using Microsoft.AspNetCore.Connections;
+using Xunit;
+
+namespace Firecloud.Tests.Web;
+
+public sealed class HttpConnectionsTests
+{
+    private const int Capacity = 256;
+
+    private readonly HttpConnections _connections = new(Capacity, peerTimeoutMs: 30_000);
+    private readonly List<HttpConnection> _evicted = [];
+
+    // The probes come from host 0, which is also the first address of the attacker.
+    [Theory]
+    [InlineData(1)]
+    [InlineData(4)]
+    [InlineData(10_000)]
+    public void Unauthenticated_flood_evicts_neither_users_nor_new_probes(int addresses)
+    {
+        var users = Enumerable.Range(0, 20).Select(_ => Connect(0, "ann")).ToArray();
+        for (var i = 0; i < 1000; i++)
+            Connect(i % addresses);
+        HttpConnection[] probes = [Connect(0), Connect(0)];
+        for (var i = 1000; i < 1100; i++)
+            Connect(i % addresses);
+        Assert.Empty(_evicted.Intersect([.. users, .. probes]));
+        Assert.Equal(Capacity, _connections.Count);
+    }
+
+    [Fact]
+    public void Full_server_evicts_an_idle_connection_of_the_largest_user_before_a_watch()
+    {
+        Connect(0, "ann");
+        var watches = Enumerable.Range(0, Capacity - 2).Select(_ => Connect(0, "bob", isBusy: true)).ToArray();
+        var idle = Connect(0, "bob");
+        Connect(0);
+        Connect(0);
+        Assert.Equal([idle, watches[^1]], _evicted);
+    }
+
+    private HttpConnection Connect(int host, string? user = null, bool isBusy = false)
+    {
+        var address = new IPAddress([10, 0, (byte)(host >> 8), (byte)host]);
+        var connection = new HttpConnection(new DefaultConnectionContext { RemoteEndPoint = new IPEndPoint(address, 1) });
+        if (_connections.Add(connection) is { } evicted)
+            _evicted.Add(evicted);
+        if (user is not null)
+            _connections.RecordUse(connection, new Principal(user, AccessLevel.Read, []), isBusy);
+        return connection;
+    }
+}

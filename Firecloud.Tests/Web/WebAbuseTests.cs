@@ -1,0 +1,168 @@
+// The attacks are generated from the routes of the server, so a new route is covered without a change to this file.
+using System.Diagnostics;
+using System.Net;
+using System.Net.Http.Headers;
+using System.Net.Sockets;
+using System.Text;
+using System.Text.RegularExpressions;
+using Firecloud.Actors.Settings;
+using Firecloud.Server.Web;
+using Firecloud.TestSupport.Clusters;
+using Microsoft.AspNetCore.Routing;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.Web;
+
+// The test measures the heap of the process.
+[Collection("Exclusive")]
+public sealed partial class WebAbuseTests(ITestOutputHelper output)
+{
+    private const int MiB = 1 << 20;
+    private const int MemoryLimit = 48 * MiB;
+
+    // The heap that the limit does not cover: the buffers of all connections, and the values that watches hold.
+    private const int MemoryAllowance = 64 * MiB;
+
+    // Zero bytes have the longest JSON form.
+    private static readonly byte[] LargestValue = new byte[MiB];
+
+    // Each attack completes a request from its target and its common headers. All attacks leave the responses unread.
+    private static readonly Attack[] Attacks =
+    [
+        new("incomplete headers", (line, target) => line(target)),
+        new("long path", (line, target) => $"{line(target + new string('p', 7000))}\r\n{line(new string('/', 100_000))}\r\n"),
+        new("long query", (line, target) => $"{line($"{target}?prefix={Repeat("%00", 2500)}")}\r\n"),
+        new("many parameters", (line, target) => $"{line($"{target}?{Repeat("a=1&", 1900)}")}\r\n"),
+        new("long header", (line, target) => $"{line(target)}If-None-Match: {Repeat("\"a\",", 7000)}\"a\"\r\n\r\n"),
+        new("many headers", (line, target) => $"{line(target)}{Repeat("A: b\r\n", 10_000)}\r\n"),
+        new("oversized body", (line, target) => $"{line(target)}Content-Length: {1L << 40}\r\n\r\n", SendsBody: true),
+        new("slow body", (line, target) => $"{line(target)}Content-Length: {MiB}\r\n\r\n", SendsBody: true),
+        new("slow chunked body", (line, target) => $"{line(target)}Transfer-Encoding: chunked\r\n\r\n{MiB:x}\r\n", SendsBody: true),
+        new("pipelined reads of large values", (line, target) => Repeat($"{line($"{target}?prefix=large&values")}\r\n", 20)),
+    ];
+
+    [Fact]
+    public async Task Server_serves_probes_and_other_users_within_its_memory_limit_when_every_route_is_abused()
+    {
+        var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
+        await using var cluster = await InProcessCluster.StartAsync(
+            [1],
+            $$"""
+            firecloud.http { listen = "127.0.0.1:0", memory = {{MemoryLimit}} }
+            firecloud.request-timeout = 5 minutes
+            firecloud.resp.users = ["victim {{hash}} write", "reader {{hash}} read", "writer {{hash}} write"]
+            """
+        );
+        var server = await cluster.StartWebServerAsync(0);
+        using var victim = new HttpClient { BaseAddress = new Uri($"http://{server.Address}"), Timeout = TimeSpan.FromSeconds(30) };
+        victim.DefaultRequestHeaders.Authorization = GetAuthorization("victim");
+        victim.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
+        (await victim.PutAsync("/api/v1/keys/large", new ByteArrayContent(LargestValue))).EnsureSuccessStatusCode();
+        (await victim.GetAsync("/api/v1/keys/large")).EnsureSuccessStatusCode();
+        var targets = server.Routes.SelectMany(GetTargets).Distinct().ToArray();
+        Assert.Contains(("PUT", "/api/v1/keys/large"), targets);
+        Assert.Contains(("GET", "/metrics"), targets);
+        var baseline = GC.GetTotalMemory(forceFullCollection: true);
+
+        foreach (var user in new[] { null, "reader", "writer" })
+        {
+            foreach (var attack in Attacks)
+            {
+                var started = Stopwatch.GetTimestamp();
+                output.WriteLine($"{user ?? "unauthenticated"}: {attack.Name}");
+                var sockets = new List<Socket>();
+                try
+                {
+                    var requests = Array.ConvertAll(targets, target => attack.Format(target.Method, target.Path, user));
+                    for (var i = 0; i < WebServer.MaxConnections + 16; i++)
+                        sockets.Add(await SendAsync(server.Address, requests[i % requests.Length], attack.SendsBody));
+                    await AssertServedAsync(victim);
+                    Assert.InRange(server.Memory.UsedBytes, 0, MemoryLimit);
+                    GC.Collect();
+                    var heapBytes = GC.GetTotalMemory(forceFullCollection: false) - baseline;
+                    output.WriteLine($"  {heapBytes / MiB} MiB");
+                    Assert.InRange(heapBytes, long.MinValue, MemoryLimit + MemoryAllowance);
+                }
+                finally
+                {
+                    sockets.ForEach(socket => socket.Dispose());
+                }
+                await WaitUntilAsync(() => server.Memory.UsedBytes == 0 && server.Connections.Count <= 1);
+                output.WriteLine($"  {Stopwatch.GetElapsedTime(started).TotalMilliseconds:0} ms");
+            }
+        }
+    }
+
+    internal static async Task WaitUntilAsync(Func<bool> condition)
+    {
+        for (var started = Stopwatch.GetTimestamp(); !condition(); await Task.Delay(5))
+            Assert.True(Stopwatch.GetElapsedTime(started).TotalSeconds < 30, "The server did not release its resources.");
+    }
+
+    // A route parameter is omitted, and is also replaced with the name of the large key. That key must not be deleted.
+    private static IEnumerable<(string Method, string Path)> GetTargets(RouteEndpoint route) =>
+        from method in route.Metadata.GetMetadata<IHttpMethodMetadata>()?.HttpMethods ?? ["GET", "POST"]
+        from parameter in new[] { "", method == "DELETE" ? "other" : "large" }
+        select (method, RouteParameter().Replace(route.RoutePattern.RawText!, parameter));
+
+    // The requests share the address of the attacker. The first ones use new connections, and the others use an established one.
+    private static async Task AssertServedAsync(HttpClient victim)
+    {
+        using var newcomer = new HttpClient { BaseAddress = victim.BaseAddress, Timeout = victim.Timeout };
+        newcomer.DefaultRequestHeaders.ConnectionClose = true;
+        (await newcomer.GetAsync(HealthEndpoints.LivenessPath)).EnsureSuccessStatusCode();
+        (await newcomer.GetAsync(HealthEndpoints.ReadinessPath)).EnsureSuccessStatusCode();
+        newcomer.DefaultRequestHeaders.Authorization = victim.DefaultRequestHeaders.Authorization;
+        (await newcomer.GetAsync("/metrics")).EnsureSuccessStatusCode();
+        (await victim.PutAsync("/api/v1/keys/own", new StringContent("v"))).EnsureSuccessStatusCode();
+        (await victim.GetAsync("/api/v1/keys/own")).EnsureSuccessStatusCode();
+        (await victim.GetAsync("/api/v1/keys?prefix=own&values")).EnsureSuccessStatusCode();
+        (await victim.DeleteAsync("/api/v1/keys/own")).EnsureSuccessStatusCode();
+    }
+
+    // Sends as much as the server accepts in the background. A body lacks its last byte.
+    private static async Task<Socket> SendAsync(IPEndPoint server, byte[] request, bool sendsBody)
+    {
+        var socket = new Socket(server.AddressFamily, SocketType.Stream, ProtocolType.Tcp)
+        {
+            ReceiveBufferSize = 4096,
+            LingerState = new LingerOption(enable: true, seconds: 0),
+        };
+        await socket.ConnectAsync(server);
+        _ = SendInBackgroundAsync();
+        return socket;
+
+        async Task SendInBackgroundAsync()
+        {
+            try
+            {
+                await socket.SendAsync(request.AsMemory());
+                if (sendsBody)
+                    await socket.SendAsync(LargestValue.AsMemory(1));
+            }
+            catch (Exception e) when (e is SocketException or ObjectDisposedException)
+            {
+                // The server or the test has closed the connection.
+            }
+        }
+    }
+
+    private static AuthenticationHeaderValue GetAuthorization(string user) =>
+        new("Basic", Convert.ToBase64String(Encoding.UTF8.GetBytes($"{user}:sesame")));
+
+    private static string Repeat(string text, int count) => string.Concat(Enumerable.Repeat(text, count));
+
+    [GeneratedRegex(@"\{[^}]*\}")]
+    private static partial Regex RouteParameter();
+
+    private sealed record Attack(string Name, Func<Func<string, string>, string, string> Complete, bool SendsBody = false)
+    {
+        public byte[] Format(string method, string path, string? user)
+        {
+            var login = user is null ? "" : $"Authorization: {GetAuthorization(user)}\r\n";
+            var headers = $"Host: localhost\r\n{WebAccess.CsrfHeader}: 1\r\n{login}";
+            return Encoding.ASCII.GetBytes(Complete(target => $"{method} {target} HTTP/1.1\r\n{headers}", path));
+        }
+    }
+}
