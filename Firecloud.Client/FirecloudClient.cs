@@ -27,7 +27,7 @@ public sealed class FirecloudClient : IFirecloudClient
     private readonly FirecloudClientOptions _options;
     private readonly CallDispatcher _calls;
     private readonly bool _isView; // True if this instance shares the connection of another client and does not own it.
-    private readonly Flow? _flow;
+    private readonly Flow? _flow; // The flow to which an embedded node charges the operations on keys.
 
     private FirecloudClient(IClusterConnection connection, FirecloudClientOptions options)
     {
@@ -38,7 +38,7 @@ public sealed class FirecloudClient : IFirecloudClient
         (Watches, Ranges) = (new SharedWatches(Nodes), new RangeCalls(connection, options, Log));
     }
 
-    private FirecloudClient(FirecloudClient owner, TimeSpan timeout, Flow? flow)
+    internal FirecloudClient(FirecloudClient owner, TimeSpan timeout, Flow? flow)
     {
         (_connection, _options, _calls, _isView) = (owner._connection, owner._options, owner._calls, true);
         (Log, Nodes, Watches, Ranges) = (owner.Log, owner.Nodes, owner.Watches, owner.Ranges);
@@ -203,9 +203,6 @@ public sealed class FirecloudClient : IFirecloudClient
     /// <inheritdoc cref="IFirecloudClient.WithTimeout"/>
     public FirecloudClient WithTimeout(TimeSpan timeout) =>
         new(this, FirecloudClientOptions.ValidateTimeout(timeout, nameof(timeout)), _flow);
-
-    /// <summary>Returns a view of an embedded node's client that charges its operations on keys to a flow.</summary>
-    internal FirecloudClient WithFlow(Flow flow) => new(this, OperationTimeout, flow);
 
     IFirecloudClient IFirecloudClient.WithTimeout(TimeSpan timeout) => WithTimeout(timeout);
 

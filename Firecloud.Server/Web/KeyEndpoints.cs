@@ -83,7 +83,7 @@ internal sealed class KeyEndpoints
         }
     }
 
-    private FirecloudClient GetClient(HttpContext context) => _client.WithFlow(RequestAccount.Of(context).Flow);
+    private FirecloudClient GetClient(HttpContext context) => RequestAccount.Of(context).CreateView(_client);
 
     private async Task GetAsync(HttpContext context, byte[] key, Preconditions preconditions)
     {

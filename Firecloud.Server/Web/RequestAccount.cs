@@ -51,6 +51,9 @@ internal sealed class RequestAccount
         }
     }
 
+    /// <summary>Returns a view of the node's client that charges its operations on keys to this account.</summary>
+    public FirecloudClient CreateView(FirecloudClient client) => new(client, client.OperationTimeout, Flow);
+
     /// <summary>Waits for the memory that a response needs for stored keys and values of the given size, in bytes.</summary>
     /// <exception cref="FirecloudRefusedException">The user's other requests did not release enough memory in time.</exception>
     public Task ReserveResponseAsync(long storedBytes) => ReserveAsync(storedBytes * ResponseBytesPerStoredByte);

@@ -81,7 +81,7 @@ internal sealed class WatchEndpoint
         }
         try
         {
-            await foreach (var watchEvent in _client.WithFlow(account.Flow).WatchAsync(prefix, options, cancellation.Token))
+            await foreach (var watchEvent in account.CreateView(_client).WatchAsync(prefix, options, cancellation.Token))
             {
                 if (watchEvent.Key.Bytes is { } key && !user.CanSeeKey(key))
                     continue;

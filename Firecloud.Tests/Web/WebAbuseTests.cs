@@ -88,10 +88,11 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
                 {
                     sockets.ForEach(socket => socket.Dispose());
                 }
-                await WaitUntilAsync(() => server.Memory.UsedBytes == 0 && server.Connections.Count <= 1);
+                await WaitUntilAsync(() => server.Memory.UsedBytes == 0);
                 output.WriteLine($"  {Stopwatch.GetElapsedTime(started).TotalMilliseconds:0} ms");
             }
         }
+        await WaitUntilAsync(() => server.Connections.Count <= 1);
     }
 
     internal static async Task WaitUntilAsync(Func<bool> condition)
