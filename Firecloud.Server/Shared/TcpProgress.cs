@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.Net.Sockets;
 
-namespace Firecloud.Server.Resp.Connections;
+namespace Firecloud.Server.Shared;
 
 /// <summary>Reads TCP statistics and configures TCP keep-alive for client sockets.</summary>
 internal static class TcpProgress
