@@ -323,8 +323,15 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 [
                     .. batch.Requests.Select(r =>
                         caller.GetDenial(r) is { } denial
-                            ? r with { ValidationError = denial, IsDenied = true }
-                            : r with { ValidationError = r.ValidationError ?? Validate(r.Key, r.Operation, isMember) }
+                            ? r with
+                            {
+                                ValidationError = denial,
+                                IsDenied = true,
+                            }
+                            : r with
+                            {
+                                ValidationError = r.ValidationError ?? Validate(r.Key, r.Operation, isMember),
+                            }
                     ),
                 ],
             };

@@ -74,10 +74,7 @@ internal sealed class FairClientQueue(int maxBytesPerFlush, long maxQueuedBytes)
         if (!_groups.TryGetValue(name, out var group))
             group = new Group(name);
         var length = frame.Bytes.Length;
-        if (
-            _queuedBytes + length > maxQueuedBytes
-            && group.QueuedBytes + length > maxQueuedBytes / Math.Max(1, _groups.Count)
-        )
+        if (_queuedBytes + length > maxQueuedBytes && group.QueuedBytes + length > maxQueuedBytes / Math.Max(1, _groups.Count))
             return;
         if (!group.Clients.TryGetValue(address, out var client))
         {

@@ -5,7 +5,6 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
-using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 

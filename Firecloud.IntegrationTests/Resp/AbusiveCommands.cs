@@ -3,7 +3,9 @@ using Firecloud.Server.Resp.Commands;
 
 namespace Firecloud.IntegrationTests.Resp;
 
-/// <summary>Generates extreme invocations of a command from its definition, so that new commands are covered automatically.</summary>
+/// <summary>
+/// Generates extreme invocations of a command from its definition, so that new commands are covered automatically.
+/// </summary>
 internal static partial class AbusiveCommands
 {
     private const int ManyArguments = 20_000;
@@ -11,7 +13,9 @@ internal static partial class AbusiveCommands
     /// <summary>A value of the maximum size.</summary>
     public static readonly string LargeValue = new('a', 1 << 20);
 
-    /// <summary>The longest accepted pattern, which backtracks at every position of a text that consists of the letter a.</summary>
+    /// <summary>
+    /// The longest accepted pattern, which backtracks at every position of a text that consists of the letter a.
+    /// </summary>
     public static readonly string SlowPattern = $"*{new string('a', Glob.MaxWildcardBytes - 2)}b";
 
     /// <summary>The commands that create the keys on which the generated commands operate, by key.</summary>
@@ -36,7 +40,11 @@ internal static partial class AbusiveCommands
     public static IEnumerable<string[]> Generate(CommandSpec spec)
     {
         var options = OptionWord().Matches(spec.Syntax).Select(m => m.Value).Except(spec.Subcommands).ToArray();
-        string[][] heads = [[spec.Name], .. spec.Subcommands.Select(name => new[] { spec.Name, name })];
+        string[][] heads =
+        [
+            [spec.Name],
+            .. spec.Subcommands.Select(name => new[] { spec.Name, name }),
+        ];
         IEnumerable<string> keys = spec.Keys.First == 0 ? [""] : Fixtures.Keys;
         foreach (var (head, key) in heads.SelectMany(head => keys.Select(key => (head, key))))
         {
@@ -63,7 +71,16 @@ internal static partial class AbusiveCommands
     private static string[] Fill(CommandSpec spec, string[] head, int count, string key, string filler)
     {
         var (first, last, step) = spec.Keys;
-        return [.. Enumerable.Range(0, Math.Max(1, count)).Select(i => i < head.Length ? head[i] : IsKey(i) ? key : filler)];
+        return
+        [
+            .. Enumerable
+                .Range(0, Math.Max(1, count))
+                .Select(i =>
+                    i < head.Length ? head[i]
+                    : IsKey(i) ? key
+                    : filler
+                ),
+        ];
 
         bool IsKey(int i) => first > 0 && i >= first && (last < 0 || i <= last) && (i - first) % step == 0;
     }

@@ -33,10 +33,30 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
                 await SendOnOpenConnectionsAsync(RespClient.EncodeCommand(command), 26);
             await RestoreAsync(AbusiveCommands.Fixtures.Keys);
             await AttackAsync(1, Encode(Enumerable.Range(0, 200).Select(i => new[] { "SET", $"{huge[..1000]}{i}", "v" })));
-            await AttackAsync(16, Encode([["KEYS", AbusiveCommands.SlowPattern]]));
+            await AttackAsync(
+                16,
+                Encode([
+                    ["KEYS", AbusiveCommands.SlowPattern],
+                ])
+            );
             await AttackAsync(8, Encode(Enumerable.Repeat<string[]>(["LCS", "small", "small"], 100)));
-            var steps = Enumerable.Repeat<string[][]>([["SETRANGE", "k", "1048575", "x"], ["STRLEN", "k"]], 512).SelectMany(s => s);
-            await AttackAsync(16, Encode([["MULTI"], .. steps, ["EXEC"]]));
+            var steps = Enumerable
+                .Repeat<string[][]>(
+                    [
+                        ["SETRANGE", "k", "1048575", "x"],
+                        ["STRLEN", "k"],
+                    ],
+                    512
+                )
+                .SelectMany(s => s);
+            await AttackAsync(
+                16,
+                Encode([
+                    ["MULTI"],
+                    .. steps,
+                    ["EXEC"],
+                ])
+            );
             var puts = await AttackAsync(200, Encode([AbusiveCommands.Fixtures["large"]]));
             Assert.All(puts, response => Assert.Matches("^(\\+OK|-BUSY)", response));
             await AttackAsync(1, Encode(Enumerable.Range(0, 200).Select(i => new[] { "DEL", $"{huge[..1000]}{i}" })));
@@ -80,7 +100,11 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
             foreach (var spec in CommandTable.Supported)
             {
                 var slowest = (Elapsed: TimeSpan.Zero, Command: Array.Empty<string>());
-                foreach (var command in AbusiveCommands.Generate(spec).DistinctBy(c => string.Join(' ', c.Select(a => a.GetHashCode(StringComparison.Ordinal)))))
+                foreach (
+                    var command in AbusiveCommands
+                        .Generate(spec)
+                        .DistinctBy(c => string.Join(' ', c.Select(a => a.GetHashCode(StringComparison.Ordinal))))
+                )
                 {
                     var (request, clock) = (Encode([command]), Stopwatch.StartNew());
                     if ((await AttackAsync(1, request))[0].StartsWith('-'))
@@ -92,18 +116,33 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
                 var pipeline = Enumerable.Repeat(slowest.Command, repeats).ToArray();
                 await AttackAsync(connections, Encode(pipeline));
                 await RestoreAfterAsync(spec, slowest.Command);
-                await AttackAsync(connections, Encode([["MULTI"], .. pipeline, ["EXEC"]]));
+                await AttackAsync(
+                    connections,
+                    Encode([
+                        ["MULTI"],
+                        .. pipeline,
+                        ["EXEC"],
+                    ])
+                );
                 await RestoreAfterAsync(spec, slowest.Command);
             }
         });
 
     private Task RestoreAfterAsync(CommandSpec spec, string[] command) =>
-        spec.Flags.HasFlag(CommandFlags.Write) ? RestoreAsync(AbusiveCommands.Fixtures.Keys.Where(command.Contains)) : Task.CompletedTask;
+        spec.Flags.HasFlag(CommandFlags.Write)
+            ? RestoreAsync(AbusiveCommands.Fixtures.Keys.Where(command.Contains))
+            : Task.CompletedTask;
 
     private async Task RestoreAsync(IEnumerable<string> keys)
     {
         foreach (var key in keys)
-            await AttackAsync(1, Encode([["DEL", key], AbusiveCommands.Fixtures[key]]));
+            await AttackAsync(
+                1,
+                Encode([
+                    ["DEL", key],
+                    AbusiveCommands.Fixtures[key],
+                ])
+            );
     }
 
     private async Task SendOnOpenConnectionsAsync(byte[] request, int connections)
@@ -124,7 +163,8 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         {
             while (clients.Count < connections)
                 clients.Add(await ConnectAsync("attacker"));
-            return await Task.WhenAll(clients.Select(client => SendAndDrainAsync(client, request))).WaitAsync(TimeSpan.FromMinutes(2));
+            return await Task.WhenAll(clients.Select(client => SendAndDrainAsync(client, request)))
+                .WaitAsync(TimeSpan.FromMinutes(2));
         }
         finally
         {

@@ -176,13 +176,7 @@ internal sealed class Admission(Proposer proposer)
             _lastTakeoverMs[(owner, false)] = _context.NowMs;
         owner.BecomeOwner();
         _verifications.Add(
-            new BallotVerification(
-                origin,
-                owner,
-                requestedBallot,
-                owner.HighestSeen,
-                _context.Calls.StartConfirm(owner)
-            )
+            new BallotVerification(origin, owner, requestedBallot, owner.HighestSeen, _context.Calls.StartConfirm(owner))
         );
     }
 

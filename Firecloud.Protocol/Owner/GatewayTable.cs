@@ -29,8 +29,7 @@ internal readonly record struct Requester(object? Address, string? Principal, bo
 /// The coordinator's version counter when it started tracking this gateway, used to detect delayed requests. It is 0 if no
 /// gateway had been evicted from the table by then.
 /// </param>
-internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo, ulong trackedSinceSequence)
-    : IBatchSender
+internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo, ulong trackedSinceSequence) : IBatchSender
 {
     public ulong Id { get; } = id;
 

@@ -160,7 +160,12 @@ internal sealed class RangeReader(
     {
         var ended = _reads.Where(r => r.Flow.IsClosed || nowMs >= r.DeadlineMs || HasWaitedForQuorum(r, nowMs)).ToArray();
         foreach (var read in ended)
-            Stop(read, read.Flow.IsClosed ? Cancelled : HasQuorum ? CreateTimeout(read) : CreateNoQuorum());
+            Stop(
+                read,
+                read.Flow.IsClosed ? Cancelled
+                    : HasQuorum ? CreateTimeout(read)
+                    : CreateNoQuorum()
+            );
         if (ended.Length > 0)
             _ready.RemoveAll(read => !_reads.Contains(read));
         foreach (var read in _awaitingPages.ToArray())

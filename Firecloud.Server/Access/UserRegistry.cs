@@ -111,7 +111,10 @@ internal sealed class UserRegistry
             ? (found.Hash, found.User)
             : (_users.Values.First().Hash, null);
         var digest = Convert.ToHexString(
-            HMACSHA256.HashData(_key, (byte[])[.. BitConverter.GetBytes(password.Length), .. password, .. Encoding.UTF8.GetBytes(name)])
+            HMACSHA256.HashData(
+                _key,
+                (byte[])[.. BitConverter.GetBytes(password.Length), .. password, .. Encoding.UTF8.GetBytes(name)]
+            )
         );
         var nowMs = _time.MonotonicMs();
         var slowest = sources.MaxBy(source => source.GetRemainingDelayMs(name, nowMs))!;
@@ -135,7 +138,12 @@ internal sealed class UserRegistry
                 Remember(digest, isValid: false);
                 return Throttled();
             }
-            var check = _checks.TryEnqueueAsync(digest, sources[^1], () => hash.Matches(password) && user is not null, cancellationToken);
+            var check = _checks.TryEnqueueAsync(
+                digest,
+                sources[^1],
+                () => hash.Matches(password) && user is not null,
+                cancellationToken
+            );
             isValid = check is null ? null : await check;
             if (isValid is null)
                 return new LoginResult(null, LoginErrors.TooManyLogins, WasVerified: false);

@@ -156,7 +156,12 @@ internal sealed class KeyEndpoints
         if (preconditions.IsEmpty)
             await WriteVersionAsync(context, await GetClient(context).PutAsync(key, value, expiry));
         else
-            await WriteIfAsync(context, key, preconditions, ClientOperations.CreateCompareAndSet(EntryVersion.None, value, expiry));
+            await WriteIfAsync(
+                context,
+                key,
+                preconditions,
+                ClientOperations.CreateCompareAndSet(EntryVersion.None, value, expiry)
+            );
     }
 
     private async Task DeleteAsync(HttpContext context, byte[] key, Preconditions preconditions)
@@ -187,8 +192,14 @@ internal sealed class KeyEndpoints
             if (!await preconditions.CheckAsync(context, exists: !version.IsNone, Preconditions.FormatTag(version)))
                 return;
             var operation = preconditions.RequiresOnlyExistence
-                ? write with { Update = write.Update! with { If = UpdateCondition.Present } }
-                : write with { ExpectedVersion = version.Value };
+                ? write with
+                {
+                    Update = write.Update! with { If = UpdateCondition.Present },
+                }
+                : write with
+                {
+                    ExpectedVersion = version.Value,
+                };
             var written =
                 write.DeletesKey && version.IsNone
                     ? EntryVersion.None

@@ -76,7 +76,10 @@ internal sealed class RequestAccount
     private async Task<bool> TryReserveBodyAsync(HttpContext context)
     {
         var request = context.Request;
-        if (!WebAccess.ChangesState(request) || !context.Features.GetRequiredFeature<IHttpRequestBodyDetectionFeature>().CanHaveBody)
+        if (
+            !WebAccess.ChangesState(request)
+            || !context.Features.GetRequiredFeature<IHttpRequestBodyDetectionFeature>().CanHaveBody
+        )
             return true;
         var maxBytes = context.Features.GetRequiredFeature<IHttpMaxRequestBodySizeFeature>().MaxRequestBodySize!.Value;
         if (request.ContentLength > maxBytes)

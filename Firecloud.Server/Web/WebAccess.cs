@@ -40,7 +40,8 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
     public static Principal GetUser(HttpContext context) => (Principal)context.Items[typeof(Principal)]!;
 
     /// <summary>Returns true unless the method of a request is GET or HEAD.</summary>
-    public static bool ChangesState(HttpRequest request) => !HttpMethods.IsGet(request.Method) && !HttpMethods.IsHead(request.Method);
+    public static bool ChangesState(HttpRequest request) =>
+        !HttpMethods.IsGet(request.Method) && !HttpMethods.IsHead(request.Method);
 
     /// <summary>
     /// Passes an authorized request to the next middleware, and rejects any other request with an error response.

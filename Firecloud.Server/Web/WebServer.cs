@@ -93,7 +93,9 @@ internal sealed class WebServer : IAsyncDisposable
         _app.Use(next => context => access.InvokeAsync(context, next));
         _app.Use(next =>
             context =>
-                HealthEndpoints.IsProbe(context.Request) ? next(context) : RequestAccount.RunAsync(context, next, Connections, Memory)
+                HealthEndpoints.IsProbe(context.Request)
+                    ? next(context)
+                    : RequestAccount.RunAsync(context, next, Connections, Memory)
         );
         _app.Use(next => context => Preconditions.RefuseUnsupportedAsync(context, next));
         _app.UseRouting();

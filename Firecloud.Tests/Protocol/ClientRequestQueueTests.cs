@@ -1,5 +1,4 @@
 using Firecloud.Protocol.Messages;
-using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -115,7 +114,19 @@ public sealed class ClientRequestQueueTests
     }
 
     private void Reply(ulong number) =>
-        _node.OnReplies(new ReplyBatch(0, [new Reply { Id = Make.Id(number), Attempt = 1, Status = ReplyStatus.Done }]));
+        _node.OnReplies(
+            new ReplyBatch(
+                0,
+                [
+                    new Reply
+                    {
+                        Id = Make.Id(number),
+                        Attempt = 1,
+                        Status = ReplyStatus.Done,
+                    },
+                ]
+            )
+        );
 
     private ulong[] TakeForwarded()
     {

@@ -2,7 +2,6 @@
 using System.Net.Sockets;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
-using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Shared;
 using Firecloud.TestSupport.Clients;
@@ -110,7 +109,10 @@ public sealed class PushTests
     public async Task Expensive_patterns_do_not_delay_the_invalidations_of_another_user()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
-        await using var cluster = await InProcessCluster.StartWithRespAsync($"users = [\"ann {hash} read\", \"bob {hash} admin\"]", 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
+            $"users = [\"ann {hash} read\", \"bob {hash} admin\"]",
+            1
+        );
         await using RespTestClient attacker = await cluster.ConnectAsync(),
             caching = await cluster.ConnectAsync(),
             writer = await cluster.ConnectAsync();
@@ -121,7 +123,9 @@ public sealed class PushTests
         var patterns = Enumerable.Range(0, 1024).Select(i => $"*{new string('a', 500)}{i}b");
         await attacker.ExecuteAsync(["PSUBSCRIBE", .. patterns]);
         // Matching these keys against the patterns would take minutes.
-        await writer.PipelineAsync([.. Enumerable.Range(0, 200).Select(i => new[] { "SET", $"{new string('a', 1000)}{i}", "v" })]);
+        await writer.PipelineAsync([
+            .. Enumerable.Range(0, 200).Select(i => new[] { "SET", $"{new string('a', 1000)}{i}", "v" }),
+        ]);
         await writer.ExecuteAsync("SET", "k", new string('v', 10_000));
         Assert.Equal(Invalidation("k"), await caching.ReadAsync().WaitAsync(Timeout));
         var subscribers = await writer.ExecuteAsync("CLIENT", "LIST", "TYPE", "pubsub");
@@ -160,7 +164,9 @@ public sealed class PushTests
     // Sends commands, which are separated by semicolons, in one write and checks the messages that follow.
     private static async Task ExpectAsync(RespTestClient client, string commands, params string[] expected)
     {
-        await client.SendAsync(System.Text.Encoding.ASCII.GetBytes(commands.Replace(";", "\r\n", StringComparison.Ordinal) + "\r\n"));
+        await client.SendAsync(
+            System.Text.Encoding.ASCII.GetBytes(commands.Replace(";", "\r\n", StringComparison.Ordinal) + "\r\n")
+        );
         foreach (var message in expected)
             Assert.Equal(message, await client.ReadAsync());
     }

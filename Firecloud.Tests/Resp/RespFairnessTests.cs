@@ -60,7 +60,11 @@ public sealed class RespFairnessTests
     [Fact]
     public async Task Server_slows_down_large_commands_instead_of_evicting_them()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 16 MiB", "firecloud.request-timeout = 60 s", [1]);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
+            "memory = 16 MiB",
+            "firecloud.request-timeout = 60 s",
+            [1]
+        );
         var value = new string('x', 1_000_000);
         await Task.WhenAll(
             Enumerable
@@ -134,13 +138,20 @@ public sealed class RespFairnessTests
         );
         Assert.All(responses, response => Assert.Matches("^-ERR .* but the limit is \\d+\\. Use a shorter", response));
         Assert.Equal(":1", await client.ExecuteAsync("HSET", "h", new string('a', 100_000), "v"));
-        Assert.Contains("too long to match", await client.ExecuteAsync("HSCAN", "h", "0", "MATCH", pattern[..500] + "b"), StringComparison.Ordinal);
+        Assert.Contains(
+            "too long to match",
+            await client.ExecuteAsync("HSCAN", "h", "0", "MATCH", pattern[..500] + "b"),
+            StringComparison.Ordinal
+        );
     }
 
     // Blocks the thread of the queue until the result is disposed.
     private static async Task<Occupation> OccupyAsync(FairWorkQueue work)
     {
-        var (started, occupation) = (new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously), new Occupation());
+        var (started, occupation) = (
+            new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously),
+            new Occupation()
+        );
         work.TakeTurn(Flow.Internal, TimeSpan.Zero)
             .OnCompleted(() =>
             {

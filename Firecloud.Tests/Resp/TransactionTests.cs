@@ -101,7 +101,10 @@ public sealed class TransactionTests
         // A transaction whose responses would exceed the output limit of the client is rejected before anything is written.
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", large));
         var responses = await client.PipelineAsync(["MULTI"], ["GET", "k"], ["GET", "k"], ["GET", "k"], ["DEL", "k"], ["EXEC"]);
-        Assert.Matches("^-ERR EXEC would return at least 1200000 bytes of values, .* The transaction was not applied\\.$", responses[^1]);
+        Assert.Matches(
+            "^-ERR EXEC would return at least 1200000 bytes of values, .* The transaction was not applied\\.$",
+            responses[^1]
+        );
         Assert.Equal(":600000", await client.ExecuteAsync("STRLEN", "k"));
     }
 }

@@ -92,7 +92,9 @@ public sealed class PasswordGuessingTests
     [Fact]
     public async Task Concurrent_logins_with_right_passwords_are_not_throttled()
     {
-        var logins = await Task.WhenAll(Enumerable.Range(0, 100).Select(i => LogInAsync(i % 2 == 0 ? "admin" : "reader", Password)));
+        var logins = await Task.WhenAll(
+            Enumerable.Range(0, 100).Select(i => LogInAsync(i % 2 == 0 ? "admin" : "reader", Password))
+        );
         Assert.All(logins, login => Assert.NotNull(login.User));
     }
 

@@ -38,7 +38,11 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
         new("many headers", (line, target) => $"{line(target)}{Repeat("A: b\r\n", 10_000)}\r\n"),
         new("oversized body", (line, target) => $"{line(target)}Content-Length: {1L << 40}\r\n\r\n", SendsBody: true),
         new("slow body", (line, target) => $"{line(target)}Content-Length: {MiB}\r\n\r\n", SendsBody: true),
-        new("slow chunked body", (line, target) => $"{line(target)}Transfer-Encoding: chunked\r\n\r\n{MiB:x}\r\n", SendsBody: true),
+        new(
+            "slow chunked body",
+            (line, target) => $"{line(target)}Transfer-Encoding: chunked\r\n\r\n{MiB:x}\r\n",
+            SendsBody: true
+        ),
         new("pipelined reads of large values", (line, target) => Repeat($"{line($"{target}?prefix=large&values")}\r\n", 20)),
     ];
 
@@ -55,7 +59,11 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
             """
         );
         var server = await cluster.StartWebServerAsync(0);
-        using var victim = new HttpClient { BaseAddress = new Uri($"http://{server.Address}"), Timeout = TimeSpan.FromSeconds(30) };
+        using var victim = new HttpClient
+        {
+            BaseAddress = new Uri($"http://{server.Address}"),
+            Timeout = TimeSpan.FromSeconds(30),
+        };
         victim.DefaultRequestHeaders.Authorization = GetAuthorization("victim");
         victim.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
         (await victim.PutAsync("/api/v1/keys/large", new ByteArrayContent(LargestValue))).EnsureSuccessStatusCode();

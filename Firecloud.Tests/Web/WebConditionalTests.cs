@@ -35,7 +35,9 @@ public sealed class WebConditionalTests(RangeServerFixture servers) : IDisposabl
     [InlineData("If-None-Match: \"a\", junk", 400, 400, 400)]
     public async Task Key_routes_evaluate_preconditions(string headers, int read, int write, int writeIfAbsent)
     {
-        foreach (var (method, exists) in new[] { "GET", "HEAD", "PUT", "DELETE" }.SelectMany(m => new[] { (m, true), (m, false) }))
+        foreach (
+            var (method, exists) in new[] { "GET", "HEAD", "PUT", "DELETE" }.SelectMany(m => new[] { (m, true), (m, false) })
+        )
         {
             var version = (string)JsonNode.Parse(await (await SendAsync("PUT", _path)).Content.ReadAsStringAsync())!["version"]!;
             if (!exists)
@@ -58,8 +60,12 @@ public sealed class WebConditionalTests(RangeServerFixture servers) : IDisposabl
     [InlineData("GET", "/api/v1/keys", "If-Match: *", 200)]
     [InlineData("GET", "/api/v1/keys", "If-Match: \"a\"", 412)]
     [InlineData("HEAD", "/api/v1/keys", "If-None-Match: *", 304)]
-    public async Task Routes_without_a_version_do_not_ignore_preconditions(string method, string path, string header, int status) =>
-        Assert.Equal(status, (int)(await SendAsync(method, path, header)).StatusCode);
+    public async Task Routes_without_a_version_do_not_ignore_preconditions(
+        string method,
+        string path,
+        string header,
+        int status
+    ) => Assert.Equal(status, (int)(await SendAsync(method, path, header)).StatusCode);
 
     [Theory]
     [InlineData("", false)]

@@ -79,8 +79,14 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
 
     private RespRequest SubmitOrRefuse(byte[] key, Operation operation, string? violation)
     {
-        var name = key.Length == 0 || (violation is not null && key.Length > Server.Node.Limits.MaxKeyBytes) ? PlaceholderKey : new Key(key);
-        var request = new RespRequest(Connection.Batch, Spec, name, operation, Server.Node.Settings.RequestTimeoutMs) { Flow = Session.Flow };
+        var name =
+            key.Length == 0 || (violation is not null && key.Length > Server.Node.Limits.MaxKeyBytes)
+                ? PlaceholderKey
+                : new Key(key);
+        var request = new RespRequest(Connection.Batch, Spec, name, operation, Server.Node.Settings.RequestTimeoutMs)
+        {
+            Flow = Session.Flow,
+        };
         if (violation is not null)
             request.Refuse(violation);
         else if (TransactionRequests is not null)

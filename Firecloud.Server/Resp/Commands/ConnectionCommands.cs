@@ -164,7 +164,13 @@ internal static class ConnectionCommands
         try
         {
             login = await call.Connection.RunWhileReadingAsync(cancellationToken =>
-                server.Users.LogInAsync(name, password, (session.RemoteEndPoint as IPEndPoint)?.Address, session.User, cancellationToken)
+                server.Users.LogInAsync(
+                    name,
+                    password,
+                    (session.RemoteEndPoint as IPEndPoint)?.Address,
+                    session.User,
+                    cancellationToken
+                )
             );
         }
         catch (OperationCanceledException)

@@ -101,7 +101,8 @@ internal static class RangeCommands
         {
             return Fail(RespErrors.FromResult(call.Spec.Name, e.Result));
         }
-        catch (Exception e) when (e is TimeoutException || (e is OperationCanceledException && readsStopped.IsCancellationRequested))
+        catch (Exception e)
+            when (e is TimeoutException || (e is OperationCanceledException && readsStopped.IsCancellationRequested))
         {
             return Fail(RespErrors.NoTurn(call));
         }

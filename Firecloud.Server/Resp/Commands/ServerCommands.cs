@@ -39,7 +39,8 @@ internal static class ServerCommands
             Since = "2.0.0",
             Subcommands = ["GET"],
             Summary = "Returns the Redis configuration parameters that client libraries commonly query.",
-            Differences = "SET, REWRITE and RESETSTAT are refused. Change settings in the node's HOCON configuration file. "
+            Differences =
+                "SET, REWRITE and RESETSTAT are refused. Change settings in the node's HOCON configuration file. "
                 + "The exception is `SET notify-keyspace-events` with classes that are always enabled (`K`, `E`, `g`, `$`, `x` and `A`), which succeeds and changes nothing.",
             Plan = Config,
         },

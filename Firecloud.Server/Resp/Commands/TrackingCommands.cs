@@ -24,7 +24,9 @@ internal static class TrackingCommands
             else if (call.Is(i, "PREFIX") && i + 1 < call.Count)
                 prefixes.Add(call[++i]);
             else if (call.Is(i, "REDIRECT"))
-                return Fail("ERR The REDIRECT option is not supported. Invalidations are always sent on the tracking connection.");
+                return Fail(
+                    "ERR The REDIRECT option is not supported. Invalidations are always sent on the tracking connection."
+                );
             else
                 return Fail(RespErrors.Syntax);
         }
@@ -50,7 +52,9 @@ internal static class TrackingCommands
     public static ResponseWriter Caching(CommandCall call)
     {
         if (call.Connection.Notifications.Tracking is not { } tracking)
-            return Fail("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled");
+            return Fail(
+                "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
+            );
         if (!call.Is(2, "YES") && !call.Is(2, "NO"))
             return Fail(RespErrors.Syntax);
         if (call.Is(2, "YES") && tracking.Mode != TrackingMode.OptIn)

@@ -1,5 +1,6 @@
 using System.IO.Pipelines;
 using Firecloud.Server.Resp.Wire;
+using Firecloud.Server.Shared;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
 
@@ -21,7 +22,10 @@ internal static class ClientOutput
         CancellationToken cancellationToken
     )
     {
-        var (socket, timeoutMs) = (context.Features.Get<IConnectionSocketFeature>()?.Socket, connection.Server.Settings.OutputTimeoutMs);
+        var (socket, timeoutMs) = (
+            context.Features.Get<IConnectionSocketFeature>()?.Socket,
+            connection.Server.Settings.OutputTimeoutMs
+        );
         for (var ackedBefore = TcpProgress.GetAcknowledgedBytes(socket); ; )
         {
             try

@@ -4,7 +4,8 @@ namespace Firecloud.Server.Resp.Connections;
 
 /// <summary>
 /// Makes clients wait before they fill large buffers, so that <see cref="RespMemory"/> does not have to evict clients that are
-/// merely numerous. A principal may reserve half of the capacity, and its first reservation never waits. The class is thread-safe.
+/// merely numerous. A principal may reserve half of the capacity, and its first reservation never waits. The class is
+/// thread-safe.
 /// </summary>
 /// <param name="capacityBytes">The number of bytes that all principals together may reserve.</param>
 /// <param name="time">The clock of the server.</param>

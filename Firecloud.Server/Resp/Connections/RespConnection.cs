@@ -104,7 +104,9 @@ internal sealed class RespConnection
         StopWork();
     }
 
-    /// <summary>Adds the elements of an array whose header is being written. Each element is written as a separate step.</summary>
+    /// <summary>
+    /// Adds the elements of an array whose header is being written. Each element is written as a separate step.
+    /// </summary>
     public void AddElements(List<(CommandCall Call, ResponseWriter Response)> elements) => elements.ForEach(_responses.Enqueue);
 
     /// <summary>Charges the client for the memory that a non-pipelined command holds until its response is written.</summary>
@@ -400,9 +402,10 @@ internal sealed class RespConnection
         {
             var (spec, isMeasured) = (next.Call.Spec, CpuMeter.MustMeasure(next.Call, valueBytes));
             if (isMeasured && (Cpu.IsExhausted || spec.IsExpensive) && !await Cpu.TakeTurn(spec.IsSlowRead))
-                next.Response = Session.Flow.IsClosed || !spec.IsSlowRead
-                    ? throw new OperationCanceledException()
-                    : RespondWithError(RespErrors.NoTurn(next.Call));
+                next.Response =
+                    Session.Flow.IsClosed || !spec.IsSlowRead
+                        ? throw new OperationCanceledException()
+                        : RespondWithError(RespErrors.NoTurn(next.Call));
             _responses.Dequeue();
             WriteResponse(next.Call, next.Response, isMeasured, areElements);
             // After the last response, all values have been copied to the output buffer. Clear the batch before flushing, so that

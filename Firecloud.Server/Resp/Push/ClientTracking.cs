@@ -190,7 +190,7 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
     }
 
     // Returns the keys to invalidate. A null key stands for all keys.
-    private IReadOnlyList<byte[]?> TakeInvalidations()
+    private List<byte[]?> TakeInvalidations()
     {
         lock (_lock)
         {

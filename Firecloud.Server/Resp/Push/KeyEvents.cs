@@ -22,5 +22,6 @@ internal static class KeyEvents
         : Deleted;
 
     /// <summary>Returns true if a value of notify-keyspace-events names only classes that fire. The class A means all.</summary>
-    public static bool AreClassesSupported(ReadOnlySpan<byte> classes) => !classes.IsEmpty && !classes.ContainsAnyExcept("g$xKEA"u8);
+    public static bool AreClassesSupported(ReadOnlySpan<byte> classes) =>
+        !classes.IsEmpty && !classes.ContainsAnyExcept("g$xKEA"u8);
 }

@@ -42,7 +42,10 @@ internal sealed class RespParser(int maxBytes)
     private const int MaxUnauthenticatedBulkLength = 16 * 1024;
 
     /// <summary>The command that the parser returns in place of one that it has discarded.</summary>
-    public static readonly byte[][] DiscardedCommand = [[]];
+    public static readonly byte[][] DiscardedCommand =
+    [
+        [],
+    ];
 
     private byte[][] _arguments = [];
     private byte[] _lastName = []; // The name of the previous command.
@@ -62,7 +65,9 @@ internal sealed class RespParser(int maxBytes)
 
     /// <summary>Gets the size in bytes that the headers of the partially parsed command have announced so far.</summary>
     public long ExpectedBytes =>
-        _isDiscarding || _argumentCount == 0 ? 0 : _currentBytes + ((long)(_argumentCount - _parsedCount) * ArgumentOverheadBytes);
+        _isDiscarding || _argumentCount == 0
+            ? 0
+            : _currentBytes + ((long)(_argumentCount - _parsedCount) * ArgumentOverheadBytes);
 
     /// <summary>True if the client has not authenticated, in which case only small commands are accepted.</summary>
     public bool IsUnauthenticated { get; set; }
@@ -75,7 +80,9 @@ internal sealed class RespParser(int maxBytes)
     /// </summary>
     public void Release() => _returnedBytes = 0;
 
-    /// <summary>Skips the partially parsed command without buffering it. It is returned as <see cref="DiscardedCommand"/>.</summary>
+    /// <summary>
+    /// Skips the partially parsed command without buffering it. It is returned as <see cref="DiscardedCommand"/>.
+    /// </summary>
     public void DiscardCommand() => (_isDiscarding, _arguments) = (true, DiscardedCommand);
 
     /// <summary>Parses the next command from the input.</summary>

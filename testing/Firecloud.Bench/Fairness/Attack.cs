@@ -28,7 +28,14 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
         new("keys", [.. OtherNode, Probe.Livez], MatchLongPatternAsync),
         new("lcs", SameNode, a => FloodAsync(a, User.Reader, 8, Repeat(100, _ => ["LCS", "app:a", "app:b"]))),
         new("psubscribe", [.. SameNode, Probe.Invalidation], SubscribeToLongPatternsAsync),
-        new("scans", SameNode, a => FloodAsync(a, User.Reader, 150, [["SCAN", "0", "COUNT", "1000"]])),
+        new("scans", SameNode, a => FloodAsync(
+                a,
+                User.Reader,
+                150,
+                [
+                    ["SCAN", "0", "COUNT", "1000"],
+                ]
+            )),
         new("http-connections", Http, HoldConnectionsAsync),
         new("http-bodies", Http, SendSlowBodiesAsync),
         new("http-watchers", [.. Http, Probe.HttpWatch], AbandonWatchesAsync),
@@ -53,13 +60,19 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
             attacker,
             User.Reader,
             60,
-            [["CLIENT", "SETNAME", name], ["CLIENT", "SETINFO", "LIB-NAME", name], ["CLIENT", "SETINFO", "LIB-VER", name]]
+            [
+                ["CLIENT", "SETNAME", name],
+                ["CLIENT", "SETINFO", "LIB-NAME", name],
+                ["CLIENT", "SETINFO", "LIB-VER", name],
+            ]
         );
     }
 
     private static Task MatchLongPatternAsync(Attacker attacker)
     {
-        var keys = new Pipeline([["KEYS", $"*[{new string('z', MiB)}]"]]);
+        var keys = new Pipeline([
+            ["KEYS", $"*[{new string('z', MiB)}]"],
+        ]);
         return attacker.RepeatAsync(16, async _ =>
         {
             await using var client = await attacker.LogInAsync(User.Reader);
@@ -82,27 +95,33 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
     {
         var patterns = new Pipeline(Repeat(1024, i => ["PSUBSCRIBE", $"__keyspace@0__:*{new string('a', 500)}b{i}"]));
         var writes = new Pipeline(Repeat(50, i => ["SET", $"app:{new string('a', 1000)}{i}", "x"]));
-        return Task.WhenAll(
-            attacker.RepeatAsync(1, async _ =>
+        return Task.WhenAll(attacker.RepeatAsync(1, async _ =>
             {
                 await using var subscriber = await attacker.LogInAsync(User.Reader);
                 await attacker.SendAsync(subscriber, patterns, attacker.Stop);
                 while (await subscriber.ReadAsync(attacker.Stop) is { } message)
                     attacker.Outcomes.Add(Attacker.GetOutcome(message));
                 attacker.Outcomes.Add(OutcomeCounts.Closed);
-            }),
-            attacker.RepeatAsync(1, async _ =>
+            }), attacker.RepeatAsync(1, async _ =>
             {
                 await using var writer = await attacker.LogInAsync(User.Writer);
                 await attacker.SendAsync(writer, writes, attacker.Stop);
-            })
-        );
+            }));
     }
 
     private static Task RunLargeTransactionsAsync(Attacker attacker)
     {
         var steps = Repeat(2 * 512, i => i % 2 == 0 ? ["SETRANGE", "app:k", LastOffset, "x"] : ["STRLEN", "app:k"]);
-        return FloodAsync(attacker, User.Writer, 16, [["MULTI"], .. steps, ["EXEC"]]);
+        return FloodAsync(
+            attacker,
+            User.Writer,
+            16,
+            [
+                ["MULTI"],
+                .. steps,
+                ["EXEC"],
+            ]
+        );
     }
 
     private static Task CreateLargeValuesAsync(Attacker attacker) =>
@@ -111,12 +130,18 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
     private static Task PutLargeValuesAsync(Attacker attacker)
     {
         var value = RandomText(MiB);
-        Pipeline[] puts = [.. Enumerable.Range(0, 200).Select(i => new Pipeline([["SET", $"app:p{i}", value]]))];
+        Pipeline[] puts =
+        [
+            .. Enumerable
+                .Range(0, 200)
+                .Select(i => new Pipeline([
+                    ["SET", $"app:p{i}", value],
+                ])),
+        ];
         return attacker.FloodAsync(User.Writer, puts.Length, i => puts[i]);
     }
 
-    private static Task HoldConnectionsAsync(Attacker attacker) =>
-        attacker.RepeatAsync(256, async worker =>
+    private static Task HoldConnectionsAsync(Attacker attacker) => attacker.RepeatAsync(256, async worker =>
         {
             using var connection = await attacker.OpenHttpAsync(address: worker);
             attacker.Outcomes.Add("connected");
@@ -124,8 +149,7 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
         });
 
     // Each body arrives at about 20 KB/s, which is above the minimum rate that the HTTP server requires.
-    private static Task SendSlowBodiesAsync(Attacker attacker) =>
-        attacker.RepeatAsync(16, async worker =>
+    private static Task SendSlowBodiesAsync(Attacker attacker) => attacker.RepeatAsync(16, async worker =>
         {
             var part = new byte[2048];
             using var connection = await attacker.OpenHttpAsync();

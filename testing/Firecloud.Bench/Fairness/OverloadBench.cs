@@ -18,13 +18,37 @@ internal static class OverloadBench
     // The overload limits exceed the requests and the bytes that four gateways admit, so that the nodes must refuse requests or
     // apply backpressure. A large value has its own connection, because a pipeline would only wait in the generator's buffer.
     private static readonly ValueSize Small = new(
-        [.. ((int[])[1, 4, 16, 64]).Select(depth => new Workload { Keys = 100_000, Clients = 64, Depth = depth })],
-        new Workload { Keys = 100_000, Clients = 128, Depth = 640 }
+        [
+            .. ((int[])[1, 4, 16, 64]).Select(depth => new Workload
+            {
+                Keys = 100_000,
+                Clients = 64,
+                Depth = depth,
+            }),
+        ],
+        new Workload
+        {
+            Keys = 100_000,
+            Clients = 128,
+            Depth = 640,
+        }
     );
 
     private static readonly ValueSize Large = new(
-        [.. ((int[])[4, 8, 16, 32]).Select(clients => new Workload { Keys = 512, Bytes = 1 << 20, Clients = clients })],
-        new Workload { Keys = 512, Bytes = 1 << 20, Clients = 640 }
+        [
+            .. ((int[])[4, 8, 16, 32]).Select(clients => new Workload
+            {
+                Keys = 512,
+                Bytes = 1 << 20,
+                Clients = clients,
+            }),
+        ],
+        new Workload
+        {
+            Keys = 512,
+            Bytes = 1 << 20,
+            Clients = 640,
+        }
     );
 
     // The large values come last, because their compactions would slow the following runs.

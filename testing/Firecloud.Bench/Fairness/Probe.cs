@@ -75,7 +75,17 @@ internal sealed class VictimSession(SharedCluster cluster, string key) : IAsyncD
         if (_clients.TryGetValue(node, out var client))
             return client;
         _clients[node] = client = await cluster.LogInAsync(node, User.Victim, cancellationToken);
-        foreach (var command in (string[][])(tracksKeys ? [["HELLO", "3"], ["CLIENT", "TRACKING", "ON"]] : []))
+        foreach (
+            var command in (string[][])(
+                tracksKeys
+                    ?
+                    [
+                        ["HELLO", "3"],
+                        ["CLIENT", "TRACKING", "ON"],
+                    ]
+                    : []
+            )
+        )
         {
             if (await client.ExecuteAsync(command, cancellationToken) is { IsError: true } error)
                 throw new LoginRefusedException(error.Text);
