@@ -1,3 +1,4 @@
+using System.Buffers;
 using Firecloud.Client;
 
 namespace Firecloud.Server.Resp.Push;
@@ -8,6 +9,7 @@ internal static class KeyEvents
     /// <summary>The value of the Redis parameter notify-keyspace-events that describes these events.</summary>
     public const string Classes = "g$xKE";
 
+    private static readonly SearchValues<byte> SupportedClasses = SearchValues.Create("g$xKEA"u8);
     private static readonly byte[] Set = [.. "set"u8];
     private static readonly byte[] Deleted = [.. "del"u8];
     private static readonly byte[] Expired = [.. "expired"u8];
@@ -23,5 +25,5 @@ internal static class KeyEvents
 
     /// <summary>Returns true if a value of notify-keyspace-events names only classes that fire. The class A means all.</summary>
     public static bool AreClassesSupported(ReadOnlySpan<byte> classes) =>
-        !classes.IsEmpty && !classes.ContainsAnyExcept("g$xKEA"u8);
+        !classes.IsEmpty && !classes.ContainsAnyExcept(SupportedClasses);
 }
