@@ -7,6 +7,7 @@ using System.Diagnostics;
 using Akka.Actor;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -40,6 +41,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private readonly Firecloud.Protocol.Owner.Coordinator _coordinator;
     private readonly FairClientQueue _clientQueue = new(maxBytesPerFlush: 64 << 10, maxQueuedBytes: 32 << 20);
     private readonly StartupRequestBuffer _startupRequests;
+    private readonly LargeRequestPacer _pacer = new();
     private readonly RequestTraces _traces = new();
     private readonly OperationMeter _meter;
     private readonly ReplyQueue _replies;
@@ -68,7 +70,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         });
         _ownership = new OwnershipTracker(node.Configuration.Shards);
         var settings = node.Settings;
-        var gateway = settings.Gateway with { LargeValues = node.LargeValues };
+        var gateway = settings.Gateway with { LargeValues = node.LargeValues, Pacer = _pacer };
         var limits = new CoordinatorLimits(gateway, settings.Proposer, settings.MaxGateways, settings.FrameSize)
         {
             TickMs = settings.TickMs,
@@ -114,7 +116,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     protected override void OnReceive(object message)
     {
-        _coordinator.Wake(NowMs);
+        _coordinator.Wake(_pacer.NowMs = NowMs);
         // Update the wall clock for every message instead of only on ticks. After a process pause, other messages are processed
         // before the next tick.
         _coordinator.WallMs = WallMs;
@@ -297,6 +299,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case RefreshRequest refresh when refresh.From != _node.Self:
                 _coordinator.OnRefresh(refresh);
                 break;
+            case ActivityReport activity:
+                _pacer.OnReport(activity.PrincipalIds);
+                break;
             case AnnouncementBatch batch when batch.From != _node.Self:
                 _coordinator.OnAnnouncements(batch);
                 break;
@@ -391,6 +396,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _node.Counters.Operations = operations;
         if (now - _lastActivityMs > IdleAfterMs && _coordinator.Gateway.PendingCount == 0 && !_coordinator.HasClientRequests)
             _ticker.IsBusy = false;
+        if (_pacer.TakeReport() is { } principalIds)
+            SendToOtherCoordinators(_node.Encode(new ActivityReport(principalIds)));
         if (now - _lastAnnounceMs < _node.Settings.AnnounceMs)
             return;
         _lastAnnounceMs = now;
@@ -398,13 +405,18 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         if (_coordinator.TakeAnnouncements() is not { } announcements)
             return;
         var frame = _node.Encode(announcements);
-        foreach (var peer in _node.Others)
-            peer.Coordinator.Tell(frame, ActorRefs.NoSender);
+        SendToOtherCoordinators(frame);
         foreach (var gateway in _coordinator.GetRecentGateways().Select(target => target.GetAddress<IActorRef>()))
         {
             if (!_node.IsMember(gateway.Path.Address))
                 gateway.Tell(frame, Self);
         }
+    }
+
+    private void SendToOtherCoordinators(Frame frame)
+    {
+        foreach (var peer in _node.Others)
+            peer.Coordinator.Tell(frame, ActorRefs.NoSender);
     }
 
     private void Send(CoordinatorOutput output)
@@ -440,11 +452,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
     }
 
-    // Schedules a delayed flush to check whether a hedged request is due and whether queued replies can be sent. Without this
+    // Schedules a delayed flush to check whether a hedged or paced request is due and whether queued replies can be sent. Without this
     // timer, the checks would not run until the next message arrives.
     private void ScheduleRecheck()
     {
-        if (_isRecheckScheduled || (!_coordinator.MayNeedHedging && _replies.IsEmpty))
+        if (_isRecheckScheduled || (!_coordinator.MayNeedHedging && _replies.IsEmpty && !_pacer.IsPausing))
             return;
         _isRecheckScheduled = true;
         Timers.StartSingleTimer(Recheck.Instance, Recheck.Instance, RecheckDelay);

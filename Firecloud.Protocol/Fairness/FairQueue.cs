@@ -49,6 +49,13 @@ internal sealed class FairQueue<T>
         Adjust(principal, 1, cost);
     }
 
+    /// <summary>Returns the item that <see cref="TryDequeue"/> would remove. The queue must not be empty.</summary>
+    public T Peek()
+    {
+        var principal = _turns.Peek();
+        return principal.Flows[principal.Turns.Peek()].Peek().Item;
+    }
+
     public bool TryDequeue([MaybeNullWhen(false)] out T item)
     {
         item = default;

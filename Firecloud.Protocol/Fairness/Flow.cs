@@ -1,3 +1,6 @@
+using System.IO.Hashing;
+using System.Runtime.InteropServices;
+
 namespace Firecloud.Protocol.Fairness;
 
 /// <summary>
@@ -18,6 +21,9 @@ internal sealed class Flow(string principal)
     private volatile bool _isClosed;
 
     public string Principal => principal;
+
+    /// <summary>Gets a hash of <see cref="Principal"/>, which is the same on every member.</summary>
+    public ulong PrincipalId { get; } = XxHash3.HashToUInt64(MemoryMarshal.AsBytes(principal.AsSpan()));
 
     /// <summary>Gets a value indicating whether the work that has not started should be discarded.</summary>
     public bool IsClosed => _isClosed;

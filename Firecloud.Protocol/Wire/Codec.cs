@@ -283,6 +283,10 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.RangeResponse);
                 RangeCodec.Write(writer, m);
                 break;
+            case ActivityReport m:
+                WriteHeader(MessageKind.ActivityReport);
+                NodeCodec.Write(writer, m);
+                break;
             case RangePageRequest m:
                 WriteHeader(MessageKind.RangePageRequest);
                 RangeCodec.Write(writer, m);
@@ -380,6 +384,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.MemberRequest => NodeCodec.ReadMemberRequest(ref reader),
             MessageKind.RangeRequest => RangeCodec.ReadRequest(ref reader),
             MessageKind.RangeResponse => RangeCodec.ReadResponse(ref reader),
+            MessageKind.ActivityReport => NodeCodec.ReadActivityReport(ref reader),
             MessageKind.RangePageRequest => RangeCodec.ReadPageRequest(ref reader),
             MessageKind.RangePage => RangeCodec.ReadPage(ref reader),
             MessageKind.ChangesRequest => WatchCodec.ReadChangesRequest(ref reader),

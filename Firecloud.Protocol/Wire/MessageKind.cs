@@ -186,4 +186,7 @@ internal enum MessageKind : byte
 
     /// <summary>One page of a replica's records in key order. See <see cref="Messages.RangePage"/>.</summary>
     RangePage = 44,
+
+    /// <summary>The principals that are active at a member. See <see cref="Messages.ActivityReport"/>.</summary>
+    ActivityReport = 45,
 }

@@ -150,6 +150,21 @@ internal static class NodeCodec
         return new MemberRequest(command, member, address, number, (flags & IsDryRun) != 0, (flags & IsForced) != 0);
     }
 
+    public static void Write(ByteWriter writer, ActivityReport report)
+    {
+        writer.WriteInt32(report.PrincipalIds.Count);
+        foreach (var id in report.PrincipalIds)
+            writer.WriteFixed64(id);
+    }
+
+    public static ActivityReport ReadActivityReport(ref ByteReader reader)
+    {
+        var ids = new ulong[reader.ReadCount(sizeof(ulong))];
+        for (var i = 0; i < ids.Length; i++)
+            ids[i] = reader.ReadFixed64();
+        return new ActivityReport(ids);
+    }
+
     public static void Write(ByteWriter writer, AdminReply reply)
     {
         var outcome = (reply.Done ? IsDone : 0) | (reply.IsUnknown ? IsUnknown : 0) | (reply.IsRetryable ? IsRetryable : 0);
