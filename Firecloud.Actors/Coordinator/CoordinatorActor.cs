@@ -5,6 +5,7 @@
 // automatically under load.
 using System.Diagnostics;
 using Akka.Actor;
+using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Gateways;
@@ -46,6 +47,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private readonly OwnershipTracker _ownership;
     private NodeContext _node;
     private AdaptiveTicker _ticker = null!;
+    private ClientWriteAudit? _audit;
     private MembershipViewChanged? _membershipView;
     private long _lastActivityMs;
     private long _lastAnnounceMs;
@@ -100,7 +102,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _traces.OnCompleted(pending, result);
         };
         if (_node.Settings.Resp.Audit == AuditKind.Writes)
-            _coordinator.RemoteRequestEnded = new ClientWriteAudit(Context.System).OnRequestEnded;
+        {
+            _audit = new ClientWriteAudit(Context.System, Logging.GetLogger(Context.System, "clients"));
+            _coordinator.RemoteRequestEnded = _audit.OnRequestEnded;
+        }
         _coordinator.OnTick(NowMs);
         _ticker = new AdaptiveTicker(Timers, _node.Settings.TickMs, IdleTickMs) { IsBusy = true };
     }
@@ -110,6 +115,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         foreach (var pending in _startupRequests.TakeDue(hasQuorum: true, NowMs))
             Refuse(pending, RefusalCode.NotReady, "The node is shutting down. Nothing was written.");
         _coordinator.Gateway.Close("The node is shutting down.");
+        _audit?.EndInterval();
     }
 
     protected override void OnReceive(object message)
@@ -255,8 +261,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         if (Codec.PeekKind(frame.Bytes.Span) is not (MessageKind.Requests or MessageKind.RequestReport))
             ProcessFrame(frame, Sender, caller: default);
         else if (
-            Caller.Identify(_node, Context.System, Sender) is { } caller
-            && (caller.Requester.Principal is null || _clientQueue.AdmitOrEnqueue(frame, Sender, caller))
+            Caller.Identify(_node, Context.System, Sender, frame) is { } caller
+            && (caller.IsMember || _clientQueue.AdmitOrEnqueue(frame, Sender, caller))
         )
             ProcessFrame(frame, Sender, caller);
     }
@@ -289,10 +295,13 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 OnRequests(batch, sender, caller);
                 break;
             case RequestReport report:
-                _meter.Record(report);
+                if (caller.GetDenial(AccessLevel.Read) is null)
+                    _meter.Record(report);
                 break;
-            case ReplyBatch batch when IsSenderMember(batch.From):
-                _coordinator.OnReplies(batch);
+            case ReplyBatch batch when HasSenderAddressOf(batch.From):
+                // A frame whose session has ended is treated as lost.
+                if (Caller.Identify(_node, Context.System, sender, frame) is { IsMember: true })
+                    _coordinator.OnReplies(batch);
                 break;
             case RefreshRequest refresh when refresh.From != _node.Self:
                 _coordinator.OnRefresh(refresh);
@@ -309,7 +318,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     // The requests of a client are authorized here, before they can be forwarded, because the shard owner trusts this node.
     private void OnRequests(RequestBatch batch, IActorRef sender, Caller caller)
     {
-        var isMember = caller.Requester.Principal is null;
+        var isMember = caller.IsMember;
         if (!isMember && batch.Requests.Count > MaxRequestsPerClientFrame)
         {
             _node.Counters.CountBadFrame();
@@ -362,7 +371,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             SubmitIfReady(pending);
     }
 
-    private bool IsSenderMember(int member) =>
+    private bool HasSenderAddressOf(int member) =>
         member != _node.Self && member < _node.Peers.Count && Sender.Path.Address == _node.Peers[member].Coordinator.Path.Address;
 
     private void OnMembershipViewChanged(MembershipViewChanged view)
@@ -382,6 +391,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var now = NowMs;
         _coordinator.Gateway.TimeoutMultiplier = PeerDirectory.For(Context.System).TimeoutMultiplier;
         _coordinator.OnTick(now);
+        _audit?.OnTick(now);
         ReleaseStartupRequests();
         _node.Counters.ShardsOwned = _coordinator.Proposer.OwnedShardCount;
         if (_ownership.TakeChange(_coordinator.Proposer) is { } owned)
@@ -402,7 +412,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             peer.Coordinator.Tell(frame, ActorRefs.NoSender);
         foreach (var gateway in _coordinator.GetRecentGateways().Select(target => target.GetAddress<IActorRef>()))
         {
-            if (!_node.IsMember(gateway.Path.Address))
+            if (!_node.IsMemberAddress(gateway.Path.Address))
                 gateway.Tell(frame, Self);
         }
     }

@@ -109,7 +109,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         switch (_node.TryDecode(frame, out var message) ? message : null)
         {
             case AdminRequest or MemberRequest or StatusRequest or ForwardRequest:
-                if (Caller.Identify(_node, Context.System, Sender) is { } caller)
+                if (Caller.Identify(_node, Context.System, Sender, frame) is { } caller)
                     OnRestrictedRequest(message, caller);
                 break;
             case ScanResponse page:

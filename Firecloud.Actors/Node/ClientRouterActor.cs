@@ -22,7 +22,9 @@ internal sealed class ClientRouterActor(
 {
     protected override void OnReceive(object message)
     {
-        switch (message is Frame frame ? Codec.PeekKind(frame.Bytes.Span) : 0)
+        var frame = message as Frame;
+        frame?.MayBeFromClient = true;
+        switch (frame is null ? 0 : Codec.PeekKind(frame.Bytes.Span))
         {
             case MessageKind.Requests or MessageKind.RequestReport:
                 coordinator.Forward(message);

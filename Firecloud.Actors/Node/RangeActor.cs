@@ -82,7 +82,7 @@ internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
             _reader.OnPage(page, now, _node.Time.UnixMs());
         else if (_node.TestHooks?.FilterRangeRequest() is { } refusal)
             _reader.Responses.Add((new ReplyTarget(Sender), RangeResponse.Refused(refusal)));
-        else if (Caller.Identify(_node, Context.System, Sender) is { } caller)
+        else if (Caller.Identify(_node, Context.System, Sender, frame) is { } caller)
             OnClientRequest((RangeRequest)message, caller, now);
     }
 

@@ -6,6 +6,8 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Shared;
 
@@ -15,6 +17,9 @@ namespace Firecloud.Actors.Shared;
 internal readonly record struct Caller(Principal Principal, Requester Requester)
 {
     private static readonly Principal Local = new(Flow.Local.Principal, AccessLevel.Admin, []);
+
+    /// <summary>Gets a value indicating whether the sender is another member of the cluster.</summary>
+    public bool IsMember => Requester is { Principal: null, IsTrusted: true };
 
     /// <summary>Formats a requester's verified IP address and its port for the audit log.</summary>
     public static string DescribeAddress(ActorSystem system, Requester requester) =>
@@ -26,15 +31,16 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     /// Identifies the sender of a frame. Returns null if the sender has no session, in which case the frame must be treated as
     /// lost. A refusal would be wrong, because the client may have the rights when it retries in a new session.
     /// </summary>
-    public static Caller? Identify(NodeContext node, ActorSystem system, IActorRef sender)
+    public static Caller? Identify(NodeContext node, ActorSystem system, IActorRef sender, Frame frame)
     {
         var (address, access) = (sender.Path.Address, node.Settings.Access);
-        if (node.IsMember(address))
+        var peer = PeerDirectory.For(system).Find(address, frame.MayBeFromClient);
+        // The address alone proves nothing, because a client can claim a host name before that name becomes a member's.
+        if ((!access.HasSecret || peer is { Client: null }) && node.IsMemberAddress(address))
             return new Caller(AccessPolicy.Member, new Requester(address, Principal: null, IsTrusted: true));
         // The dead-letter actor does not count as local, because Akka substitutes it when a remote message has no sender.
         if (address.HasLocalScope && !sender.Equals(system.DeadLetters))
             return new Caller(Local, new Requester(address, Local.Name, IsTrusted: false));
-        var peer = UdpTransport.FindPeer(system, address);
         if (access.ForPeer(peer) is not { } principal)
             return null;
         var name = access.HasSecret ? principal.Name : peer?.SourceAddress ?? principal.Name;

@@ -161,8 +161,11 @@ internal sealed class NodeContext
     public NodeContext WithConfiguration(ConfigurationRecord record) =>
         new(Settings, record, Boot, _shared) { TestHooks = TestHooks };
 
-    /// <summary>Returns true if the address belongs to another member of the cluster.</summary>
-    public bool IsMember(Address address) => Others.Any(p => p.Coordinator.Path.Address == address);
+    /// <summary>
+    /// Returns true if the address belongs to another member of the cluster. This does not authenticate a sender, for which
+    /// <see cref="Caller.Identify"/> must be used.
+    /// </summary>
+    public bool IsMemberAddress(Address address) => Others.Any(p => p.Coordinator.Path.Address == address);
 
     public string GetMemberAddress(int member) => Configuration.Members[member].ToString();
 

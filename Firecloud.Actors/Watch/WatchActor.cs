@@ -1,5 +1,6 @@
 using Akka.Actor;
 using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -85,7 +86,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             _node.Counters.CountBadFrame();
         else if (message is ChangesResponse changes)
             _hub.OnChangesResponse(changes, now);
-        else if (Caller.Identify(_node, Context.System, Sender) is { } caller)
+        else if (Caller.Identify(_node, Context.System, Sender, frame) is { } caller)
             OnClientRequest((WatchRequest)message, caller, now);
     }
 
@@ -124,7 +125,10 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         if (_hub.KeysToRead.Count > 0)
         {
             var self = Self;
-            PendingRequest[] gets = [.. _hub.KeysToRead.Select(key => new WatchedGet(key, self) { IsInternal = true })];
+            PendingRequest[] gets =
+            [
+                .. _hub.KeysToRead.Select(key => new WatchedGet(key, self) { IsInternal = true, Flow = Flow.Watches }),
+            ];
             _hub.KeysToRead.Clear();
             _node.Peers[_node.Self].Coordinator.Tell((IReadOnlyList<PendingRequest>)gets, Self);
         }

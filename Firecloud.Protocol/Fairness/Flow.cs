@@ -12,6 +12,9 @@ internal sealed class Flow(string principal)
     /// <summary>The flow of the work that a node does for the cluster, such as a membership change.</summary>
     public static readonly Flow Internal = new("(internal)");
 
+    /// <summary>The flow of the gets that watches cause. Clients control this load, so it must not delay internal work.</summary>
+    public static readonly Flow Watches = new("(watches)");
+
     /// <summary>The flow of the application that runs in the same process.</summary>
     public static readonly Flow Local = new("(local)");
 

@@ -23,7 +23,8 @@ internal interface IScheduledRequest
 /// <summary>The capacity that a started request holds. The default value holds none.</summary>
 /// <param name="Bytes">The estimated number of bytes that the request moves.</param>
 /// <param name="IsFromReserve">True if the bytes count towards the principal's reserve instead of the shared window.</param>
-internal readonly record struct Charge(int Bytes, bool IsFromReserve);
+/// <param name="IsKeyTracked">The result of <see cref="PendingValueSizes.Add"/>, which a waiting request also has.</param>
+internal readonly record struct Charge(int Bytes, bool IsFromReserve, bool IsKeyTracked);
 
 /// <summary>Limits the bytes of the requests in flight, and shares that capacity fairly among principals.</summary>
 /// <typeparam name="T">The type of the requests.</typeparam>
@@ -36,15 +37,17 @@ internal readonly record struct Charge(int Bytes, bool IsFromReserve);
 internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, LargeValueSizes? largeValues)
     where T : class, IScheduledRequest
 {
-    private readonly FairQueue<T> _waiting = new();
+    private readonly FairQueue<(T Request, int Bytes)> _waiting = new();
+    private readonly PendingValueSizes _pendingSizes = new();
     private readonly Dictionary<Key, int> _waitingByKey = [];
     private readonly Dictionary<string, long> _reservedBytes = [];
     private long _windowUsedBytes;
+    private long _totalReservedBytes;
 
     public int WaitingCount => _waiting.Count;
 
     /// <summary>Gets a value indicating whether no request is in flight or waiting.</summary>
-    public bool IsIdle => _windowUsedBytes == 0 && _reservedBytes.Count == 0 && _waiting.Count == 0;
+    public bool IsIdle => _windowUsedBytes == 0 && _reservedBytes.Count == 0 && _waiting.Count == 0 && _pendingSizes.IsEmpty;
 
     /// <summary>
     /// Returns true if a principal has less than an eighth of the waiting cost. A full queue still accepts the requests of such a
@@ -53,28 +56,37 @@ internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, L
     public bool HasSmallShare(string principal) => _waiting.GetCost(principal) * 8 < _waiting.Cost;
 
     /// <summary>Charges a new request if it may start immediately.</summary>
+    /// <param name="request">The request.</param>
+    /// <param name="cannotWait">
+    /// True if the request is refused unless it starts now. Such a request may overdraw a reserve that is not used up, while all
+    /// reserves together hold less than two windows. A request that is larger than the reserve could otherwise never start.
+    /// </param>
     /// <returns>False if the request must be passed to <see cref="Enqueue"/> or refused.</returns>
-    public bool TryStart(T request)
+    public bool TryStart(T request, bool cannotWait = false)
     {
         var bytes = EstimateBytes(request);
         if (_waiting.Count == 0 && _windowUsedBytes < windowBytes)
         {
-            ChargeWindow(request, bytes);
+            ChargeWindow(request, bytes, Track(request));
             return true;
         }
+        var reservedBytes = _reservedBytes.GetValueOrDefault(request.Flow.Principal);
+        var mayOverdraw = cannotWait && reservedBytes < reserveBytes && _totalReservedBytes / 2 < windowBytes;
         // A request must not overtake an earlier one for the same key, which may be an earlier attempt of the same request.
-        var reservedBytes = _reservedBytes.GetValueOrDefault(request.Flow.Principal) + bytes;
-        if (reservedBytes > reserveBytes || _waitingByKey.ContainsKey(request.Key))
+        if ((reservedBytes + bytes > reserveBytes && !mayOverdraw) || _waitingByKey.ContainsKey(request.Key))
             return false;
-        _reservedBytes[request.Flow.Principal] = reservedBytes;
-        request.Charge = new Charge(bytes, IsFromReserve: true);
+        _reservedBytes[request.Flow.Principal] = reservedBytes + bytes;
+        _totalReservedBytes += bytes;
+        request.Charge = new Charge(bytes, IsFromReserve: true, Track(request));
         return true;
     }
 
     /// <summary>Adds a request to the queue, from which <see cref="TryStartNext"/> takes it.</summary>
     public void Enqueue(T request)
     {
-        _waiting.Enqueue(request.Flow, request, EstimateBytes(request));
+        var bytes = EstimateBytes(request);
+        _waiting.Enqueue(request.Flow, (request, bytes), bytes);
+        request.Charge = new Charge(0, IsFromReserve: false, Track(request));
         CollectionsMarshal.GetValueRefOrAddDefault(_waitingByKey, request.Key, out _)++;
     }
 
@@ -82,10 +94,13 @@ internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, L
     public bool TryStartNext([NotNullWhen(true)] out T? request)
     {
         request = null;
-        if (_windowUsedBytes >= windowBytes || !_waiting.TryDequeue(out request))
+        if (_windowUsedBytes >= windowBytes || !_waiting.TryDequeue(out var next))
             return false;
+        request = next.Request;
         OnDequeued(request);
-        ChargeWindow(request, EstimateBytes(request)); // The stored value may have grown while the request waited.
+        // The value may have grown while the request waited. The first estimate remains the minimum, because the local store may
+        // not have received a write that has completed since then.
+        ChargeWindow(request, Math.Max(next.Bytes, EstimateBytes(request)), request.Charge.IsKeyTracked);
         return true;
     }
 
@@ -94,26 +109,44 @@ internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, L
     {
         if (_waiting.Count == 0)
             return [];
-        var removed = _waiting.RemoveAll(match);
-        removed.ForEach(OnDequeued);
+        var removed = _waiting.RemoveAll(item => match(item.Request)).ConvertAll(item => item.Request);
+        foreach (var request in removed)
+        {
+            OnDequeued(request);
+            Untrack(request);
+        }
         return removed;
     }
 
     /// <summary>Releases the capacity that a request holds, if it holds any.</summary>
     public void Release(T request)
     {
-        var (bytes, isFromReserve) = request.Charge;
-        request.Charge = default;
+        var (bytes, isFromReserve, _) = request.Charge;
+        if (bytes == 0)
+            return;
+        Untrack(request);
         if (!isFromReserve)
+        {
             _windowUsedBytes -= bytes;
-        else if ((_reservedBytes[request.Flow.Principal] -= bytes) == 0)
+            return;
+        }
+        _totalReservedBytes -= bytes;
+        if ((_reservedBytes[request.Flow.Principal] -= bytes) == 0)
             _reservedBytes.Remove(request.Flow.Principal);
     }
 
-    private void ChargeWindow(T request, int bytes)
+    private bool Track(T request) => _pendingSizes.Add(request.Key, request.Operation);
+
+    private void Untrack(T request)
+    {
+        _pendingSizes.Remove(request.Key, request.Operation, request.Charge.IsKeyTracked);
+        request.Charge = default;
+    }
+
+    private void ChargeWindow(T request, int bytes, bool isKeyTracked)
     {
         _windowUsedBytes += bytes;
-        request.Charge = new Charge(bytes, IsFromReserve: false);
+        request.Charge = new Charge(bytes, IsFromReserve: false, isKeyTracked);
     }
 
     private void OnDequeued(T request)
@@ -122,19 +155,21 @@ internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, L
             _waitingByKey.Remove(request.Key);
     }
 
-    // A request moves its own bytes. Unless it is a blind write, it also reads or rewrites the whole value, which an offset can
-    // extend. An offset beyond the window is capped, because such a request is rejected or fills the window either way.
+    // A request moves its own bytes. Unless it is a blind write, it also reads or rewrites the whole value, which its offset or
+    // other outstanding requests can extend. An extension beyond the window is capped, because it fills the window either way.
     private int EstimateBytes(T request)
     {
         var operation = request.Operation;
-        var storedBytes = operation.IsBlind ? 0 : largeValues?.Get(request.Key) ?? 0;
-        var paddedBytes = operation.Update switch
+        var bytes = operation.SizeInBytes + request.Key.Length;
+        if (!operation.IsBlind)
         {
-            { Change: UpdateChange.SetRange } update => update.Offset,
-            { Change: UpdateChange.SetBit } update => update.Offset / 8,
-            _ => 0,
-        };
-        var valueBytes = Math.Max(storedBytes, Math.Min(paddedBytes, Math.Min(windowBytes, int.MaxValue)));
-        return (int)Math.Min(operation.SizeInBytes + request.Key.Length + valueBytes, int.MaxValue);
+            var storedBytes = largeValues?.Get(request.Key) ?? 0;
+            var extendedBytes = Math.Max(
+                _pendingSizes.Predict(request.Key, storedBytes),
+                PendingValueSizes.GetPaddedBytes(operation)
+            );
+            bytes += Math.Max(storedBytes, Math.Min(extendedBytes, windowBytes));
+        }
+        return (int)Math.Min(bytes, int.MaxValue);
     }
 }

@@ -29,13 +29,14 @@ internal sealed class ClientRequestQueue(
     /// <summary>Starts, queues or refuses a new request.</summary>
     public void Submit(RemoteRequest request)
     {
-        if (_scheduler.TryStart(request))
+        var cannotWait = (request.Request.Mode & RequestMode.NoWait) != 0;
+        if (_scheduler.TryStart(request, cannotWait))
         {
             start(request);
             return;
         }
         var maxBytes = limits.MaxPendingBytes / (_scheduler.HasSmallShare(request.Flow.Principal) ? 2 : 4);
-        if ((request.Request.Mode & RequestMode.NoWait) != 0 || _waitingBytes >= maxBytes)
+        if (cannotWait || _waitingBytes >= maxBytes)
         {
             refuse(request);
             return;

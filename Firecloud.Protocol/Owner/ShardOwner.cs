@@ -122,6 +122,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public void OnPrepared(RecordCall call)
     {
         call.IsDone = true;
+        context.Calls.Remove(call); // The memory of the waiting requests must not count against them below.
         _confirmedMs ??= context.NowMs;
         if (_keys.Find(call.Key) is not { } state || state.PendingPrepare != call)
             return;
@@ -143,7 +144,13 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         // The request that started the Prepare call needs no separate Confirm call, because a quorum promised the ballot after
         // that request arrived.
         foreach (var pendingOperation in state.TakeWaiting())
-            ExecuteCached(state, pendingOperation, confirmed: ReferenceEquals(pendingOperation.Request, call.Initiator));
+        {
+            // These requests were admitted before the size of the value was known, and each of them may copy the value.
+            if (context.Calls.IsFull)
+                context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(pendingOperation.Request, ReplyStatus.Busy));
+            else
+                ExecuteCached(state, pendingOperation, confirmed: ReferenceEquals(pendingOperation.Request, call.Initiator));
+        }
     }
 
     public void OnConfirmed(ConfirmCall call) => DeferredReplies.OnConfirmed(call);

@@ -76,6 +76,17 @@ public sealed class ClientRequestQueueTests
     }
 
     [Fact]
+    public void Request_that_must_not_wait_starts_when_it_is_larger_than_the_unused_reserve()
+    {
+        _node = CreateNode(windowBytes: 320);
+        Send(1);
+        Send(2, RequestMode.NoWait);
+        Send(3, RequestMode.NoWait);
+        Assert.Equal([1ul, 2ul], TakeForwarded());
+        Assert.Equal([(3ul, ReplyStatus.Busy)], _replies);
+    }
+
+    [Fact]
     public void Waiting_request_never_starts_when_its_gateway_has_been_evicted()
     {
         Send(1);

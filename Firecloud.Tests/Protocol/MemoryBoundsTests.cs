@@ -61,6 +61,24 @@ public class MemoryBoundsTests
     }
 
     [Fact]
+    public void Owner_replies_Busy_and_does_not_execute_when_updates_that_waited_for_a_Prepare_fill_the_memory()
+    {
+        var append = Operation.FromUpdate(new Update { Change = UpdateChange.Append }, [1]);
+        _owner.Submit(1, Operation.FromUpdate(new Update { Change = UpdateChange.SetRange, Offset = ValueLength }, [1]));
+        for (var i = 2ul; i <= 200; i++)
+            _owner.Submit(i, append);
+        Assert.Empty(_owner.Replies);
+        _owner.DeliverAll();
+        var done = _owner.Replies.Count(reply => reply.Status == ReplyStatus.Done);
+        Assert.InRange(done, 1, MemoryLimit / 2 / ValueLength);
+        Assert.Equal(200 - done, _owner.Replies.Count(reply => reply.Status == ReplyStatus.Busy));
+        _owner.Submit(200, append);
+        _owner.Submit(201, Operation.Get);
+        _owner.DeliverAll();
+        Assert.Equal(ValueLength + done + 1, _owner.ReplyTo(201)!.Value!.Length);
+    }
+
+    [Fact]
     public void Coordinator_reserves_memory_for_replica_responses_before_they_arrive()
     {
         var replicas = new Replicas();

@@ -48,6 +48,63 @@ public sealed class RequestSchedulerTests
         Assert.InRange(GetCharge(Call("new", SetRange(int.MaxValue))), 10_000, 10_600);
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Request_is_charged_for_the_value_that_an_outstanding_request_creates(bool isPut)
+    {
+        var first = Call("k", isPut ? Make.Put(new string('v', 9000)) : SetRange(9000));
+        Assert.True(_scheduler.TryStart(first));
+        Assert.InRange(GetCharge(Call("k")), 9000, 9600);
+        Assert.InRange(GetCharge(Call("k", Append(1))), 9000, 9600);
+        Assert.InRange(GetCharge(Call("other")), 1, 600);
+        _scheduler.Release(first);
+        Assert.InRange(GetCharge(Call("k")), 1, 600);
+        Assert.True(_scheduler.IsIdle);
+    }
+
+    [Fact]
+    public void Request_keeps_its_charge_when_the_large_request_before_it_has_waited_and_ended()
+    {
+        var running = Call("other", SetRange(10_000));
+        Assert.True(_scheduler.TryStart(running));
+        _scheduler.Enqueue(Call("k", SetRange(10_000)));
+        for (var i = 0; i < 3; i++)
+            _scheduler.Enqueue(Call("k", Append(1)));
+        for (var i = 0; i < 3; i++)
+        {
+            _scheduler.Release(running);
+            Assert.True(_scheduler.TryStartNext(out var next));
+            Assert.False(_scheduler.TryStartNext(out _));
+            running = (PendingCall)next;
+        }
+        _scheduler.Release(running);
+        _scheduler.Release(Assert.Single(_scheduler.RemoveWaiting(_ => true)));
+        Assert.True(_scheduler.IsIdle);
+    }
+
+    [Fact]
+    public void Pipelined_small_appends_are_charged_for_the_value_that_they_build()
+    {
+        var scheduler = new RequestScheduler<PendingRequest>(2 << 20, 0, null);
+        var started = Enumerable.Range(0, 1024).Select(_ => Call("k", Append(1000))).Count(call => scheduler.TryStart(call));
+        Assert.InRange(started, 60, 80);
+    }
+
+    [Fact]
+    public void Request_that_cannot_wait_overdraws_its_reserve_once_and_within_a_total_limit()
+    {
+        Assert.True(_scheduler.TryStart(Call("full", SetRange(10_000))));
+        var first = Call("a", SetRange(10_000), "a");
+        Assert.False(_scheduler.TryStart(first));
+        Assert.True(_scheduler.TryStart(first, cannotWait: true));
+        Assert.False(_scheduler.TryStart(Call("a2", SetRange(10_000), "a"), cannotWait: true));
+        Assert.True(_scheduler.TryStart(Call("b", SetRange(10_000), "b"), cannotWait: true));
+        Assert.False(_scheduler.TryStart(Call("c", SetRange(10_000), "c"), cannotWait: true));
+        _scheduler.Release(first);
+        Assert.True(_scheduler.TryStart(Call("c", SetRange(10_000), "c"), cannotWait: true));
+    }
+
     [Fact]
     public void LargeValueSizes_forgets_a_value_when_it_becomes_small()
     {
@@ -60,6 +117,9 @@ public sealed class RequestSchedulerTests
 
     private static Operation SetRange(int offset) =>
         Operation.FromUpdate(new Update { Change = UpdateChange.SetRange, Offset = offset }, [1]);
+
+    private static Operation Append(int bytes) =>
+        Operation.FromUpdate(new Update { Change = UpdateChange.Append }, new byte[bytes]);
 
     private static PendingCall Call(string key, Operation? operation = null, string principal = "user") =>
         new(new Key(key), operation ?? Operation.Get, 5000) { Flow = new Flow(principal) };

@@ -1,16 +1,20 @@
 using System.Text;
 using Akka.Actor;
 using Akka.Event;
+using Firecloud.Actors.Coordinator;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
 using Xunit;
 
 namespace Firecloud.Tests.Security;
@@ -154,7 +158,79 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         {
             var address = new Address("akka.udp", "client", host, 1);
             PeerDirectory.For(system).Add(new PeerIdentity(address, -1, hasSecret ? name : null) { SourceAddress = "10.0.0.9" });
-            Assert.Equal(name, Caller.Identify(node, system, new Sender(address))!.Value.Requester.Principal);
+            Assert.Equal(name, Caller.Identify(node, system, new Sender(address), new Frame(default))!.Value.Requester.Principal);
+        }
+    }
+
+    [Fact]
+    public void Caller_at_the_address_of_a_member_is_a_member_only_with_the_secret_of_the_members()
+    {
+        var config = $"firecloud {{ members = [\"127.0.0.1:1\", \"node5:2\"], votes = [2, 1], node = 0 }}\n";
+        var secrets = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]";
+        var settings = NodeSettings.From(FirecloudNode.SystemConfig(config + secrets));
+        var (system, sender) = (fixture.Cluster.System(0), new Sender(new Address("akka.udp", "firecloud", "node5", 2)));
+        var node = new NodeContext(settings, null, 1, NoLogger.Instance, TimeProvider.System);
+        node.SetPeerResolver(_ => [Peer.Vacant, Peer.Vacant with { Coordinator = sender }]);
+        Assert.Null(Identify(mayBeFromClient: false));
+        PeerDirectory.For(system).Add(new PeerIdentity(sender.Path.Address, -1, "unlisted"));
+        Assert.All([true, false], viaRouter => Assert.Equal(AccessLevel.None, Identify(viaRouter)!.Value.Principal.Level));
+        PeerDirectory.For(system).Add(new PeerIdentity(sender.Path.Address, 1, null));
+        Assert.Null(Identify(mayBeFromClient: true));
+        Assert.True(Identify(mayBeFromClient: false)!.Value.IsMember);
+
+        Caller? Identify(bool mayBeFromClient) =>
+            Caller.Identify(node, system, sender, new Frame(default) { MayBeFromClient = mayBeFromClient });
+    }
+
+    [Fact]
+    public async Task Node_ignores_the_request_report_of_a_secret_without_rights()
+    {
+        var system = fixture.Cluster.System(0);
+        foreach (var (name, kind) in new[] { ("unlisted", OperationKind.Put), ("reader", OperationKind.Delete) })
+        {
+            var address = new Address("akka.udp", "client", $"reporting-{name}", 1);
+            PeerDirectory.For(system).Add(new PeerIdentity(address, -1, name));
+            var report = new RequestReport([
+                .. Enumerable.Repeat(new CompletedRequest(kind, ResultKind.Unknown, default, 1), 50),
+            ]);
+            var frame = new Frame(new Codec(2, 1).Encode(report));
+            system.ActorSelection($"/user/{ActorNames.Node}/{ActorNames.Clients}").Tell(frame, new Sender(address));
+        }
+        await fixture.Cluster.UntilAsync(0, _ => HasReport("Delete"));
+        Assert.False(HasReport("Put"));
+
+        bool HasReport(string kind) => fixture.Cluster.Node(0).Counters.Operations.Any(o => o.Kind == kind && o.Unknown >= 50);
+    }
+
+    [Fact]
+    public void Audit_log_counts_the_refusals_of_a_principal_when_they_exceed_the_limit()
+    {
+        var system = fixture.Cluster.System(0);
+        var log = new RecordingLog(system);
+        var audit = new ClientWriteAudit(system, log);
+        audit.OnTick(0);
+        for (var i = 0; i < ClientWriteAudit.MaxRefusalsPerInterval + 7; i++)
+            End("flooder", ReplyStatus.Denied);
+        End("flooder", ReplyStatus.Done);
+        End("other", ReplyStatus.Denied);
+        audit.OnTick(ClientWriteAudit.IntervalMs - 1);
+        Assert.Equal(ClientWriteAudit.MaxRefusalsPerInterval + 2, log.Lines.Count);
+        log.Lines.Clear();
+        audit.OnTick(ClientWriteAudit.IntervalMs);
+        Assert.Matches(@"flooder at \S+ was refused 7 more writes$", Assert.Single(log.Lines));
+        End("flooder", ReplyStatus.Denied);
+        Assert.Equal(2, log.Lines.Count);
+
+        void End(string principal, ReplyStatus status)
+        {
+            var gateway = new GatewayPeer(1, new Requester("address", principal, IsTrusted: false), new ReplyTarget("client"), 0);
+            var reply = new Reply
+            {
+                Id = Make.Id(1),
+                Attempt = 1,
+                Status = status,
+            };
+            audit.OnRequestEnded(new RemoteRequest(gateway, Make.Request(1, Make.Put("v")), 0), reply);
         }
     }
 
@@ -242,6 +318,21 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
 
         private Task<FirecloudClient> ConnectAsync(string secret) =>
             FirecloudClient.ConnectAsync([Cluster.GetEndpoint(0)], new FirecloudClientOptions { Secret = secret });
+    }
+
+    private sealed class RecordingLog(ActorSystem system) : LoggingAdapterBase(system.Settings.LogFormatter)
+    {
+        public List<string> Lines { get; } = [];
+
+        public override bool IsDebugEnabled => true;
+
+        public override bool IsInfoEnabled => true;
+
+        public override bool IsWarningEnabled => true;
+
+        public override bool IsErrorEnabled => true;
+
+        protected override void NotifyLog(LogLevel logLevel, object message, Exception? cause = null) => Lines.Add($"{message}");
     }
 
     private sealed class Sender(Address address) : MinimalActorRef

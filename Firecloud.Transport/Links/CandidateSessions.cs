@@ -5,6 +5,8 @@
 // a candidate and responds with a fresh nonce. The peer confirms the candidate by sending a packet that is authenticated with
 // keys derived from both nonces. An attacker who only replays datagrams cannot create such a packet. Without a secret, the
 // procedure is the same but gives weaker guarantees.
+using System.Net;
+using Akka.Actor;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
 
@@ -113,6 +115,17 @@ internal sealed class CandidateSessions(UdpNode node, PeerLink link)
         {
             if (nowUs - _candidates[i].CreatedAtUs > 2 * node.Settings.ConnectTimeoutUs)
                 Discard(_candidates[i]);
+        }
+    }
+
+    /// <summary>Discards the candidates that have a client secret and whose address now belongs to a member.</summary>
+    /// <param name="remote">The peer's IP endpoint.</param>
+    public void DiscardClientsAtMemberAddress(IPEndPoint remote)
+    {
+        foreach (var candidate in _candidates.FindAll(c => c.Secret is { IsClientSecret: true }))
+        {
+            if (!ActorPath.TryParseAddress(candidate.Hello.Address, out var address) || node.Settings.IsMember(address, remote))
+                Discard(candidate);
         }
     }
 

@@ -343,6 +343,32 @@ internal sealed class PeerLink
         }
     }
 
+    /// <summary>
+    /// Ends the session and the handshakes of a client that claimed an address before the address became a member's. The client
+    /// would otherwise receive the messages for that member.
+    /// </summary>
+    public void EvictClientAtMemberAddress(long nowUs)
+    {
+        lock (_gate)
+        {
+            _sessions.Handshake.Candidates.DiscardClientsAtMemberAddress(_peer.Remote);
+            if (_peer.IsClient && _peer.IsPersistent)
+                Evict(nowUs);
+        }
+    }
+
+    /// <summary>
+    /// Reports a member as reachable again if the end of another session with the same address has marked it as unreachable.
+    /// </summary>
+    public void RestoreMemberReachability()
+    {
+        lock (_gate)
+        {
+            if (_sessions.Current is { Reachable: true } && _peer.IsPersistent && !_node.Peers.IsReachable(_peer.AkkaAddress!))
+                _sessions.OnReachability(true, TimeSpan.Zero);
+        }
+    }
+
     /// <summary>Handles an unexpected exception by restarting the session of this link. Other links are not affected.</summary>
     public void Fail(Exception cause)
     {

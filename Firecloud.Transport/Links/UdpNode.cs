@@ -153,11 +153,18 @@ internal sealed class UdpNode
     /// <param name="member">The peer's member ID, or -1 if the peer is not a member and therefore reports no multiplier.</param>
     public int GetTimeoutMultiplier(int member) => Math.Max(Health.Multiplier, Routes?.GetReportedMultiplier(member) ?? 1);
 
-    /// <summary>Replaces the list of cluster members. Existing sessions are kept, and all routes are recomputed.</summary>
+    /// <summary>
+    /// Replaces the list of cluster members and recomputes all routes. Sessions are kept, except those of clients that use the
+    /// address of a member.
+    /// </summary>
     /// <param name="names">The lowercase "host:port" names, indexed by member ID. An unused ID has an empty name.</param>
     public void SetMembers(IReadOnlyList<string> names)
     {
         Settings.Members = names;
+        foreach (var link in Links.All)
+            link.EvictClientAtMemberAddress(MonotonicClock.NowUs);
+        foreach (var link in Links.All)
+            link.RestoreMemberReachability();
         var members = MemberTable.TryCreate(names, $"{LocalAddress.Host}:{LocalAddress.Port}", LocalEndPoint.AddressFamily);
         _addressValidator = new AddressClaimValidator(Settings, members);
         if (members is null)

@@ -69,14 +69,19 @@ internal sealed class PeerDirectory
     /// Returns the identity at an address, or null if there is none or it is ambiguous. The host name of a non-member is not
     /// verified, so peers with different secrets can claim the same address, and neither may get the rights of the other.
     /// </summary>
-    public PeerIdentity? Find(Address address)
+    /// <param name="address">The address of the peer.</param>
+    /// <param name="mayBeClient">
+    /// False if the peer has reached an actor that client secrets cannot reach. A client's claim to the address then does not
+    /// hide a peer that has the members' secret.
+    /// </param>
+    public PeerIdentity? Find(Address address, bool mayBeClient = true)
     {
         if (!_peers.TryGetValue(address, out var claims))
             return null;
         foreach (var claim in claims)
         {
             if (claim.Client != claims[0].Client)
-                return null;
+                return mayBeClient ? null : Array.FindLast(claims, peer => peer.Client is null);
         }
         return claims[^1];
     }

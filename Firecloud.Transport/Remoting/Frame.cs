@@ -38,6 +38,9 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
         ArrayPool<byte>.Shared.Return(array);
     }
 
+    /// <summary>Gets or sets whether the frame was received by an actor that client secrets can reach.</summary>
+    internal bool MayBeFromClient { get; set; }
+
     /// <summary>Gets whether Akka has serialized this frame.</summary>
     internal bool IsSerialized => _isSerialized;
 

@@ -178,6 +178,20 @@ public class ClientSecretTests(ITestOutputHelper output)
         Assert.Single((await node.Statistics()).Peers, p => p.Connected);
     }
 
+    [Fact]
+    public async Task Transport_ends_the_session_of_a_client_when_its_host_name_becomes_a_member()
+    {
+        await using var node = UdpSystem.Start(hocon: NodeHocon(("billing", TestSecrets.Old)));
+        await using var impostor = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Old, "localhost"));
+        await using var other = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Old));
+        await AssertServed(impostor, node);
+        await AssertServed(other, node);
+        await node.Manage(new SetMembers([$"127.0.0.1:{node.Address.Port}", $"localhost:{impostor.Address.Port}"]));
+        Assert.Single((await node.Statistics()).Peers, p => p.Connected);
+        await AssertServed(other, node);
+        Assert.Equal(1, (await node.GetPeerStatistics(other)).Sessions);
+    }
+
     internal static Frame Message => new((byte[])[7]);
 
     internal static Task AssertServed(UdpSystem client, UdpSystem node) =>
