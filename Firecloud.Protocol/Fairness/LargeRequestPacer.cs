@@ -39,7 +39,7 @@ internal sealed class LargeRequestPacer
     {
         if (bytes >= MinBytes)
             (_inFlight, _startedMs) = (_inFlight + 1, NowMs);
-        else if (flow != Flow.Internal)
+        else if (flow != Flow.Internal && flow != Flow.Watches)
             _local.Add(flow.PrincipalId, NowMs + ActiveForMs);
     }
 
@@ -66,7 +66,8 @@ internal sealed class LargeRequestPacer
             _remote.Add(id, NowMs + ActiveForMs);
     }
 
-    private bool IsContended(Flow flow) => _local.HasOtherThan(flow.PrincipalId, NowMs) || _remote.HasOtherThan(flow.PrincipalId, NowMs);
+    private bool IsContended(Flow flow) =>
+        _local.HasOtherThan(flow.PrincipalId, NowMs) || _remote.HasOtherThan(flow.PrincipalId, NowMs);
 
     // The two most recently active principals, which is enough to decide whether any principal differs from a given one.
     private struct RecentPrincipals

@@ -34,7 +34,13 @@ internal readonly record struct Charge(int Bytes, bool IsFromReserve, bool IsKey
 /// for the large or numerous requests of others.
 /// </param>
 /// <param name="largeValues">The sizes of the stored values, or null if this process stores none.</param>
-internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, LargeValueSizes? largeValues)
+/// <param name="pacer">The pacer for large requests, or null if they are not paced.</param>
+internal sealed class RequestScheduler<T>(
+    long windowBytes,
+    long reserveBytes,
+    LargeValueSizes? largeValues,
+    LargeRequestPacer? pacer = null
+)
     where T : class, IScheduledRequest
 {
     private readonly FairQueue<(T Request, int Bytes)> _waiting = new();
@@ -65,7 +71,7 @@ internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, L
     public bool TryStart(T request, bool cannotWait = false)
     {
         var bytes = EstimateBytes(request);
-        if (_waiting.Count == 0 && _windowUsedBytes < windowBytes)
+        if (_waiting.Count == 0 && HasRoom(request, bytes))
         {
             ChargeWindow(request, bytes, Track(request));
             return true;
@@ -77,6 +83,7 @@ internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, L
             return false;
         _reservedBytes[request.Flow.Principal] = reservedBytes + bytes;
         _totalReservedBytes += bytes;
+        pacer?.OnStarted(request.Flow, bytes);
         request.Charge = new Charge(bytes, IsFromReserve: true, Track(request));
         return true;
     }
@@ -94,13 +101,17 @@ internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, L
     public bool TryStartNext([NotNullWhen(true)] out T? request)
     {
         request = null;
-        if (_windowUsedBytes >= windowBytes || !_waiting.TryDequeue(out var next))
+        if (_waiting.Count == 0 || _windowUsedBytes >= windowBytes)
             return false;
-        request = next.Request;
-        OnDequeued(request);
         // The value may have grown while the request waited. The first estimate remains the minimum, because the local store may
         // not have received a write that has completed since then.
-        ChargeWindow(request, Math.Max(next.Bytes, EstimateBytes(request)), request.Charge.IsKeyTracked);
+        var (next, firstBytes) = _waiting.Peek();
+        var bytes = Math.Max(firstBytes, EstimateBytes(next));
+        if (!HasRoom(next, bytes))
+            return false;
+        _waiting.TryDequeue(out _);
+        OnDequeued(request = next);
+        ChargeWindow(request, bytes, request.Charge.IsKeyTracked);
         return true;
     }
 
@@ -125,6 +136,7 @@ internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, L
         if (bytes == 0)
             return;
         Untrack(request);
+        pacer?.OnEnded(bytes);
         if (!isFromReserve)
         {
             _windowUsedBytes -= bytes;
@@ -134,6 +146,8 @@ internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, L
         if ((_reservedBytes[request.Flow.Principal] -= bytes) == 0)
             _reservedBytes.Remove(request.Flow.Principal);
     }
+
+    private bool HasRoom(T request, int bytes) => _windowUsedBytes < windowBytes && pacer?.MayStart(request.Flow, bytes) != false;
 
     private bool Track(T request) => _pendingSizes.Add(request.Key, request.Operation);
 
@@ -146,6 +160,7 @@ internal sealed class RequestScheduler<T>(long windowBytes, long reserveBytes, L
     private void ChargeWindow(T request, int bytes, bool isKeyTracked)
     {
         _windowUsedBytes += bytes;
+        pacer?.OnStarted(request.Flow, bytes);
         request.Charge = new Charge(bytes, IsFromReserve: false, isKeyTracked);
     }
 

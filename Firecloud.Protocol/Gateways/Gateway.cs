@@ -153,6 +153,9 @@ internal sealed class Gateway
         _queue.Submit(pending);
     }
 
+    /// <inheritdoc cref="GatewayQueue.StartWaiting"/>
+    public void StartWaiting() => _queue.StartWaiting(_nowMs);
+
     /// <summary>Cancels a pending request. The result is unknown if an attempt may already have been applied.</summary>
     public void Cancel(PendingRequest pending)
     {
@@ -258,7 +261,7 @@ internal sealed class Gateway
             _quorumLostMs = _nowMs;
         foreach (var pending in _pending.Values.ToArray())
         {
-            if (pending.Target >= 0 && !IsResponsive(pending.Target))
+            if (pending.Target >= 0 && !_responsive.Contains(pending.Target))
                 StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
         }
     }
@@ -394,7 +397,7 @@ internal sealed class Gateway
     {
         pending.Mode |= RequestMode.AsOwner;
         var owner = _configuration.GetOwner(pending.Shard, ballot, _responsive);
-        if (++pending.Hops > MaxHops || !IsResponsive(owner))
+        if (++pending.Hops > MaxHops || !_responsive.Contains(owner))
         {
             pending.Mode |= RequestMode.MustOwn;
             pending.Hops = 0;
@@ -486,12 +489,10 @@ internal sealed class Gateway
         if (result.Kind == ResultKind.Refused)
             pending.MarkNotApplied();
         Deliver(pending, result);
-        _queue.StartWaiting(_nowMs);
+        StartWaiting();
     }
 
     private bool IsPending(PendingRequest request) => _pending.TryGetValue(request.Id, out var current) && current == request;
-
-    private bool IsResponsive(int member) => _responsive.Contains(member);
 
     private string GetMemberName(int member) => _configuration.Members[member].ToString();
 }

@@ -48,5 +48,5 @@ internal sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int B
 
     /// <summary>Creates a scheduler with the window and the reserve of these limits.</summary>
     public RequestScheduler<T> CreateScheduler<T>()
-        where T : class, IScheduledRequest => new(WindowBytes, ReserveBytes ?? WindowBytes / 32, LargeValues);
+        where T : class, IScheduledRequest => new(WindowBytes, ReserveBytes ?? WindowBytes / 32, LargeValues, Pacer);
 }

@@ -307,6 +307,8 @@ internal sealed class Coordinator
         var output = new CoordinatorOutput();
         _admission.CompleteVerifications();
         _clientRequests.StartWaiting(_context.NowMs);
+        Gateway.StartWaiting(); // A pause between large requests may have ended.
+        _clientRequests.StartWaiting(_context.NowMs);
         RunLocally();
         Proposer.Flush();
         SendToReplicas(_configuration.Votes.AllMembers, Proposer.Outbox.TakeToAll(_context.NowMs));

@@ -92,7 +92,8 @@ internal static class ScanServer
             bytes += Batching.SizeOf(key, stored.Record);
         }
 
-        bool IsFull() => entries.Count >= (request.Order == ScanOrder.Key ? MaxEntries : MaxEntriesInLeafOrder) || bytes >= maxBytes;
+        bool IsFull() =>
+            entries.Count >= (request.Order == ScanOrder.Key ? MaxEntries : MaxEntriesInLeafOrder) || bytes >= maxBytes;
     }
 
     /// <summary>Reads the first records of an interval in key order.</summary>

@@ -10,6 +10,7 @@ internal static class GoldenRangeMessages
 
     public static (string Name, object Message, string Hex)[] Create(Key key, RecordVersion version) =>
         [
+            ("activity report", new ActivityReport([7]), "012D 0000000000000000 01 0700000000000000"),
             ("range request", new RangeRequest(KeyInterval.All, 5, 300), "0123 0000000000000000 0000 05 AC02 00"),
             (
                 "range request: reverse, with values",
