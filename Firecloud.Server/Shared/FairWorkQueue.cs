@@ -10,11 +10,14 @@ namespace Firecloud.Server.Shared;
 /// </summary>
 internal sealed class FairWorkQueue : IDisposable
 {
+    /// <summary>
+    /// The longest pause that one turn can cause. It is short, because a measured time includes the time for which the thread was
+    /// descheduled.
+    /// </summary>
+    public static readonly TimeSpan MaxPause = TimeSpan.FromMilliseconds(20);
+
     private static readonly TimeSpan SweepInterval = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(1);
-
-    // A measured time includes the time for which the thread was descheduled, so a single turn must not cause a long pause.
-    private static readonly TimeSpan MaxPause = TimeSpan.FromMilliseconds(20);
 
     private readonly FairQueue<Turn> _turns = new(); // Also the monitor on which the thread waits.
     private readonly Thread _thread;

@@ -146,7 +146,7 @@ public sealed class RespFairnessTests
     }
 
     // Blocks the thread of the queue until the result is disposed.
-    private static async Task<Occupation> OccupyAsync(FairWorkQueue work)
+    internal static async Task<IDisposable> OccupyAsync(FairWorkQueue work)
     {
         var (started, occupation) = (
             new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously),
@@ -162,7 +162,7 @@ public sealed class RespFairnessTests
         return occupation;
     }
 
-    private static async Task UntilAsync(Func<bool> condition)
+    internal static async Task UntilAsync(Func<bool> condition)
     {
         for (var deadline = DateTime.UtcNow + MaxWait; !condition(); await Task.Delay(10))
             Assert.True(DateTime.UtcNow < deadline, "The condition was not met in time.");

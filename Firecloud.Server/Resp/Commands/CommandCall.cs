@@ -20,6 +20,9 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     /// </summary>
     public List<RespRequest>? TransactionRequests { get; init; }
 
+    /// <summary>True if the command was rejected before it was planned, so that it has changed nothing.</summary>
+    public bool IsRejected { get; set; }
+
     /// <summary>Gets the node's Redis protocol server.</summary>
     public RespServer Server => Connection.Server;
 

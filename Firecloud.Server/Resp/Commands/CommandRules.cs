@@ -10,7 +10,27 @@ namespace Firecloud.Server.Resp.Commands;
 internal static class CommandRules
 {
     /// <summary>The maximum length of an argument of a command that has no keys and carries no values, in bytes.</summary>
-    public const int MaxOptionBytes = 64 * 1024;
+    public const int MaxOptionBytes = RespParser.MaxLineLength;
+
+    /// <summary>
+    /// The maximum number of arguments of a command, including its name. It bounds the time that a single step can take. An
+    /// inline command is too short to exceed it.
+    /// </summary>
+    public const int MaxArguments = 32 * 1024;
+
+    /// <summary>Returns the rule that rejects a command from its announced sizes, before its arguments are received.</summary>
+    /// <param name="maxKeys">The maximum number of keys per command. The argument limit leaves room for as many pairs.</param>
+    public static SizeRule CreateSizeRule(int maxKeys) =>
+        (name, count, bytes) =>
+        {
+            var (spec, maxCount) = (CommandTable.Find(name), Math.Max(MaxArguments, (2 * maxKeys) + 1));
+            var subject = spec?.Name ?? "An unknown command";
+            if (count > maxCount)
+                return $"ERR {subject} was called with {count} arguments, but the limit is {maxCount}. Split it into several commands.";
+            return bytes > MaxOptionBytes && (spec is null || HasOnlyOptions(spec))
+                ? $"ERR {subject} was called with an argument of {bytes} bytes, but the limit is {MaxOptionBytes}. Use a shorter argument."
+                : null;
+        };
 
     /// <summary>Returns the error with which the command must be rejected, or null if the command may run.</summary>
     public static string? GetRejectionReason(CommandCall call)
@@ -32,7 +52,7 @@ internal static class CommandRules
         if (Authorize(call) is { } denied)
             return denied;
         if (spec.Keys.First == 0)
-            return ValidateOptionLengths(call);
+            return null;
         var maxKeys = call.Server.Settings.MaxPipeline;
         var keyCount = (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
         return spec.Keys.Last < 0 && keyCount > maxKeys
@@ -41,13 +61,10 @@ internal static class CommandRules
     }
 
     // Handlers decode, copy and compare their options, so the length is bounded here for all of them.
-    private static string? ValidateOptionLengths(CommandCall call) =>
-        Array.Find(call.Arguments, static argument => argument.Length > MaxOptionBytes) is { } tooLong
-        && call.Spec.Name is not ("PING" or "ECHO")
-        && call.Spec.Group is not ("scripting" or "pubsub" or UnsupportedCommands.Group)
-            ? $"ERR {call.Spec.Name} was called with an argument of {tooLong.Length} bytes, but the limit is {MaxOptionBytes}. "
-                + "Use a shorter argument."
-            : null;
+    private static bool HasOnlyOptions(CommandSpec spec) =>
+        spec.Keys.First == 0
+        && spec.Name is not ("PING" or "ECHO")
+        && spec.Group is not ("scripting" or "pubsub" or UnsupportedCommands.Group);
 
     // Checks the user's rights for a command. Commands inside MULTI and scripts are also checked here, before they are queued or
     // run.

@@ -333,9 +333,8 @@ internal static class HashCommands
             writer.Error($"ERR HMGET would return {bytes} bytes, but the limit is {maxBytes} (firecloud.resp.max-output).");
             return;
         }
-        writer.Array(call.Count - 2);
-        for (var i = 2; i < call.Count; i++)
-            writer.Bulk(found[i]);
+        // Only the size of the hash is reserved, and repeated fields can make the response much larger.
+        writer.StreamArray(found.AsMemory(2));
     }
 
     private static ResponseWriter Scan(CommandCall call)

@@ -226,7 +226,7 @@ internal static class TransactionCommands
         var (responses, cpu) = (new List<(CommandCall Call, ResponseWriter Response)>(), call.Connection.Cpu);
         foreach (var queued in transaction.Calls)
         {
-            if (cpu.IsExhausted && !await cpu.TakeTurn(canRefuse: false))
+            if (cpu.MustWait(queued) && !await cpu.TakeTurn(canRefuse: false))
                 throw new OperationCanceledException();
             var startedAt = Stopwatch.GetTimestamp();
             responses.Add((queued, queued.Spec.Plan!(queued with { TransactionRequests = requests })));
@@ -284,7 +284,7 @@ internal static class TransactionCommands
     // are created.
     private static async Task<string?> EvaluateAsync(CommandCall call, KeyTransaction transaction, List<RespRequest> requests)
     {
-        var (connection, bytes) = (call.Connection, 0L);
+        var (connection, bytes, reservedBytes, evaluated) = (call.Connection, 0L, 0L, 0);
         var (maxValueBytes, maxBytes) = (call.Server.Node.Settings.Limits.MaxValueBytes, call.Server.Settings.MaxOutputBytes);
         foreach (var request in requests)
         {
@@ -298,11 +298,12 @@ internal static class TransactionCommands
                 return $"ERR EXEC would return at least {bytes} bytes of values, but the limit per client is {maxBytes} (firecloud.resp.max-output). The transaction was not applied.";
             if (!connection.ChargeRetainedBytes(bytes))
                 return RespErrors.Evicted;
-            if (
-                bytes >= ClientReservations.MinBytes
-                && connection.Reservations.Output is null
-                && !await connection.Reservations.TryReserveOutputAsync(Math.Min(maxBytes, (long)requests.Count * maxValueBytes))
-            )
+            evaluated++;
+            if (bytes < ClientReservations.MinBytes || bytes <= reservedBytes)
+                continue;
+            // Extrapolate from the results so far. If they outgrow the estimate, doubling keeps the number of waits small.
+            reservedBytes = Math.Min(maxBytes, Math.Max(2 * reservedBytes, bytes * requests.Count / evaluated));
+            if (!await connection.Reservations.TryReserveOutputAsync(reservedBytes))
                 return RespErrors.NoMemory;
         }
         return null;

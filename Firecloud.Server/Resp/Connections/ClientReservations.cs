@@ -14,11 +14,14 @@ internal sealed class ClientReservations(RespServer server, RespSession session,
     /// <summary>The size from which a buffer needs a reservation, in bytes.</summary>
     public const int MinBytes = RespMemory.GranularityBytes;
 
+    private MemoryReservations.Reservation? _output;
+    private bool _isClosed;
+
     /// <summary>Gets the reservation for the command that is being received or executed, if there is one.</summary>
     public MemoryReservations.Reservation? Input { get; private set; }
 
     /// <summary>Gets the reservation for the values that are being read or sent, if there is one.</summary>
-    public MemoryReservations.Reservation? Output { get; private set; }
+    public MemoryReservations.Reservation? Output => Volatile.Read(ref _output);
 
     /// <summary>
     /// Returns true if the parser's partial command needs a reservation. A command that exceeds the whole memory limit gets none,
@@ -33,14 +36,18 @@ internal sealed class ClientReservations(RespServer server, RespSession session,
         Input = await ReserveAsync(server.InputReservations, parser.ExpectedBytes);
         Input?.BeginWaitForClient();
         if (Input is null)
-            parser.DiscardCommand();
+            parser.DiscardCommand(RespErrors.NoMemory);
     }
 
-    /// <summary>Replaces the output reservation. Returns false if the request timeout passes first.</summary>
+    /// <summary>Replaces the output reservation. Returns false after the request timeout or <see cref="Close"/>.</summary>
     public async Task<bool> TryReserveOutputAsync(long bytes)
     {
         ReleaseOutput();
-        return (Output = await ReserveAsync(server.OutputReservations, bytes)) is not null;
+        Interlocked.Exchange(ref _output, await ReserveAsync(server.OutputReservations, bytes));
+        // A command of an evicted client can still be running on another thread after the connection has ended.
+        if (Volatile.Read(ref _isClosed))
+            ReleaseOutput();
+        return Output is not null;
     }
 
     public void ReleaseInput()
@@ -51,8 +58,16 @@ internal sealed class ClientReservations(RespServer server, RespSession session,
 
     public void ReleaseOutput()
     {
-        Output?.Dispose();
-        Output = null;
+        if (Output is not null)
+            Interlocked.Exchange(ref _output, null)?.Dispose();
+    }
+
+    /// <summary>Releases both reservations, and any output reservation that is granted later.</summary>
+    public void Close()
+    {
+        Interlocked.Exchange(ref _isClosed, true);
+        ReleaseInput();
+        ReleaseOutput();
     }
 
     private Task<MemoryReservations.Reservation?> ReserveAsync(MemoryReservations pool, long bytes) =>

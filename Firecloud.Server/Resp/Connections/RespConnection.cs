@@ -22,8 +22,6 @@ namespace Firecloud.Server.Resp.Connections;
 /// <summary>Serves one Redis protocol client connection.</summary>
 internal sealed class RespConnection
 {
-    private const int FlushThresholdBytes = 64 * 1024;
-
     // The end of the input does not show whether the client has gone or still reads, so long reads continue for this time.
     private static readonly TimeSpan ReadGracePeriod = TimeSpan.FromSeconds(1);
 
@@ -32,7 +30,7 @@ internal sealed class RespConnection
     private readonly ClientInput _input;
     private readonly RespParser _parser;
     private readonly RespWriter _writer;
-    private readonly List<byte[][]> _commands = [];
+    private readonly List<(byte[][] Arguments, string? Rejection)> _commands = [];
     private readonly Queue<(CommandCall Call, ResponseWriter Response)> _responses = [];
     private readonly CancellationTokenSource _eviction = new();
     private readonly CancellationTokenSource _termination = new();
@@ -51,12 +49,13 @@ internal sealed class RespConnection
     {
         (Server, _context, _slot, Session) = (server, context, slot, session);
         _input = new ClientInput(context.Transport.Input);
-        _parser = new RespParser(server.Settings.MaxQueryBytes);
+        _parser = new RespParser(server.Settings.MaxQueryBytes, CommandRules.CreateSizeRule(server.Settings.MaxPipeline));
         _writer = new RespWriter(context.Transport.Output);
         MemoryAccount = new ClientMemoryAccount(server.Memory, slot.Address, () => session.User?.Name ?? "", OnEvicted);
         Batch = new RespBatch(server.Node, server.Settings.MaxOutputBytes, MemoryAccount);
         Notifications = new ClientNotifications(this, _input.Wake);
-        Cpu = new CpuMeter(server.Work, session, TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs), ReadsStopped);
+        var timeout = TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs);
+        Cpu = new CpuMeter(server.Work, server.CpuDebts, session, timeout, ReadsStopped);
         Reservations = new ClientReservations(server, session, Terminated);
     }
 
@@ -132,6 +131,7 @@ internal sealed class RespConnection
         if (Session.User is not null && Session.User != user)
             Notifications.OnUserChanged();
         Session.User = user;
+        Cpu.ChangeUser(user.Name);
         return null;
     }
 
@@ -179,8 +179,8 @@ internal sealed class RespConnection
             Notifications.MarkDisconnected();
             Server.Watches.UnsubscribeAll(Notifications);
             MemoryAccount.Release();
-            Reservations.ReleaseInput();
-            Reservations.ReleaseOutput();
+            Reservations.Close();
+            Cpu.ChangeUser(null);
             Batch.Clear();
             if (MemoryAccount.IsEvicted)
                 Server.RecordEviction(Session);
@@ -216,6 +216,9 @@ internal sealed class RespConnection
     {
         while (!_closing)
         {
+            Cpu.ChargeRejectedInput(_parser.TakeDiscardedBytes());
+            if (Cpu.IsInDebt)
+                await Cpu.PayDebtAsync();
             if (Reservations.MustReserveInput(_parser))
                 await ReserveInputAsync();
             IsWaiting = true;
@@ -296,7 +299,7 @@ internal sealed class RespConnection
         {
             if (_parser.TryRead(ref buffer, out var command) != ParseStatus.Command)
                 return false;
-            _commands.Add(command);
+            _commands.Add((command, _parser.Rejection));
             if (!HttpGuard.IsHttp(command))
                 continue;
             // Discard the HTTP request and every command that arrived with it.
@@ -310,22 +313,26 @@ internal sealed class RespConnection
 
     private async Task ExecuteAsync()
     {
-        foreach (var arguments in _commands)
+        foreach (var (arguments, rejection) in _commands)
         {
             if (_closing)
                 break;
+            if (Cpu.IsInDebt)
+                await Cpu.PayDebtAsync();
             var spec = FindCommand(arguments[0]);
             var call = new CommandCall(this, spec ?? CommandTable.Unknown, arguments);
             if (spec is not null)
                 Session.LastCommand = spec.LowerName;
             var isMeasured = CpuMeter.MustMeasure(call, 0);
-            if (isMeasured && Cpu.IsExhausted && !await Cpu.TakeTurn(canRefuse: false))
+            if (isMeasured && Cpu.MustWait(call) && !await Cpu.TakeTurn(canRefuse: false))
                 throw new OperationCanceledException();
-            var error =
-                spec is not null ? CommandRules.GetRejectionReason(call)
-                : arguments == RespParser.DiscardedCommand ? RespErrors.NoMemory
-                : RespErrors.UnknownCommand(arguments);
-            Notifications.Tracking?.OnCommand(call, isRejected: error is not null);
+            var startedAt = isMeasured ? Stopwatch.GetTimestamp() : 0;
+            var error = rejection
+                ?? (spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call));
+            call.IsRejected = error is not null;
+            Notifications.Tracking?.OnCommand(call);
+            if (isMeasured)
+                Cpu.Charge(startedAt);
             if (Session.Transaction is { } transaction && !TransactionCommands.BypassesQueue(call.Spec))
             {
                 _responses.Enqueue(transaction.Add(call, error));
@@ -350,8 +357,7 @@ internal sealed class RespConnection
                 WriteResponse(call, response, isMeasured);
                 await WriteResponsesAsync(areElements: true);
                 ChargeRetainedBytes(0);
-                if (_writer.BytesWritten >= FlushThresholdBytes && !await FlushAsync())
-                    throw new OperationCanceledException();
+                await FlushIfFullAsync();
                 Reservations.ReleaseOutput();
             }
         }
@@ -401,19 +407,20 @@ internal sealed class RespConnection
         while (_responses.TryPeek(out var next))
         {
             var (spec, isMeasured) = (next.Call.Spec, CpuMeter.MustMeasure(next.Call, valueBytes));
-            if (isMeasured && (Cpu.IsExhausted || spec.IsExpensive) && !await Cpu.TakeTurn(spec.IsSlowRead))
+            if (isMeasured && (Cpu.MustWait(next.Call) || spec.IsExpensive) && !await Cpu.TakeTurn(spec.IsSlowRead))
                 next.Response =
                     Session.Flow.IsClosed || !spec.IsSlowRead
                         ? throw new OperationCanceledException()
                         : RespondWithError(RespErrors.NoTurn(next.Call));
             _responses.Dequeue();
             WriteResponse(next.Call, next.Response, isMeasured, areElements);
+            for (; _writer.HasPending; _writer.WritePending())
+                await FlushIfFullAsync();
             // After the last response, all values have been copied to the output buffer. Clear the batch before flushing, so that
             // the client is not charged for both copies.
             if (_responses.Count == 0)
                 Batch.Clear();
-            if (_writer.BytesWritten >= FlushThresholdBytes && !await FlushAsync())
-                throw new OperationCanceledException();
+            await FlushIfFullAsync();
         }
     }
 
@@ -427,6 +434,7 @@ internal sealed class RespConnection
 
     private void WriteResponse(CommandCall call, ResponseWriter response, bool isMeasured, bool isElement = false)
     {
+        var (startedAt, writtenBefore) = (isMeasured ? Stopwatch.GetTimestamp() : 0, _writer.BytesWritten);
         if (!isElement)
         {
             _writer.Protocol = Session.Protocol;
@@ -436,11 +444,20 @@ internal sealed class RespConnection
             Notifications.Tracking?.WriteOwnInvalidations(call, _writer);
         }
         _writer.FirstError = null;
-        var (startedAt, writtenBefore) = (isMeasured ? Stopwatch.GetTimestamp() : 0, _writer.BytesWritten);
         response(_writer);
         if (isMeasured)
             Cpu.Charge(startedAt, _writer.BytesWritten - writtenBefore);
+        if (_writer.FirstError is { } error)
+            Cpu.ChargeFailedCommand(call, error);
         CommandAudit.Log(call, _writer.FirstError);
+    }
+
+    private ValueTask FlushIfFullAsync() => _writer.BytesWritten < RespWriter.FlushThresholdBytes ? default : FlushOrThrowAsync();
+
+    private async ValueTask FlushOrThrowAsync()
+    {
+        if (!await FlushAsync())
+            throw new OperationCanceledException();
     }
 
     private async ValueTask<bool> FlushAsync()

@@ -118,6 +118,9 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>Gets the queue in which the expensive steps of all connections run.</summary>
     public FairWorkQueue Work { get; } = new();
 
+    /// <summary>Gets the processor time that closed connections have left unpaid.</summary>
+    public CpuDebts CpuDebts { get; } = new();
+
     public UserRegistry Users { get; }
 
     /// <summary>Gets the key watches that supply clients with change notifications.</summary>

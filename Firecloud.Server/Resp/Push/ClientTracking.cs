@@ -72,12 +72,10 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
     }
 
     /// <summary>Records the keys that a command is about to read. Must be called for every command, in order.</summary>
-    /// <param name="call">The command.</param>
-    /// <param name="isRejected">True if the command will not run.</param>
-    public void OnCommand(CommandCall call, bool isRejected)
+    public void OnCommand(CommandCall call)
     {
         var (name, transaction) = (call.Spec.Name, call.Session.Transaction);
-        if (transaction is null ? name is "MULTI" or "CLIENT" && !isRejected : name is not ("EXEC" or "DISCARD"))
+        if (transaction is null ? name is "MULTI" or "CLIENT" && !call.IsRejected : name is not ("EXEC" or "DISCARD"))
             return;
         var isCached = Mode switch
         {
@@ -86,7 +84,7 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
             _ => Mode == TrackingMode.Default,
         };
         HasCachingRequest = false;
-        if (!isCached || isRejected || name == "DISCARD")
+        if (!isCached || call.IsRejected || name == "DISCARD")
             return;
         lock (_lock)
         {
@@ -123,7 +121,7 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
             lock (_lock)
                 RecordOwnChanges();
         }
-        if (IsNoLoop)
+        if (IsNoLoop || call.IsRejected)
             return;
         var transaction = call.Session.Executing;
         if (transaction is null && !call.Spec.Flags.HasFlag(CommandFlags.Write))

@@ -22,11 +22,20 @@ internal enum ParseStatus
     Invalid,
 }
 
+/// <summary>Returns the error for a command that is too large for its kind, or null if the command may be received.</summary>
+/// <param name="name">The command name, which is empty if the name itself is being announced.</param>
+/// <param name="argumentCount">The announced number of arguments, including the name.</param>
+/// <param name="argumentBytes">The announced length of the next argument, in bytes.</param>
+internal delegate string? SizeRule(ReadOnlySpan<byte> name, int argumentCount, int argumentBytes);
+
 /// <summary>Incrementally parses the RESP commands of one client.</summary>
 /// <param name="maxBytes">
 /// The maximum size of one command in bytes, including an overhead of <see cref="ArgumentOverheadBytes"/> per argument.
 /// </param>
-internal sealed class RespParser(int maxBytes)
+/// <param name="sizeRule">
+/// The rule for commands with many arguments, or with an argument that is longer than <see cref="MaxLineLength"/>.
+/// </param>
+internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
 {
     /// <summary>The maximum length in bytes of an inline command or a length header.</summary>
     public const int MaxLineLength = 64 * 1024;
@@ -38,14 +47,10 @@ internal sealed class RespParser(int maxBytes)
     public const int ArgumentOverheadBytes = 32;
 
     private const int MaxFastPathArguments = 8;
+    private const int MaxKeptArguments = 3;
+    private const int MaxKeptBytes = 1024;
     private const int MaxUnauthenticatedArguments = 10;
     private const int MaxUnauthenticatedBulkLength = 16 * 1024;
-
-    /// <summary>The command that the parser returns in place of one that it has discarded.</summary>
-    public static readonly byte[][] DiscardedCommand =
-    [
-        [],
-    ];
 
     private byte[][] _arguments = [];
     private byte[] _lastName = []; // The name of the previous command.
@@ -54,20 +59,19 @@ internal sealed class RespParser(int maxBytes)
     private int _bulkLength = -1; // The length of the argument being parsed, or -1 between arguments.
     private long _currentBytes;
     private long _returnedBytes;
-    private bool _isDiscarding;
+    private long _discardedBytes;
+    private string? _discardReason; // The error for the command being parsed, if the rest of it is being skipped.
 
     /// <summary>
     /// Gets the number of bytes held by parsed commands that have not been released with <see cref="Release"/>, plus any
     /// partially parsed command.
     /// </summary>
     public long RetainedBytes =>
-        _returnedBytes + (_isDiscarding ? 0 : _currentBytes - (_bulkLength < 0 ? 0 : _bulkLength + ArgumentOverheadBytes));
+        _returnedBytes + (IsDiscarding ? 0 : _currentBytes - (_bulkLength < 0 ? 0 : _bulkLength + ArgumentOverheadBytes));
 
     /// <summary>Gets the size in bytes that the headers of the partially parsed command have announced so far.</summary>
     public long ExpectedBytes =>
-        _isDiscarding || _argumentCount == 0
-            ? 0
-            : _currentBytes + ((long)(_argumentCount - _parsedCount) * ArgumentOverheadBytes);
+        IsDiscarding || _argumentCount == 0 ? 0 : _currentBytes + ((long)(_argumentCount - _parsedCount) * ArgumentOverheadBytes);
 
     /// <summary>True if the client has not authenticated, in which case only small commands are accepted.</summary>
     public bool IsUnauthenticated { get; set; }
@@ -76,21 +80,48 @@ internal sealed class RespParser(int maxBytes)
     public string? Error { get; private set; }
 
     /// <summary>
+    /// Gets the error for the command that <see cref="TryRead"/> has just returned, or null if the command is complete. A command
+    /// with an error contains only its first arguments and must not run.
+    /// </summary>
+    public string? Rejection { get; private set; }
+
+    private bool IsDiscarding => _discardReason is not null;
+
+    /// <summary>
     /// Removes the commands parsed so far from <see cref="RetainedBytes"/>. Call this method after those commands have completed.
     /// </summary>
     public void Release() => _returnedBytes = 0;
 
-    /// <summary>
-    /// Skips the partially parsed command without buffering it. It is returned as <see cref="DiscardedCommand"/>.
-    /// </summary>
-    public void DiscardCommand() => (_isDiscarding, _arguments) = (true, DiscardedCommand);
+    /// <summary>Skips the rest of the partially parsed command without buffering it.</summary>
+    /// <param name="reason">The error that <see cref="Rejection"/> reports when the command has ended.</param>
+    public void DiscardCommand(string reason)
+    {
+        // The leading arguments identify the command in the audit log. Long ones are dropped, because they are no longer charged.
+        byte[][] kept = [.. _arguments.Take(Math.Min(_parsedCount, MaxKeptArguments)).TakeWhile(a => a.Length <= MaxKeptBytes)];
+        (_discardReason, _arguments) = (
+            reason,
+            kept.Length > 0
+                ? kept
+                :
+                [
+                    [],
+                ]
+        );
+    }
+
+    /// <summary>Returns the bytes that were skipped since the previous call, including the overhead per argument.</summary>
+    public long TakeDiscardedBytes()
+    {
+        (var bytes, _discardedBytes) = (_discardedBytes, 0);
+        return bytes;
+    }
 
     /// <summary>Parses the next command from the input.</summary>
     /// <param name="input">The unconsumed input. The parser advances it past the bytes that it consumes.</param>
     /// <param name="command">Receives the command name followed by its arguments.</param>
     public ParseStatus TryRead(ref ReadOnlySequence<byte> input, out byte[][] command)
     {
-        command = [];
+        (command, Rejection) = ([], null);
         while (Error is null)
         {
             if (_argumentCount == 0)
@@ -118,9 +149,9 @@ internal sealed class RespParser(int maxBytes)
             }
             else
             {
-                command = _arguments;
-                _returnedBytes += _isDiscarding ? 0 : _currentBytes;
-                (_arguments, _argumentCount, _parsedCount, _currentBytes, _isDiscarding) = ([], 0, 0, 0, false);
+                (command, Rejection) = (_arguments, _discardReason);
+                _returnedBytes += IsDiscarding ? 0 : _currentBytes;
+                (_arguments, _argumentCount, _parsedCount, _currentBytes, _discardReason) = ([], 0, 0, 0, null);
                 return ParseStatus.Command;
             }
         }
@@ -141,7 +172,7 @@ internal sealed class RespParser(int maxBytes)
         {
             var length = ReadLength(input, '$', ref position);
             bytes += length + ArgumentOverheadBytes;
-            if (length < 0 || length > input.Length - position - 2 || bytes > maxBytes)
+            if (length is < 0 or > MaxLineLength || length > input.Length - position - 2 || bytes > maxBytes)
                 return 0;
             argument = position..(position + length);
             position += length + 2;
@@ -232,18 +263,29 @@ internal sealed class RespParser(int maxBytes)
                 return Fail($"the command is larger than {maxBytes} bytes (firecloud.resp.max-query-buffer)");
             _currentBytes += length + ArgumentOverheadBytes;
             _bulkLength = (int)length;
+            if (
+                !IsDiscarding
+                && (length > MaxLineLength || (_parsedCount == 1 && _argumentCount > MaxFastPathArguments))
+                && sizeRule?.Invoke(_arguments[0], _argumentCount, _bulkLength) is { } reason
+            )
+                DiscardCommand(reason);
         }
-        if (_isDiscarding)
+        if (IsDiscarding)
         {
             var skipped = (int)Math.Min(input.Length, _bulkLength);
             input = input.Slice(skipped);
             _bulkLength -= skipped;
+            _discardedBytes += skipped;
         }
         if (input.Length < _bulkLength + 2L)
             return false;
         var argument = input.Slice(0, _bulkLength).ToArray();
         input = input.Slice(_bulkLength + 2L);
-        if (!_isDiscarding)
+        if (IsDiscarding)
+        {
+            _discardedBytes += ArgumentOverheadBytes;
+        }
+        else
         {
             if (_parsedCount == _arguments.Length)
                 Array.Resize(ref _arguments, (int)Math.Min(2L * _parsedCount, _argumentCount));

@@ -11,10 +11,15 @@ namespace Firecloud.Server.Resp.Wire;
 /// <param name="output">The buffer that receives the encoded responses.</param>
 internal sealed class RespWriter(IBufferWriter<byte> output)
 {
+    /// <summary>The number of written bytes from which the connection flushes its output.</summary>
+    public const int FlushThresholdBytes = 64 * 1024;
+
     private const int MaxHeaderLength = 24; // The maximum length of a type and length header, in bytes.
 
     // The maximum size in bytes of a value that is written together with its header in a single span.
     private const int MaxSingleSpanValueLength = 512;
+
+    private ReadOnlyMemory<byte[]?> _pending;
 
     private static ReadOnlySpan<byte> Crlf => "\r\n"u8;
 
@@ -31,6 +36,9 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
 
     /// <summary>Gets the number of bytes written since the last call to <see cref="ResetBytesWritten"/>.</summary>
     public long BytesWritten { get; private set; }
+
+    /// <summary>True if the connection must flush and call <see cref="WritePending"/> to complete the response.</summary>
+    public bool HasPending => !_pending.IsEmpty;
 
     /// <summary>Resets <see cref="BytesWritten"/> to zero.</summary>
     /// <returns>The number of bytes written since the previous reset.</returns>
@@ -91,6 +99,26 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
         length += value.Length + Crlf.Length;
         output.Advance(length);
         BytesWritten += length;
+    }
+
+    /// <summary>
+    /// Ends a response with an array of bulk strings, which is written in parts as the client reads it. The response can
+    /// therefore be much larger than the memory that is reserved for it.
+    /// </summary>
+    public void StreamArray(ReadOnlyMemory<byte[]?> values)
+    {
+        Array(values.Length);
+        _pending = values;
+        WritePending();
+    }
+
+    /// <summary>Writes further elements of a streamed array, until the output must be flushed.</summary>
+    public void WritePending()
+    {
+        for (; HasPending && BytesWritten < FlushThresholdBytes; _pending = _pending[1..])
+            Bulk(_pending.Span[0]);
+        if (!HasPending)
+            _pending = default; // An empty slice would keep the values alive.
     }
 
     /// <summary>Writes text as a UTF-8 bulk string.</summary>

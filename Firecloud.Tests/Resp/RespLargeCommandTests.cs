@@ -1,0 +1,153 @@
+// Tests that large commands and large responses are charged for the processor time and the memory that they use.
+using System.Buffers;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Wire;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Xunit;
+using static Firecloud.Tests.Resp.RespFairnessTests;
+
+namespace Firecloud.Tests.Resp;
+
+public sealed class RespLargeCommandTests
+{
+    private static readonly string Megabyte = new('x', 1_000_000);
+
+    [Fact]
+    public void Parser_skips_an_oversized_option_without_allocating_it()
+    {
+        var parser = new RespParser(32 << 20, CommandRules.CreateSizeRule(1024));
+        var bytes = RespClient.EncodeCommand("CLIENT", "SETNAME", Megabyte);
+        Assert.NotNull(CommandTable.Find("CLIENT"u8));
+        var input = new ReadOnlySequence<byte>(bytes, 0, 100);
+        Assert.Equal(ParseStatus.NeedsMore, parser.TryRead(ref input, out _));
+        Assert.Equal(0, parser.ExpectedBytes);
+        input = new ReadOnlySequence<byte>(bytes, 100, bytes.Length - 100);
+        var before = GC.GetAllocatedBytesForCurrentThread();
+        var status = parser.TryRead(ref input, out var command);
+        Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 0, 10_000);
+        Assert.Equal((ParseStatus.Command, 2), (status, command.Length));
+        Assert.StartsWith("ERR CLIENT was called with an argument of 1000000 bytes", parser.Rejection, StringComparison.Ordinal);
+        Assert.Equal(Megabyte.Length + RespParser.ArgumentOverheadBytes, parser.TakeDiscardedBytes());
+    }
+
+    [Fact]
+    public async Task Server_limits_the_argument_count_and_queues_commands_with_many_arguments()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var client = await cluster.ConnectAsync();
+        Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
+        var work = cluster.Resp(0).Work;
+        using (await OccupyAsync(work))
+        {
+            await client.SendAsync(RespClient.EncodeCommand(Fields("HDEL", CommandRules.MaxArguments)));
+            await UntilAsync(() => work.Count == 1);
+        }
+        Assert.Equal(":0", await client.ReadAsync());
+        var responses = await client.PipelineAsync(["MULTI"], Fields("HMGET", CommandRules.MaxArguments + 1), ["EXEC"]);
+        Assert.StartsWith(
+            "-ERR HMGET was called with 32769 arguments, but the limit is 32768.",
+            responses[1],
+            StringComparison.Ordinal
+        );
+        Assert.StartsWith("-EXECABORT", responses[2], StringComparison.Ordinal);
+
+        static string[] Fields(string name, int count) => [name, "h", .. Enumerable.Range(2, count - 2).Select(i => $"{i}")];
+    }
+
+    [Fact]
+    public async Task Server_paces_rejected_input_even_if_the_client_reconnects()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        var server = cluster.Resp(0);
+        await using var skipped = await cluster.ConnectAsync();
+        await using var failed = await cluster.ConnectAsync();
+        await using var valid = await cluster.ConnectAsync();
+        Assert.Equal("+OK", await valid.ExecuteAsync("SET", "k", "v"));
+        using (await OccupyAsync(server.Work))
+        {
+            await skipped.SendAsync(RespClient.EncodeCommand("CLIENT", "SETNAME", Megabyte)[..200_000]);
+            await UntilAsync(() => server.Work.Count == 1);
+            Assert.StartsWith("-ERR", await failed.ExecuteAsync("SET", "k", Megabyte, "INVALID"), StringComparison.Ordinal);
+            await UntilAsync(() => server.Work.Count == 2);
+            Assert.Equal("+OK", await valid.ExecuteAsync("SET", "k", Megabyte));
+            foreach (var connection in server.Clients)
+                connection.Abort("The test closes the connection.");
+        }
+        await UntilAsync(() => server.ClientCount == 0 && server.Work.Count == 0);
+        var occupation = await OccupyAsync(server.Work);
+        await using var next = await cluster.ConnectAsync();
+        using (occupation)
+            await UntilAsync(() => server.Work.Count == 1);
+        Assert.Equal(":1000000", await next.ExecuteAsync("STRLEN", "k"));
+    }
+
+    [Fact]
+    public void CpuMeter_passes_the_time_of_an_inline_step_to_the_next_connection_of_the_user()
+    {
+        var debts = new CpuDebts();
+        var first = LogIn("greedy");
+        first.Charge(startedAt: 0);
+        first.ChangeUser(null);
+        Assert.Equal((false, true), (LogIn("other").IsInDebt, LogIn("greedy").IsInDebt));
+
+        CpuMeter LogIn(string user)
+        {
+            using var work = new Firecloud.Server.Shared.FairWorkQueue();
+            var meter = new CpuMeter(work, debts, null!, TimeSpan.Zero, CancellationToken.None);
+            meter.ChangeUser(user);
+            return meter;
+        }
+    }
+
+    [Fact]
+    public async Task Tracking_does_not_invalidate_the_keys_of_a_rejected_command()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("max-pipeline = 2", 1);
+        await using var client = await cluster.ConnectAsync();
+        await client.ExecuteAsync("HELLO", "3");
+        Assert.Equal("+OK", await client.ExecuteAsync("CLIENT", "TRACKING", "ON", "BCAST"));
+        Assert.StartsWith(
+            "-ERR DEL was called with 3 keys",
+            await client.ExecuteAsync("DEL", "a", "b", "c"),
+            StringComparison.Ordinal
+        );
+    }
+
+    [Fact]
+    public async Task Reservations_match_the_results_of_EXEC_and_end_with_the_connection()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 64 MiB", 1);
+        await using var client = await cluster.ConnectAsync();
+        Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", new string('x', 2048)));
+        var connection = cluster.Resp(0).Clients.Single();
+        await client.PipelineAsync([
+            ["MULTI"],
+            .. Enumerable.Repeat(new[] { "GET", "k" }, 32),
+        ]);
+        // The idle connection lets the test run EXEC itself, and so see the reservation before it is released.
+        await UntilAsync(() => connection.IsWaiting);
+        var exec = CommandTable.Find("EXEC"u8)!;
+        await exec.Run!(new CommandCall(connection, exec, ["EXEC"u8.ToArray()]));
+        Assert.Equal(32 * 2048, connection.Reservations.Output!.Bytes);
+
+        connection.Reservations.Close();
+        Assert.False(await connection.Reservations.TryReserveOutputAsync(long.MaxValue));
+        var flow = new Flow(connection.Session.Flow.Principal);
+        using var next = await cluster.Resp(0).OutputReservations.ReserveAsync(flow, 1, TimeSpan.Zero, CancellationToken.None);
+        Assert.NotNull(next);
+    }
+
+    [Fact]
+    public async Task HMGET_of_a_repeated_field_does_not_buffer_its_response()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 8 MiB", 1);
+        await using var client = await cluster.ConnectAsync();
+        Assert.Equal(":1", await client.ExecuteAsync("HSET", "h", "f", Megabyte));
+        var responses = await client.PipelineAsync(["HMGET", "h", .. Enumerable.Repeat("f", 20)], ["PING"]);
+        Assert.Equal((20_000_000, "+PONG"), (responses[0].AsSpan().Count('x'), responses[1]));
+        Assert.Equal(0, cluster.Resp(0).Counters.Evicted);
+    }
+}
