@@ -1,7 +1,9 @@
 // The server accepts every new connection, because it cannot know in advance whether the connection is a health probe. If the
 // server is full, it closes another connection instead. A client that holds connections open therefore displaces only itself.
+// A connection that has submitted a write is never closed, because its client would not learn the outcome.
 using System.Net;
 using Firecloud.Actors.Settings;
+using Firecloud.Client;
 using Firecloud.Server.Shared;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
@@ -22,6 +24,9 @@ internal sealed class HttpConnection(ConnectionContext context)
     /// <summary>Gets or sets a value indicating whether an authorized request, such as a watch, is in progress.</summary>
     public bool IsBusy { get; set; }
 
+    /// <summary>Gets or sets a value indicating whether the current request may have submitted a write.</summary>
+    public bool IsWriting { get; set; }
+
     /// <summary>Gets or sets the logical time of the accept, or of the start or end of the latest authorized request.</summary>
     public long LastUsed { get; set; }
 
@@ -34,6 +39,11 @@ internal sealed class HttpConnection(ConnectionContext context)
 /// <param name="peerTimeoutMs">The time after which an unresponsive client is disconnected, in milliseconds.</param>
 internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
 {
+    // A user may have this many writes in progress for each write slot that remains free.
+    private const int WritesPerFreeSlot = 8;
+
+    // The connections that are kept for clients that have not sent a request yet, such as health probes.
+    private readonly int _newcomerSlots = capacity / 8;
     private readonly Lock _lock = new();
     private readonly List<HttpConnection> _connections = [];
     private long _clock;
@@ -44,6 +54,16 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
         {
             lock (_lock)
                 return _connections.Count;
+        }
+    }
+
+    /// <summary>Gets the number of connections that have a write in progress.</summary>
+    public int WriteCount
+    {
+        get
+        {
+            lock (_lock)
+                return _connections.Count(c => c.IsWriting);
         }
     }
 
@@ -72,10 +92,10 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
         lock (_lock)
         {
             connection.LastUsed = ++_clock;
-            var evicted = _connections.Count < capacity ? null : SelectForEviction();
+            var evicted = _connections.Count < capacity ? null : SelectForEviction() ?? connection;
+            _connections.Add(connection);
             if (evicted is not null)
                 _connections.Remove(evicted);
-            _connections.Add(connection);
             return evicted;
         }
     }
@@ -84,18 +104,49 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
     public void RecordUse(HttpConnection connection, Principal user, bool isBusy)
     {
         lock (_lock)
-            (connection.UserName, connection.IsBusy, connection.LastUsed) = (user.Name, isBusy, ++_clock);
+        {
+            (connection.UserName, connection.LastUsed) = (user.Name, ++_clock);
+            (connection.IsBusy, connection.IsWriting) = (isBusy, false);
+        }
     }
 
-    // All unauthenticated connections count as one user, so that additional addresses gain nothing against the real users. The
-    // addresses of a user are ranked by the total age of their connections, so that a few new connections outlast both many
-    // connections from one address and single connections from many addresses. If no connection is idle, the newest request is
-    // aborted, because it is the least likely to have started a write.
-    private HttpConnection SelectForEviction() =>
+    /// <summary>Protects a connection from eviction until its current request ends.</summary>
+    /// <exception cref="FirecloudRefusedException">The connection was evicted, or its user has too many writes.</exception>
+    public void BeginWrite(HttpConnection connection)
+    {
+        lock (_lock)
+        {
+            if (!_connections.Contains(connection))
+                throw new FirecloudRefusedException(RefusalReason.Busy, "The connection was closed. Nothing was written.");
+            var writes = _connections.Count(c => c.IsWriting && c.UserName == connection.UserName);
+            var freeSlots = Math.Max(0, capacity - _newcomerSlots - _connections.Count(c => c.IsWriting));
+            if (writes > WritesPerFreeSlot * freeSlots)
+            {
+                throw new FirecloudRefusedException(
+                    RefusalReason.Busy,
+                    $"User {connection.UserName} has {writes} writes in progress, which exhausts that user's share of the "
+                        + $"{capacity} HTTP connections. Nothing was written. Send fewer requests at a time."
+                );
+            }
+            connection.IsWriting = true;
+        }
+    }
+
+    // Unauthenticated connections are closed first, unless so few remain that a probe would be closed before it is answered.
+    // Otherwise, the user with the most connections loses one, an idle one if possible. Addresses are ranked by the total age of
+    // their connections, so that a few new connections outlast both many connections from one address and single connections
+    // from many addresses. Among requests in progress, the newest is aborted, because it loses the least work.
+    private HttpConnection? SelectForEviction() =>
         _connections
             .GroupBy(c => c.UserName)
-            .MaxBy(user => user.Count())!
-            .GroupBy(c => c.Address)
-            .MaxBy(address => address.Sum(c => _clock - c.LastUsed))!
-            .MinBy(c => (c.IsBusy, c.IsBusy ? -c.LastUsed : c.LastUsed))!;
+            .Where(user => user.Any(c => !c.IsWriting))
+            .MaxBy(user =>
+                user.Key is not null ? user.Count()
+                : user.Count() >= _newcomerSlots ? int.MaxValue
+                : 0
+            )
+            ?.Where(c => !c.IsWriting)
+            .GroupBy(c => (c.IsBusy, c.Address))
+            .MaxBy(group => (!group.Key.IsBusy, group.Sum(c => _clock - c.LastUsed)))!
+            .MinBy(c => c.IsBusy ? -c.LastUsed : c.LastUsed);
 }

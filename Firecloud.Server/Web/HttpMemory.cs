@@ -47,6 +47,13 @@ internal sealed class HttpMemory(long limit, TimeSpan timeout, TimeProvider time
         }
     }
 
+    /// <summary>Acquires bytes if they fit into the share of a principal now. The caller must release them later.</summary>
+    public bool TryAcquire(string principal, long bytes)
+    {
+        lock (_lock)
+            return TryTake(principal, bytes);
+    }
+
     /// <summary>Releases bytes that a principal has acquired, and resumes the waiting requests that now fit.</summary>
     public void Release(string principal, long bytes)
     {

@@ -6,6 +6,7 @@ using System.Text.Unicode;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
@@ -23,16 +24,16 @@ internal sealed class KeyEndpoints
     private const int MaxConditionalAttempts = 16;
 
     private readonly FirecloudClient _client;
-    private readonly int _maxValueBytes;
+    private readonly FirecloudNode _node;
 
-    private KeyEndpoints(FirecloudClient client, int maxValueBytes) => (_client, _maxValueBytes) = (client, maxValueBytes);
+    private KeyEndpoints(FirecloudClient client, FirecloudNode node) => (_client, _node) = (client, node);
 
     private delegate Task KeyHandler(HttpContext context, byte[] key, Preconditions preconditions);
 
     public static void Map(WebApplication app, FirecloudNode node, FirecloudClient client)
     {
         const string Pattern = PathPrefix + "{**key}";
-        var keys = new KeyEndpoints(client, node.Settings.Limits.MaxValueBytes);
+        var keys = new KeyEndpoints(client, node);
         var ranges = new RangeEndpoints(node);
         app.MapMethods(Pattern, [HttpMethods.Get, HttpMethods.Head], Dispatch(ranges.ReadAsync, isWrite: false, keys.GetAsync));
         app.MapPut(Pattern, (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.PutAsync)));
@@ -85,10 +86,22 @@ internal sealed class KeyEndpoints
 
     private FirecloudClient GetClient(HttpContext context) => RequestAccount.Of(context).CreateView(_client);
 
-    private async Task GetAsync(HttpContext context, byte[] key, Preconditions preconditions)
+    private Task GetAsync(HttpContext context, byte[] key, Preconditions preconditions)
     {
-        await RequestAccount.Of(context).ReserveResponseAsync(key.Length + _maxValueBytes);
-        var entry = await GetClient(context).GetAsync(key, context.RequestAborted);
+        var expectedBytes = key.Length + Math.Max(LargeValueSizes.MinBytes, _node.LargeValues.Get(new Key(key)));
+        var account = RequestAccount.Of(context);
+        return account.ReadAsync(expectedBytes, key.Length + _node.Settings.Limits.MaxValueBytes, async () =>
+        {
+            var entry = await GetClient(context).GetAsync(key, context.RequestAborted);
+            if (!account.TryCoverResponse(key.Length + (entry?.Value.Length ?? 0)))
+                return false;
+            await RespondAsync(context, key, entry, preconditions);
+            return true;
+        });
+    }
+
+    private static async Task RespondAsync(HttpContext context, byte[] key, Entry? entry, Preconditions preconditions)
+    {
         if (entry is null)
         {
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status404NotFound, "The key does not exist.");
@@ -153,6 +166,7 @@ internal sealed class KeyEndpoints
         using var body = new MemoryStream((int)(request.ContentLength ?? 0));
         await request.Body.CopyToAsync(body, context.RequestAborted);
         var value = body.ToArray();
+        RequestAccount.Of(context).BeginWrite();
         if (preconditions.IsEmpty)
             await WriteVersionAsync(context, await GetClient(context).PutAsync(key, value, expiry));
         else
@@ -166,6 +180,7 @@ internal sealed class KeyEndpoints
 
     private async Task DeleteAsync(HttpContext context, byte[] key, Preconditions preconditions)
     {
+        RequestAccount.Of(context).BeginWrite();
         if (preconditions.IsEmpty)
         {
             await GetClient(context).DeleteAsync(key);

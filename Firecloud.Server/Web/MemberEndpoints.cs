@@ -34,6 +34,7 @@ internal static class MemberEndpoints
             );
             return;
         }
+        RequestAccount.Of(context).BeginWrite();
         try
         {
             var (user, address) = (WebAccess.GetUser(context), context.Connection.RemoteIpAddress);

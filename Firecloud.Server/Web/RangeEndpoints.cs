@@ -21,6 +21,9 @@ internal sealed class RangeEndpoints(FirecloudNode node)
     // A page ends early when its values reach this size.
     private const int MaxPageBytes = 256 << 10;
 
+    // The size of the keys and values for which a listing reserves memory before it has read them.
+    private const int ExpectedPageBytes = 16 << 10;
+
     /// <summary>Returns true if a request addresses a range of keys instead of a single key.</summary>
     /// <remarks>The normalized path is not sufficient, because normalization removes keys such as "." and "a/..".</remarks>
     public static bool IsRangeRequest(HttpContext context) =>
@@ -78,17 +81,33 @@ internal sealed class RangeEndpoints(FirecloudNode node)
         });
     }
 
-    private async Task ListAsync(HttpContext context, RangeQuery query, KeyInterval interval, long limit, bool withValues)
+    private Task ListAsync(HttpContext context, RangeQuery query, KeyInterval interval, long limit, bool withValues)
     {
         // The last response from the node may start just below the size at which the page ends, and may end with a large value.
         var limits = node.Settings.Limits;
         var maxValueBytes = withValues ? 2 * MaxPageBytes + limits.MaxValueBytes : 0;
-        await RequestAccount.Of(context).ReserveResponseAsync(limit * limits.MaxKeyBytes + maxValueBytes);
+        return RequestAccount
+            .Of(context)
+            .ReadAsync(ExpectedPageBytes, limit * limits.MaxKeyBytes + maxValueBytes, () =>
+                TryListAsync(context, query, interval, limit, withValues)
+            );
+    }
+
+    private async Task<bool> TryListAsync(
+        HttpContext context,
+        RangeQuery query,
+        KeyInterval interval,
+        long limit,
+        bool withValues
+    )
+    {
         var (entries, valueBytes, remaining) = (new List<RangeEntry>(), 0L, default(KeyInterval));
         await foreach (var page in GetRanges(context).ReadPagesAsync(interval, limit, query.IsReverse, withValues))
         {
             entries.AddRange(page.Entries);
             (valueBytes, remaining) = (valueBytes + page.Entries.Sum(e => e.Value?.Length ?? 0), page.Remaining);
+            if (!RequestAccount.Of(context).TryCoverResponse(valueBytes + entries.Sum(e => e.Key.Length)))
+                return false;
             if (valueBytes >= MaxPageBytes)
                 break;
         }
@@ -101,6 +120,7 @@ internal sealed class RangeEndpoints(FirecloudNode node)
                 WriteArray(json, "values", entries, entry => WriteValue(json, entry));
             json.WriteString("next", query.FormatCursor(remaining));
         });
+        return true;
     }
 
     /// <summary>Deletes the keys with a prefix.</summary>
@@ -115,7 +135,10 @@ internal sealed class RangeEndpoints(FirecloudNode node)
         else if (RangeQuery.GetDeletionDenial(ranges.User, query.Prefix!, node.Settings.Resp) is { } denial)
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status403Forbidden, denial);
         else
+        {
+            RequestAccount.Of(context).BeginWrite();
             await WriteDeletionAsync(context, query, await ranges.DeleteAsync(interval, limit));
+        }
     }
 
     /// <summary>Writes the progress of a deletion, and its error if it failed.</summary>

@@ -14,12 +14,18 @@ internal sealed class RequestAccount
     // A body is held in the receive buffer, as the value, and as the node's copy of the value.
     private const int BodyCopies = 3;
 
+    private readonly HttpConnections _connections;
+    private readonly HttpConnection _connection;
     private readonly HttpMemory _memory;
     private readonly CancellationToken _aborted;
     private long _bytes;
+    private bool _hasReservedMaximum;
 
-    private RequestAccount(HttpMemory memory, Flow flow, CancellationToken aborted) =>
-        (_memory, Flow, _aborted) = (memory, flow, aborted);
+    private RequestAccount(HttpContext context, HttpConnections connections, HttpMemory memory)
+    {
+        (_connections, _connection) = (connections, context.Features.GetRequiredFeature<HttpConnection>());
+        (_memory, Flow, _aborted) = (memory, new Flow(WebAccess.GetUser(context).Name), context.RequestAborted);
+    }
 
     /// <summary>Gets the flow for the request's store operations. The flow is closed when the request is aborted.</summary>
     public Flow Flow { get; }
@@ -30,11 +36,10 @@ internal sealed class RequestAccount
     /// <summary>Runs a request with an account. This middleware must follow <see cref="WebAccess"/>.</summary>
     public static async Task RunAsync(HttpContext context, RequestDelegate next, HttpConnections connections, HttpMemory memory)
     {
-        var (user, connection) = (WebAccess.GetUser(context), context.Features.GetRequiredFeature<HttpConnection>());
-        var account = new RequestAccount(memory, new Flow(user.Name), context.RequestAborted);
+        var (user, account) = (WebAccess.GetUser(context), new RequestAccount(context, connections, memory));
         context.Features.Set(account);
         await using var registration = context.RequestAborted.Register(account.Flow.Close);
-        connections.RecordUse(connection, user, isBusy: true);
+        connections.RecordUse(account._connection, user, isBusy: true);
         try
         {
             if (await account.TryReserveBodyAsync(context))
@@ -47,12 +52,45 @@ internal sealed class RequestAccount
         finally
         {
             account.ReduceTo(0);
-            connections.RecordUse(connection, user, isBusy: false);
+            connections.RecordUse(account._connection, user, isBusy: false);
         }
     }
 
     /// <summary>Returns a view of the node's client that charges its operations on keys to this account.</summary>
     public FirecloudClient CreateView(FirecloudClient client) => new(client, client.OperationTimeout, Flow);
+
+    /// <summary>Keeps the connection open until the response has been sent. Call this before submitting a change.</summary>
+    /// <exception cref="FirecloudRefusedException">The change must not be submitted.</exception>
+    public void BeginWrite() => _connections.BeginWrite(_connection);
+
+    /// <summary>Runs a read whose size is not known in advance.</summary>
+    /// <param name="expectedBytes">The likely size of the stored keys and values, which is reserved first.</param>
+    /// <param name="maxBytes">The largest possible size, which is reserved for a second attempt if the first one fails.</param>
+    /// <param name="tryRespond">
+    /// Reads and responds. If <see cref="TryCoverResponse"/> fails, the function must drop its data and return false, so that the
+    /// request holds nothing while it waits for memory.
+    /// </param>
+    /// <exception cref="FirecloudRefusedException">The user's other requests did not release enough memory in time.</exception>
+    public async Task ReadAsync(long expectedBytes, long maxBytes, Func<Task<bool>> tryRespond)
+    {
+        await ReserveResponseAsync(Math.Min(expectedBytes, maxBytes));
+        if (await tryRespond())
+            return;
+        ReduceTo(0);
+        await ReserveResponseAsync(maxBytes);
+        _hasReservedMaximum = true;
+        await tryRespond();
+    }
+
+    /// <summary>Extends the reservation to the stored bytes that were read. Returns false if they do not fit now.</summary>
+    public bool TryCoverResponse(long storedBytes)
+    {
+        var missingBytes = Math.Max(0, storedBytes * ResponseBytesPerStoredByte - _bytes);
+        if (!_memory.TryAcquire(Flow.Principal, missingBytes))
+            return _hasReservedMaximum;
+        _bytes += missingBytes;
+        return true;
+    }
 
     /// <summary>Waits for the memory that a response needs for stored keys and values of the given size, in bytes.</summary>
     /// <exception cref="FirecloudRefusedException">The user's other requests did not release enough memory in time.</exception>
@@ -92,7 +130,16 @@ internal sealed class RequestAccount
             );
             return false;
         }
-        await ReserveAsync(BodyCopies * (request.ContentLength ?? maxBytes));
+        await ReserveAsync(BodyCopies * (request.ContentLength ?? await MeasureSmallBodyAsync(request) ?? maxBytes));
         return true;
+    }
+
+    // Returns the length of a chunked body without consuming it, or null if the body is large.
+    private async Task<long?> MeasureSmallBodyAsync(HttpRequest request)
+    {
+        var start = await request.BodyReader.ReadAtLeastAsync(LargeValueSizes.MinBytes, _aborted);
+        long? length = start.IsCompleted ? start.Buffer.Length : null;
+        request.BodyReader.AdvanceTo(start.Buffer.Start, start.Buffer.End);
+        return length;
     }
 }

@@ -37,6 +37,9 @@ internal sealed class WebServer : IAsyncDisposable
 
     // The input that is buffered for each connection. The request line and the headers must fit.
     private const int ReadBufferBytes = 64 << 10;
+
+    // With the smallest output buffer, a request ends only when the socket has its response, which an eviction would discard.
+    private const int WriteBufferBytes = 2;
     private static readonly MinDataRate MinTransferRate = new(bytesPerSecond: 10_000, gracePeriod: TimeSpan.FromSeconds(5));
     private static readonly TimeSpan IdleTimeout = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(1);
@@ -64,7 +67,7 @@ internal sealed class WebServer : IAsyncDisposable
         AddTelemetry(builder);
         builder
             .WebHost.UseKestrelCore()
-            .UseSockets(options => options.MaxReadBufferSize = ReadBufferBytes)
+            .UseSockets(options => (options.MaxReadBufferSize, options.MaxWriteBufferSize) = (ReadBufferBytes, WriteBufferBytes))
             .UseKestrelHttpsConfiguration()
             .ConfigureKestrel(options =>
             {

@@ -1,5 +1,6 @@
 using System.Net;
 using Firecloud.Actors.Settings;
+using Firecloud.Client;
 using Firecloud.Server.Web;
 using Microsoft.AspNetCore.Connections;
 using Xunit;
@@ -39,6 +40,35 @@ public sealed class HttpConnectionsTests
         Connect(0);
         Connect(0);
         Assert.Equal([idle, watches[^1]], _evicted);
+    }
+
+    [Fact]
+    public void Full_server_evicts_unauthenticated_connections_before_those_of_a_larger_user()
+    {
+        _ = Enumerable.Range(0, 200).Select(_ => Connect(0, "bob", isBusy: true)).ToArray();
+        var sockets = Enumerable.Range(0, 57).Select(_ => Connect(1)).ToArray();
+        Assert.Equal([sockets[0]], _evicted);
+    }
+
+    [Fact]
+    public void Writes_are_never_evicted_and_leave_room_for_other_users()
+    {
+        var writes = Enumerable.Range(0, Capacity).Select(_ => Connect(0, "bob", isBusy: true)).ToArray();
+        Array.ForEach(writes[^200..], _connections.BeginWrite);
+        Assert.Throws<FirecloudRefusedException>(() => _connections.BeginWrite(writes[0]));
+        _connections.BeginWrite(Connect(0, "ann", isBusy: true));
+        for (var i = 0; i < 1000; i++)
+            Connect(0, i % 2 == 0 ? "bob" : null);
+        Assert.Equal(201, _connections.WriteCount);
+        Assert.Equal(Capacity, _connections.Count);
+    }
+
+    [Fact]
+    public void Evicted_connection_cannot_begin_a_write()
+    {
+        for (var i = 0; i <= Capacity; i++)
+            Connect(0, "bob", isBusy: true);
+        Assert.Throws<FirecloudRefusedException>(() => _connections.BeginWrite(Assert.Single(_evicted)));
     }
 
     private HttpConnection Connect(int host, string? user = null, bool isBusy = false)

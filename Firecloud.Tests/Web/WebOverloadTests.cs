@@ -1,0 +1,158 @@
+// The tests hold requests in progress by partitioning the cluster for less than its quorum grace period.
+using System.Net;
+using System.Net.Http.Headers;
+using System.Net.Http.Json;
+using System.Net.Sockets;
+using System.Text;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Server.Web;
+using Firecloud.TestSupport.Clusters;
+using Xunit;
+using static Firecloud.Tests.Web.WebAbuseTests;
+
+namespace Firecloud.Tests.Web;
+
+public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixture<WebOverloadTests.Nodes>
+{
+    private const int WindowBytes = 64 << 10;
+
+    private WebServer Server => nodes.Server;
+
+    [Fact]
+    public async Task Submitted_writes_are_answered_when_connections_exceed_the_limit()
+    {
+        using HttpClient ann = CreateClient("ann"),
+            probe = CreateClient("bob");
+        var (puts, sockets) = (new List<Task<HttpResponseMessage>>(), new List<TcpClient>());
+        try
+        {
+            await WhilePartitionedAsync(async () =>
+            {
+                puts.AddRange(Enumerable.Range(0, 200).Select(i => ann.PutAsync($"flood{i}", new StringContent("v"))));
+                await WaitUntilAsync(() => Server.Connections.WriteCount == 200);
+                Assert.Equal(HttpStatusCode.ServiceUnavailable, (await ann.DeleteAsync("flood0")).StatusCode);
+                for (var i = 0; i < 100; i++)
+                {
+                    sockets.Add(new TcpClient());
+                    await sockets[i].ConnectAsync(Server.Address);
+                }
+                (await probe.GetAsync(HealthEndpoints.LivenessPath)).EnsureSuccessStatusCode();
+            });
+            Assert.All(await Task.WhenAll(puts), response => Assert.Equal(HttpStatusCode.OK, response.StatusCode));
+        }
+        finally
+        {
+            sockets.ForEach(socket => socket.Dispose());
+        }
+    }
+
+    [Fact]
+    public async Task Write_is_charged_to_its_user_and_dropped_when_it_is_aborted_before_it_starts()
+    {
+        using HttpClient ann = CreateClient("ann"),
+            bob = CreateClient("bob");
+        using var abort = new CancellationTokenSource();
+        await WhilePartitionedAsync(async () =>
+        {
+            // When the window is full, the reserve of each user admits one of these writes.
+            _ = nodes.Cluster.PutAsync(0, "filler", new string('v', WindowBytes), timeoutMs: 60_000);
+            var puts = Task.WhenAll(PutAsync(ann, "ann1"), PutAsync(ann, "ann2"), PutAsync(bob, "bob"));
+            await WaitUntilAsync(() => Server.Connections.WriteCount == 3);
+            await abort.CancelAsync();
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => puts);
+            await WaitUntilAsync(() => Server.Connections.WriteCount < 3);
+        });
+        await WaitUntilAsync(() => Server.Connections.WriteCount == 0);
+        Assert.Single(await Task.WhenAll(ann.GetAsync("ann1"), ann.GetAsync("ann2")), response => response.IsSuccessStatusCode);
+        (await bob.GetAsync("bob")).EnsureSuccessStatusCode();
+
+        Task PutAsync(HttpClient user, string key) => user.PutAsync(key, new ByteArrayContent(new byte[1000]), abort.Token);
+    }
+
+    [Fact]
+    public async Task Requests_reserve_memory_for_their_expected_size()
+    {
+        const int LargeBytes = 100_000;
+        using var ann = CreateClient("ann");
+        (await ann.PutAsync("l", new ByteArrayContent(new byte[LargeBytes]))).EnsureSuccessStatusCode();
+        var requests = new List<Task<HttpResponseMessage>>();
+        await WhilePartitionedAsync(async () =>
+        {
+            requests.AddRange(Enumerable.Range(0, 20).Select(_ => ann.GetAsync("s")));
+            requests.AddRange(ann.GetAsync("l"), ann.GetAsync("?prefix=l&values"), ann.DeleteAsync("d"));
+            requests.Add(ann.PutAsync("chunked", JsonContent.Create(1234)));
+            const int ReadBytes = 20 * (1 + LargeValueSizes.MinBytes) + 1 + LargeBytes + (16 << 10);
+            await WaitUntilAsync(() => Server.Memory.UsedBytes == 9 * ReadBytes + 3 * 4);
+        });
+        Assert.All((await Task.WhenAll(requests))[20..], response => response.EnsureSuccessStatusCode());
+        Assert.Contains("\"text\":\"1234\"", await ann.GetStringAsync("chunked"), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Read_releases_its_memory_and_waits_when_it_is_larger_than_expected_and_does_not_fit()
+    {
+        using var bob = CreateClient("bob");
+        (await bob.PutAsync("wide", new StringContent(new string('v', 1 << 20)))).EnsureSuccessStatusCode();
+        await WaitUntilAsync(() => Server.Memory.UsedBytes == 0);
+        const int HeldBytes = 30 << 20;
+        await Server.Memory.AcquireAsync("bob", HeldBytes, default);
+        Task<string> listing = null!;
+        await WhilePartitionedAsync(() =>
+        {
+            listing = bob.GetStringAsync("?prefix=wide&values");
+            return WaitUntilAsync(() => Server.Memory.UsedBytes > HeldBytes);
+        });
+        await WaitUntilAsync(() => Server.Memory.UsedBytes == HeldBytes);
+        Assert.False(listing.IsCompleted);
+        Server.Memory.Release("bob", HeldBytes);
+        Assert.Contains(new string('v', 1 << 20), await listing, StringComparison.Ordinal);
+    }
+
+    private async Task WhilePartitionedAsync(Func<Task> run)
+    {
+        await WaitUntilAsync(() => Server.Connections.WriteCount == 0);
+        await nodes.Cluster.PartitionAsync([0], [1]);
+        try
+        {
+            await run();
+        }
+        finally
+        {
+            await nodes.Cluster.PartitionAsync([0], [1], heal: true);
+        }
+    }
+
+    private HttpClient CreateClient(string user)
+    {
+        var client = new HttpClient { BaseAddress = new Uri($"http://{Server.Address}/api/v1/keys/") };
+        var credentials = Convert.ToBase64String(Encoding.UTF8.GetBytes($"{user}:sesame"));
+        client.DefaultRequestHeaders.Authorization = new AuthenticationHeaderValue("Basic", credentials);
+        client.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
+        return client;
+    }
+
+    public sealed class Nodes : IAsyncLifetime
+    {
+        internal InProcessCluster Cluster { get; private set; } = null!;
+
+        internal WebServer Server { get; private set; } = null!;
+
+        public async Task InitializeAsync()
+        {
+            var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
+            Cluster = await InProcessCluster.StartAsync(
+                [1, 1],
+                $$"""
+                firecloud.http { listen = "127.0.0.1:0", memory = 64 MiB }
+                firecloud.gateway { window = {{WindowBytes}}, quorum-grace = 10 s }
+                firecloud.request-timeout = 1 minute
+                firecloud.resp.users = ["ann {{hash}} write", "bob {{hash}} write"]
+                """
+            );
+            Server = await Cluster.StartWebServerAsync(0);
+        }
+
+        public async Task DisposeAsync() => await Cluster.DisposeAsync();
+    }
+}
