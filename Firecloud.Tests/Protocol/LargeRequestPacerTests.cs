@@ -60,5 +60,6 @@ public class LargeRequestPacerTests
         Assert.True(_pacer.MayStart(_heavy, Large));
     }
 
-    private static PendingCall Put(string key, Flow flow, int bytes) => new(new Key(key), Operation.Put(new byte[bytes]), 5000) { Flow = flow };
+    private static PendingCall Put(string key, Flow flow, int bytes) =>
+        new(new Key(key), Operation.Put(new byte[bytes]), 5000) { Flow = flow };
 }
