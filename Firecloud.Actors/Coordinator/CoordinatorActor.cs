@@ -462,8 +462,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
     }
 
-    // Schedules a delayed flush to check whether a hedged or paced request is due and whether queued replies can be sent. Without this
-    // timer, the checks would not run until the next message arrives.
+    // Schedules a delayed flush to check whether a hedged or paced request is due and whether queued replies can be sent. Without
+    // this timer, the checks would not run until the next message arrives.
     private void ScheduleRecheck()
     {
         if (_isRecheckScheduled || (!_coordinator.MayNeedHedging && _replies.IsEmpty && !_pacer.IsPausing))

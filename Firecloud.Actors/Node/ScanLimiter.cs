@@ -9,7 +9,7 @@ internal sealed class ScanLimiter
     /// The number of scans that may run at a time. A scan has one request in flight per member, so the scans of all nodes
     /// together fit into the queue of a <see cref="ScanActor"/>.
     /// </summary>
-    public const int MaxRunning = 2;
+    public const int MaxRunning = 3;
 
     private readonly Lock _lock = new();
     private readonly FairQueue<TaskCompletionSource<bool>> _waiting = new();

@@ -12,9 +12,8 @@ internal static class ScanServer
     /// </summary>
     public const int MaxRangeEntries = 1024;
 
-    // The limits for a page of a full scan. In leaf order, each record costs a random read and usually a seek in the index.
+    // A page of a full scan is smaller, because each record costs a random read in leaf order.
     private const int MaxEntries = 256;
-    private const int MaxEntriesInLeafOrder = 64;
 
     // The maximum size of the values that are read for a range page that does not include them.
     private const int MaxOmittedValueBytes = 1 << 20;
@@ -92,8 +91,7 @@ internal static class ScanServer
             bytes += Batching.SizeOf(key, stored.Record);
         }
 
-        bool IsFull() =>
-            entries.Count >= (request.Order == ScanOrder.Key ? MaxEntries : MaxEntriesInLeafOrder) || bytes >= maxBytes;
+        bool IsFull() => entries.Count >= MaxEntries || bytes >= maxBytes;
     }
 
     /// <summary>Reads the first records of an interval in key order.</summary>
