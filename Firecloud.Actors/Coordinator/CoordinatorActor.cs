@@ -406,7 +406,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _node.Counters.Operations = operations;
         if (now - _lastActivityMs > IdleAfterMs && _coordinator.Gateway.PendingCount == 0 && !_coordinator.HasClientRequests)
             _ticker.IsBusy = false;
-        if (_pacer.TakeReport() is { } principalIds)
+        // Every member stores every value, so a node without large values knows that no member has requests to pace.
+        if (_node.LargeValues.HasRecordedAny && _pacer.TakeReport() is { } principalIds)
             SendToOtherCoordinators(_node.Encode(new ActivityReport(principalIds)));
         if (now - _lastAnnounceMs < _node.Settings.AnnounceMs)
             return;

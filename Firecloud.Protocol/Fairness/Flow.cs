@@ -31,6 +31,6 @@ internal sealed class Flow(string principal)
     /// <summary>Gets a value indicating whether the work that has not started should be discarded.</summary>
     public bool IsClosed => _isClosed;
 
-    /// <summary>Marks the flow as closed, because nobody waits for its results any more. Any thread may call this.</summary>
+    /// <summary>Marks the flow as closed, because its client no longer waits for results. Any thread may call this.</summary>
     public void Close() => _isClosed = true;
 }

@@ -17,6 +17,9 @@ internal sealed class LargeValueSizes
     // allocates the slots.
     private long[]? _slots;
 
+    /// <summary>Gets a value indicating whether any large value has been recorded since the node started.</summary>
+    public bool HasRecordedAny => _slots is not null;
+
     /// <summary>Returns the size of a key's value in bytes, or 0 if the value is small or its size is unknown.</summary>
     public int Get(Key key)
     {

@@ -71,7 +71,7 @@ internal sealed class RequestScheduler<T>(
     public bool TryStart(T request, bool cannotWait = false)
     {
         var bytes = EstimateBytes(request);
-        if (_waiting.Count == 0 && HasRoom(request, bytes))
+        if (_waiting.Count == 0 && HasCapacityFor(request, bytes))
         {
             ChargeWindow(request, bytes, Track(request));
             return true;
@@ -97,7 +97,7 @@ internal sealed class RequestScheduler<T>(
         CollectionsMarshal.GetValueRefOrAddDefault(_waitingByKey, request.Key, out _)++;
     }
 
-    /// <summary>Takes and charges the next waiting request if the window has room.</summary>
+    /// <summary>Takes and charges the next waiting request if the window has capacity.</summary>
     public bool TryStartNext([NotNullWhen(true)] out T? request)
     {
         request = null;
@@ -107,7 +107,7 @@ internal sealed class RequestScheduler<T>(
         // not have received a write that has completed since then.
         var (next, firstBytes) = _waiting.Peek();
         var bytes = Math.Max(firstBytes, EstimateBytes(next));
-        if (!HasRoom(next, bytes))
+        if (!HasCapacityFor(next, bytes))
             return false;
         _waiting.TryDequeue(out _);
         OnDequeued(request = next);
@@ -147,7 +147,7 @@ internal sealed class RequestScheduler<T>(
             _reservedBytes.Remove(request.Flow.Principal);
     }
 
-    private bool HasRoom(T request, int bytes) => _windowUsedBytes < windowBytes && pacer?.MayStart(request.Flow, bytes) != false;
+    private bool HasCapacityFor(T request, int bytes) => _windowUsedBytes < windowBytes && pacer?.MayStart(request.Flow, bytes) != false;
 
     private bool Track(T request) => _pendingSizes.Add(request.Key, request.Operation);
 

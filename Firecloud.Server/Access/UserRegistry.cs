@@ -125,7 +125,7 @@ internal sealed class UserRegistry
         {
             if (_validCredentials.Contains(digest))
                 return new LoginResult(user, null, WasVerified: true);
-            // A repeated wrong password is not a new guess, so a client with an outdated password locks nobody out.
+            // A repeated wrong password is not a new guess, so a client with an outdated password does not lock the user out.
             if (_invalidCredentials.Contains(digest))
                 return isThrottled ? Throttled() : InvalidCredentials(wasVerified: false);
         }

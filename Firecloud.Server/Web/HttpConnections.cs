@@ -132,7 +132,7 @@ internal sealed class HttpConnections(int capacity, int peerTimeoutMs)
         }
     }
 
-    // Unauthenticated connections are closed first, unless so few remain that a probe would be closed before it is answered.
+    // Unauthenticated connections are closed first, unless so few remain that a probe would be closed before its response.
     // Otherwise, the user with the most connections loses one, an idle one if possible. Addresses are ranked by the total age of
     // their connections, so that a few new connections outlast both many connections from one address and single connections
     // from many addresses. Among requests in progress, the newest is aborted, because it loses the least work.

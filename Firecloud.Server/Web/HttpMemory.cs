@@ -6,7 +6,7 @@ namespace Firecloud.Server.Web;
 
 /// <summary>Shares the memory for HTTP request bodies and responses among principals. This class is thread-safe.</summary>
 /// <param name="limit">
-/// The memory limit, in bytes. One request of each principal may exceed the limit, so that nobody waits for others.
+/// The memory limit, in bytes. One request of each principal may exceed the limit, so that no principal waits for others.
 /// </param>
 /// <param name="timeout">The maximum time that a request waits for memory.</param>
 /// <param name="time">The clock that measures the timeout.</param>

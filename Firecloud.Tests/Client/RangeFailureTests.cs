@@ -74,12 +74,12 @@ public sealed class RangeFailureTests
         await using var node = new RangeNode();
         using var cancellation = new CancellationTokenSource();
         var cancelled = node.Client.CountAsync(KeyRange.All, cancellation.Token);
-        var abandoned = await node.NextUnansweredAsync();
+        var abandoned = await node.NextPendingAsync();
         await cancellation.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => cancelled);
 
         var next = node.Client.CountAsync(KeyRange.All);
-        var current = await node.NextUnansweredAsync();
+        var current = await node.NextPendingAsync();
         abandoned.Tell(Encode(OneKey), node.Sender);
         current.Tell(Encode(OneKey), node.Gateway.System.DeadLetters); // The sender belongs to another actor system.
         current.Tell(Encode(new RangeResponse([], null)), node.Sender);
@@ -124,7 +124,7 @@ public sealed class RangeFailureTests
     private sealed class RangeNode : IAsyncDisposable
     {
         private readonly ConcurrentQueue<RangeResponse> _script = [];
-        private readonly ConcurrentQueue<IActorRef> _unanswered = [];
+        private readonly ConcurrentQueue<IActorRef> _pendingRequests = [];
         private readonly ManualResetEventSlim _started = new();
         private readonly UdpSystem _udp = UdpSystem.Start();
 
@@ -145,10 +145,10 @@ public sealed class RangeFailureTests
 
         public void Script(params RangeResponse[] responses) => Array.ForEach(responses, _script.Enqueue);
 
-        public async Task<IActorRef> NextUnansweredAsync()
+        public async Task<IActorRef> NextPendingAsync()
         {
             IActorRef? sender = null;
-            await MemberDiscoveryTests.WaitUntilAsync(() => Task.FromResult(_unanswered.TryDequeue(out sender)));
+            await MemberDiscoveryTests.WaitUntilAsync(() => Task.FromResult(_pendingRequests.TryDequeue(out sender)));
             return sender!;
         }
 
@@ -174,7 +174,7 @@ public sealed class RangeFailureTests
                 if (node._script.TryDequeue(out var response))
                     Sender.Tell(Encode(response));
                 else
-                    node._unanswered.Enqueue(Sender);
+                    node._pendingRequests.Enqueue(Sender);
             }
         }
     }

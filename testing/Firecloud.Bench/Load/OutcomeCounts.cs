@@ -29,7 +29,9 @@ internal sealed class OutcomeCounts
         var kind = text.IndexOf(' ') is >= 0 and var end ? text[..end] : text;
         if (!_counts.GetAlternateLookup<ReadOnlySpan<char>>().TryGetValue(kind, out var count))
             count = _counts.GetOrAdd(kind.ToString(), _ => new StrongBox<long>());
-        Interlocked.Increment(ref count.Value);
+        // An unknown outcome has several possible causes, which only its message distinguishes.
+        if (Interlocked.Increment(ref count.Value) == 1 && kind is Unknown)
+            Console.Error.WriteLine($"  first unknown outcome: {text}");
     }
 
     /// <summary>Lists the counts with the most frequent kind first, for example "120 OK, 3 BUSY".</summary>
