@@ -47,6 +47,10 @@ internal sealed class RequestScheduler<T>(
     private readonly PendingValueSizes _pendingSizes = new();
     private readonly Dictionary<Key, int> _waitingByKey = [];
     private readonly Dictionary<string, long> _reservedBytes = [];
+
+    // A small request takes about as much processor time as moving 2 KiB. With a lower charge, so many small requests would be in
+    // flight that their attempts would time out. The minimum is lower in a small window, which must still hold many requests.
+    private readonly long _minChargeBytes = Math.Min(2048, windowBytes / 1024);
     private long _windowUsedBytes;
     private long _totalReservedBytes;
 
@@ -147,7 +151,8 @@ internal sealed class RequestScheduler<T>(
             _reservedBytes.Remove(request.Flow.Principal);
     }
 
-    private bool HasCapacityFor(T request, int bytes) => _windowUsedBytes < windowBytes && pacer?.MayStart(request.Flow, bytes) != false;
+    private bool HasCapacityFor(T request, int bytes) =>
+        _windowUsedBytes < windowBytes && pacer?.MayStart(request.Flow, bytes) != false;
 
     private bool Track(T request) => _pendingSizes.Add(request.Key, request.Operation);
 
@@ -185,6 +190,6 @@ internal sealed class RequestScheduler<T>(
             );
             bytes += Math.Max(storedBytes, Math.Min(extendedBytes, windowBytes));
         }
-        return (int)Math.Min(bytes, int.MaxValue);
+        return (int)Math.Clamp(bytes, _minChargeBytes, int.MaxValue);
     }
 }
