@@ -141,9 +141,16 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
         await store.SyncAsync();
     }
 
+    // A compaction can delete a file after it was listed.
     private long GetSizeOnDisk() =>
         _fixture
             .Files("*")
             .Where(f => Path.GetFileName(f) != DiskSpace.ReserveFileName)
-            .Sum(f => File.Exists(f) ? new FileInfo(f).Length : 0);
+            .Sum(f =>
+                File.Exists(f)
+                    ? new FileInfo(f) is { Exists: true } file
+                        ? file.Length
+                        : 0
+                    : 0
+            );
 }
