@@ -146,11 +146,5 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
         _fixture
             .Files("*")
             .Where(f => Path.GetFileName(f) != DiskSpace.ReserveFileName)
-            .Sum(f =>
-                File.Exists(f)
-                    ? new FileInfo(f) is { Exists: true } file
-                        ? file.Length
-                        : 0
-                    : 0
-            );
+            .Sum(f => new FileInfo(f) is { Exists: true } file ? file.Length : 0);
 }
