@@ -106,7 +106,7 @@ public sealed class RangeFailureTests
     }
 
     [Fact]
-    public async Task Quorum_grace_period_starts_again_when_the_last_refusal_is_old()
+    public async Task Quorum_grace_period_restarts_when_the_last_refusal_is_old()
     {
         await using var client = FirecloudClient.Create("127.0.0.1:1,quorumGrace=300ms");
         long[] timesMs = [1000, 1299, 1300, 2200, 3_600_000, 3_600_300];

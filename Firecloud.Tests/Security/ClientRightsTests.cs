@@ -235,7 +235,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
-    public void PeerDirectory_identifies_nobody_at_a_host_name_that_two_secrets_have_claimed()
+    public void PeerDirectory_returns_no_identity_for_a_host_name_that_two_secrets_have_claimed()
     {
         var (directory, address) = (new PeerDirectory(), new Address("akka.udp", "client", "app-host", 1));
         var attacker = new PeerIdentity(address, -1, "reader");

@@ -53,7 +53,7 @@ public sealed class PasswordGuessingTests
     }
 
     [Fact]
-    public async Task Concurrent_guesses_are_counted_before_a_later_guess_is_answered()
+    public async Task Concurrent_guesses_are_counted_before_a_later_guess_gets_a_response()
     {
         Assert.NotNull((await LogInAsync("admin", Password)).User);
         var guesses = Enumerable.Range(0, 100).Select(i => LogInAsync("admin", $"guess {i}")).ToArray();

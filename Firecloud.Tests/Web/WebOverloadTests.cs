@@ -20,7 +20,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
     private WebServer Server => nodes.Server;
 
     [Fact]
-    public async Task Submitted_writes_are_answered_when_connections_exceed_the_limit()
+    public async Task Submitted_writes_get_responses_when_connections_exceed_the_limit()
     {
         using HttpClient ann = CreateClient("ann"),
             probe = CreateClient("bob");

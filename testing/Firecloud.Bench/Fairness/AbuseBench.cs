@@ -111,8 +111,8 @@ internal static class AbuseBench
         ];
         if (attacker.RuledOutPasswords is { } ruledOut)
         {
-            var answered = attacker.Outcomes.Total / seconds;
-            Console.WriteLine(Invariant($"  guesses per second: {answered:n0} answered, {ruledOut / seconds:n1} effective"));
+            var completed = attacker.Outcomes.Total / seconds;
+            Console.WriteLine(Invariant($"  guesses per second: {completed:n0} completed, {ruledOut / seconds:n1} effective"));
             targets.Add(new($"{attack.Name}: effective guesses per second", ruledOut / seconds, MaxGuessesPerSecond));
         }
         return targets;
