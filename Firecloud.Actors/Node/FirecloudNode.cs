@@ -38,6 +38,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             store.Dispose();
             throw new StoreRefusedException(error);
         }
+        ScanLimiter = KeyScan.CreateLimiter(system.Time());
         var log = Logging.GetLogger(system, typeof(FirecloudNode));
         _context = new NodeContext(settings, store.Configuration, boot, log, system.Time()) { TestHooks = hooks };
         var (context, reopenStore) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
@@ -86,7 +87,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     internal long UnixMs => _context.Time.UnixMs();
 
     /// <summary>Gets the limiter of the key scans that this node runs.</summary>
-    internal ScanLimiter ScanLimiter { get; } = new();
+    internal FairSemaphore ScanLimiter { get; }
 
     /// <summary>Gets the diagnostic counters of the node.</summary>
     internal NodeCounters Counters => _context.Counters;

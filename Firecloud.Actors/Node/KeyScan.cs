@@ -6,6 +6,7 @@
 // therefore keeps no state between calls and can continue on any node. Each call reads complete leaves, so that no key is
 // returned twice.
 using Akka.Actor;
+using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -30,6 +31,9 @@ internal sealed class KeyScanException(in OperationResult result) : Exception(re
 /// <param name="flow">The flow to which the scan and its gets are charged.</param>
 internal sealed class KeyScan(FirecloudNode node, Flow flow)
 {
+    // The number of scans that a node runs at a time. A scan has one request in flight per member, so the scans of all nodes
+    // together fit into the queue of a ScanActor.
+    private const int MaxRunning = 3;
     private const int BatchSize = 64;
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(2);
 
@@ -37,6 +41,9 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
 
     /// <summary>Gets a predicate that selects the data types of the keys to return. By default, all types are returned.</summary>
     public Predicate<ValueKind> KindFilter { get; init; } = _ => true;
+
+    /// <summary>Creates the semaphore that limits the concurrent scans of a node.</summary>
+    public static FairSemaphore CreateLimiter(TimeProvider time) => new(MaxRunning, time, (amount, _, free) => amount <= free);
 
     /// <summary>
     /// Returns the total number of Merkle tree leaves in all shards, which is the exclusive upper bound for cursors.
@@ -68,12 +75,12 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
         if (cursor < 0 || cursor >= leafCount)
             return new KeyPage([], 0);
         var timeoutMs = node.Settings.RequestTimeoutMs;
-        var turn = node.ScanLimiter.TryEnterAsync(flow, TimeSpan.FromMilliseconds(timeoutMs), cancellationToken);
+        var turn = node.ScanLimiter.TryAcquireAsync(flow, 1, TimeSpan.FromMilliseconds(timeoutMs), cancellationToken);
         if (!await turn.ConfigureAwait(false))
         {
             throw new KeyScanException(
                 FailureResults.Busy(
-                    $"The scan could not start within {timeoutMs} ms, because the node runs only {ScanLimiter.MaxRunning} "
+                    $"The scan could not start within {timeoutMs} ms, because the node runs only {MaxRunning} "
                         + "scans at a time."
                 )
             );
@@ -85,7 +92,7 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
         }
         finally
         {
-            node.ScanLimiter.Exit();
+            node.ScanLimiter.Release(flow.Principal, 1);
         }
         return await GetPageAsync(page.Found, page.Undecided, page.Cursor, cancellationToken).ConfigureAwait(false);
     }

@@ -1,5 +1,6 @@
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Client;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
@@ -32,9 +33,6 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
 {
     /// <summary>The limit of an operation that processes its whole range.</summary>
     public const long NoLimit = long.MaxValue;
-
-    /// <summary>The operation that deletes a key and is applied only if the key existed.</summary>
-    public static readonly Operation DeleteIfExists = Operation.FromUpdate(new Update { Change = UpdateChange.Delete });
 
     private const int MaxConcurrentDeletes = 256;
     private const int MinResponses = 2;
@@ -137,7 +135,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     {
         cancellationToken.ThrowIfCancellationRequested();
         var deletes = entries
-            .Select(e => new PendingCall(e.Key, DeleteIfExists, node.Settings.RequestTimeoutMs) { Flow = Flow })
+            .Select(e => new PendingCall(e.Key, ClientOperations.Delete, node.Settings.RequestTimeoutMs) { Flow = Flow })
             .ToArray();
         if (deletes.Length > 0)
             node.Submit(deletes);

@@ -198,12 +198,16 @@ internal sealed class KeyEndpoints
         var client = GetClient(context);
         for (var attempt = 0; attempt < MaxConditionalAttempts; attempt++)
         {
-            var version = await client.CallAsync(
-                key,
-                ClientOperations.Get,
-                result => ResultConverter.ToEntry(result)?.Version ?? EntryVersion.None,
-                context.RequestAborted
-            );
+            // A required version is tried without a read. If the write fails, the next attempt reads the state for the response.
+            var version =
+                attempt == 0 && preconditions.RequiredVersion is { } required
+                    ? required
+                    : await client.CallAsync(
+                        key,
+                        ClientOperations.Get,
+                        result => ResultConverter.ToEntry(result)?.Version ?? EntryVersion.None,
+                        context.RequestAborted
+                    );
             if (!await preconditions.CheckAsync(context, exists: !version.IsNone, Preconditions.FormatTag(version)))
                 return;
             var operation = preconditions.RequiresOnlyExistence

@@ -46,6 +46,16 @@ internal sealed class Preconditions
     /// <summary>Gets a value indicating whether the only precondition is <c>If-Match: *</c>.</summary>
     public bool RequiresOnlyExistence => _ifNoneMatch is null && _ifMatch is [var tag] && IsAny(tag);
 
+    /// <summary>Gets the version that the only precondition requires, or null if the preconditions have another form.</summary>
+    public EntryVersion? RequiredVersion =>
+        _ifNoneMatch is null
+        && _ifMatch is [{ IsWeak: false, Tag: var tag }]
+        && EntryVersion.TryParse(tag.ToString().Trim('"'), out var version)
+        && !version.IsNone
+        && tag == FormatTag(version)
+            ? version
+            : null;
+
     /// <summary>Returns the entity tag of a version.</summary>
     public static string FormatTag(EntryVersion version) => $"\"{version}\"";
 

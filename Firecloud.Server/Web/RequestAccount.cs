@@ -1,3 +1,4 @@
+using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Protocol.Fairness;
 using Microsoft.AspNetCore.Http;
@@ -16,27 +17,43 @@ internal sealed class RequestAccount
 
     private readonly HttpConnections _connections;
     private readonly HttpConnection _connection;
-    private readonly HttpMemory _memory;
+    private readonly FairSemaphore _memory;
+    private readonly TimeSpan _timeout;
     private readonly CancellationToken _aborted;
     private long _bytes;
     private bool _hasReservedMaximum;
 
-    private RequestAccount(HttpContext context, HttpConnections connections, HttpMemory memory)
+    private RequestAccount(HttpContext context, HttpConnections connections, FairSemaphore memory, TimeSpan timeout)
     {
         (_connections, _connection) = (connections, context.Features.GetRequiredFeature<HttpConnection>());
         (_memory, Flow, _aborted) = (memory, new Flow(WebAccess.GetUser(context).Name), context.RequestAborted);
+        _timeout = timeout;
     }
 
     /// <summary>Gets the flow for the request's store operations. The flow is closed when the request is aborted.</summary>
     public Flow Flow { get; }
 
+    /// <summary>Creates the semaphore that shares memory among the users. Each user can always run one request.</summary>
+    /// <remarks>
+    /// A slow client decides how long its request holds memory, so a fair order of waiting requests would not be enough. A user
+    /// may hold only as many bytes as remain free (Choudhury and Hahne, 1998), which always leaves memory for the others.
+    /// </remarks>
+    public static FairSemaphore CreateMemory(long limitBytes, TimeProvider time) =>
+        new(limitBytes, time, (bytes, held, free) => held == 0 || held + bytes <= free - bytes);
+
     /// <summary>Returns the account of an authorized request.</summary>
     public static RequestAccount Of(HttpContext context) => context.Features.GetRequiredFeature<RequestAccount>();
 
     /// <summary>Runs a request with an account. This middleware must follow <see cref="WebAccess"/>.</summary>
-    public static async Task RunAsync(HttpContext context, RequestDelegate next, HttpConnections connections, HttpMemory memory)
+    public static async Task RunAsync(
+        HttpContext context,
+        RequestDelegate next,
+        HttpConnections connections,
+        FairSemaphore memory,
+        TimeSpan timeout
+    )
     {
-        var (user, account) = (WebAccess.GetUser(context), new RequestAccount(context, connections, memory));
+        var (user, account) = (WebAccess.GetUser(context), new RequestAccount(context, connections, memory, timeout));
         context.Features.Set(account);
         await using var registration = context.RequestAborted.Register(account.Flow.Close);
         connections.RecordUse(account._connection, user, isBusy: true);
@@ -106,7 +123,15 @@ internal sealed class RequestAccount
 
     private async Task ReserveAsync(long bytes)
     {
-        await _memory.AcquireAsync(Flow.Principal, bytes, _aborted);
+        if (!await _memory.TryAcquireAsync(Flow, bytes, _timeout, _aborted))
+        {
+            throw new FirecloudRefusedException(
+                RefusalReason.Busy,
+                $"The request needs {bytes} bytes, but the other requests of user {Flow.Principal} exhaust that user's share of "
+                    + $"{_memory.Capacity} bytes (firecloud.http.memory). Nothing was written. Send fewer requests at a time, or "
+                    + "transfer them faster."
+            );
+        }
         _bytes += bytes;
     }
 

@@ -56,11 +56,8 @@ internal sealed class WebServer : IAsyncDisposable
         (_statusPoller, _metrics) = (new ClusterStatusPoller(node, client), new NodeMetrics(node, system.Time()));
         _revocations = new RevocationMonitor(tls);
         Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs);
-        Memory = new HttpMemory(
-            node.Settings.HttpMemoryBytes,
-            TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs),
-            system.Time()
-        );
+        Memory = RequestAccount.CreateMemory(node.Settings.HttpMemoryBytes, system.Time());
+        var timeout = TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs);
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
         builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>();
         builder.Services.AddLogging().AddRoutingCore();
@@ -98,7 +95,7 @@ internal sealed class WebServer : IAsyncDisposable
             context =>
                 HealthEndpoints.IsProbe(context.Request)
                     ? next(context)
-                    : RequestAccount.RunAsync(context, next, Connections, Memory)
+                    : RequestAccount.RunAsync(context, next, Connections, Memory, timeout)
         );
         _app.Use(next => context => Preconditions.RefuseUnsupportedAsync(context, next));
         _app.UseRouting();
@@ -126,7 +123,8 @@ internal sealed class WebServer : IAsyncDisposable
 
     public HttpConnections Connections { get; }
 
-    public HttpMemory Memory { get; }
+    /// <summary>Gets the memory for request bodies and responses, in bytes.</summary>
+    public FairSemaphore Memory { get; }
 
     /// <summary>Gets all routes of the server.</summary>
     public IEnumerable<RouteEndpoint> Routes =>

@@ -5,6 +5,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Extensions;
 using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Shared;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Caching.Memory;
@@ -181,7 +182,8 @@ public sealed class NotificationLossTests
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
         var client = FirecloudClient.For(cluster.System(0));
-        using var watches = new KeyWatches(() => client, TimeProvider.System);
+        using var work = new FairWorkQueue();
+        using var watches = new KeyWatches(() => client, work, TimeProvider.System);
         var (failing, healthy) = (new FakeSubscriber { Fails = true }, new FakeSubscriber());
         Assert.Null(await watches.SubscribeAsync(failing, new HashSet<string> { "k" }));
         Assert.Null(await watches.SubscribeAsync(healthy, new HashSet<string> { "k" }));
@@ -197,7 +199,8 @@ public sealed class NotificationLossTests
     [Fact]
     public async Task Subscribe_returns_an_error_when_the_factory_for_the_internal_FirecloudClient_throws()
     {
-        using var watches = new KeyWatches(() => throw new InvalidOperationException("test failure"), TimeProvider.System);
+        using var work = new FairWorkQueue();
+        using var watches = new KeyWatches(() => throw new InvalidOperationException("test failure"), work, TimeProvider.System);
         var subscriber = new FakeSubscriber();
         var refusal = await watches.SubscribeAsync(subscriber, new HashSet<string> { "k" });
         Assert.Contains("test failure", refusal, StringComparison.Ordinal);

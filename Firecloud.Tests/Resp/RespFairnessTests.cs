@@ -1,11 +1,9 @@
 // Tests how the Redis protocol server shares processor time and memory among its clients.
 using System.Net.Sockets;
 using Firecloud.Protocol.Fairness;
-using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Shared;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
-using Microsoft.Extensions.Time.Testing;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;
@@ -34,27 +32,6 @@ public sealed class RespFairnessTests
             if (await work.TakeTurn(flow, TimeSpan.FromMilliseconds(1)))
                 order.Add(flow.Principal);
         }
-    }
-
-    [Fact]
-    public async Task MemoryReservations_block_only_the_principal_that_has_used_its_share()
-    {
-        var time = new FakeTimeProvider();
-        var pool = new MemoryReservations(100, time);
-        using var held = await ReserveAsync("greedy");
-        var waiting = ReserveAsync("greedy");
-        using var other = await ReserveAsync("other");
-        Assert.False(waiting.IsCompleted);
-        held!.BeginWaitForClient();
-        time.Advance(TimeSpan.FromSeconds(1));
-        using var granted = await waiting;
-        Assert.NotNull(granted);
-        waiting = ReserveAsync("greedy");
-        time.Advance(MaxWait);
-        Assert.Null(await waiting);
-
-        Task<MemoryReservations.Reservation?> ReserveAsync(string principal) =>
-            pool.ReserveAsync(new Flow(principal), 50, MaxWait, CancellationToken.None);
     }
 
     [Fact]
@@ -88,8 +65,8 @@ public sealed class RespFairnessTests
         var (server, value) = (cluster.Resp(0), new string('x', 1_000_000));
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", value));
         var flow = server.Clients.Single().Session.Flow;
-        using var input = await server.InputReservations.ReserveAsync(flow, long.MaxValue, MaxWait, CancellationToken.None);
-        using var output = await server.OutputReservations.ReserveAsync(flow, long.MaxValue, MaxWait, CancellationToken.None);
+        foreach (var pool in new[] { server.InputReservations, server.OutputReservations })
+            Assert.True(await pool.TryAcquireAsync(flow, pool.Capacity / 2, MaxWait, CancellationToken.None));
         Assert.StartsWith("-BUSY Other large", await client.ExecuteAsync("SET", "new", value, "NX"), StringComparison.Ordinal);
         Assert.StartsWith("-BUSY GET: Other large", await client.ExecuteAsync("GET", "k"), StringComparison.Ordinal);
         Assert.Equal(":0", await client.ExecuteAsync("EXISTS", "new"));

@@ -1,6 +1,5 @@
 // Tests that large commands and large responses are charged for the processor time and the memory that they use.
 using System.Buffers;
-using Firecloud.Protocol.Fairness;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
@@ -135,9 +134,7 @@ public sealed class RespLargeCommandTests
 
         connection.Reservations.Close();
         Assert.False(await connection.Reservations.TryReserveOutputAsync(long.MaxValue));
-        var flow = new Flow(connection.Session.Flow.Principal);
-        using var next = await cluster.Resp(0).OutputReservations.ReserveAsync(flow, 1, TimeSpan.Zero, CancellationToken.None);
-        Assert.NotNull(next);
+        Assert.Equal(0, cluster.Resp(0).OutputReservations.Used);
     }
 
     [Fact]

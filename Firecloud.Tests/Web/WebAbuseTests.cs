@@ -86,7 +86,7 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
                     for (var i = 0; i < WebServer.MaxConnections + 16; i++)
                         sockets.Add(await SendAsync(server.Address, requests[i % requests.Length], attack.SendsBody));
                     await AssertServedAsync(victim);
-                    Assert.InRange(server.Memory.UsedBytes, 0, MemoryLimit);
+                    Assert.InRange(server.Memory.Used, 0, MemoryLimit);
                     GC.Collect();
                     var heapBytes = GC.GetTotalMemory(forceFullCollection: false) - baseline;
                     output.WriteLine($"  {heapBytes / MiB} MiB");
@@ -96,7 +96,7 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
                 {
                     sockets.ForEach(socket => socket.Dispose());
                 }
-                await WaitUntilAsync(() => server.Memory.UsedBytes == 0);
+                await WaitUntilAsync(() => server.Memory.Used == 0);
                 output.WriteLine($"  {Stopwatch.GetElapsedTime(started).TotalMilliseconds:0} ms");
             }
         }

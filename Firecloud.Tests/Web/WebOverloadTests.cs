@@ -83,7 +83,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
             requests.AddRange(ann.GetAsync("l"), ann.GetAsync("?prefix=l&values"), ann.DeleteAsync("d"));
             requests.Add(ann.PutAsync("chunked", JsonContent.Create(1234)));
             const int ReadBytes = 20 * (1 + LargeValueSizes.MinBytes) + 1 + LargeBytes + (16 << 10);
-            await WaitUntilAsync(() => Server.Memory.UsedBytes == 9 * ReadBytes + 3 * 4);
+            await WaitUntilAsync(() => Server.Memory.Used == 9 * ReadBytes + 3 * 4);
         });
         Assert.All((await Task.WhenAll(requests))[20..], response => response.EnsureSuccessStatusCode());
         Assert.Contains("\"text\":\"1234\"", await ann.GetStringAsync("chunked"), StringComparison.Ordinal);
@@ -94,16 +94,16 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
     {
         using var bob = CreateClient("bob");
         (await bob.PutAsync("wide", new StringContent(new string('v', 1 << 20)))).EnsureSuccessStatusCode();
-        await WaitUntilAsync(() => Server.Memory.UsedBytes == 0);
+        await WaitUntilAsync(() => Server.Memory.Used == 0);
         const int HeldBytes = 30 << 20;
-        await Server.Memory.AcquireAsync("bob", HeldBytes, default);
+        Assert.True(Server.Memory.TryAcquire("bob", HeldBytes));
         Task<string> listing = null!;
         await WhilePartitionedAsync(() =>
         {
             listing = bob.GetStringAsync("?prefix=wide&values");
-            return WaitUntilAsync(() => Server.Memory.UsedBytes > HeldBytes);
+            return WaitUntilAsync(() => Server.Memory.Used > HeldBytes);
         });
-        await WaitUntilAsync(() => Server.Memory.UsedBytes == HeldBytes);
+        await WaitUntilAsync(() => Server.Memory.Used == HeldBytes);
         Assert.False(listing.IsCompleted);
         Server.Memory.Release("bob", HeldBytes);
         Assert.Contains(new string('v', 1 << 20), await listing, StringComparison.Ordinal);

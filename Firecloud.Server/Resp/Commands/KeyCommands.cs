@@ -1,6 +1,6 @@
+using Firecloud.Client;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Server.Shared;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -125,7 +125,7 @@ internal static class KeyCommands
 
     private static ResponseWriter Delete(CommandCall call)
     {
-        var deletes = call.Arguments[1..].Select(key => call.Submit(key, UserRanges.DeleteIfExists)).ToArray();
+        var deletes = call.Arguments[1..].Select(key => call.Submit(key, ClientOperations.Delete)).ToArray();
         return writer =>
         {
             if (StringCommands.GetMultiKeyWriteError(call.Spec.Name, deletes) is { } error)

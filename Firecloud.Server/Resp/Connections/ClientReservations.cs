@@ -1,3 +1,4 @@
+using Firecloud.Actors.Shared;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Connections;
@@ -14,14 +15,14 @@ internal sealed class ClientReservations(RespServer server, RespSession session,
     /// <summary>The size from which a buffer needs a reservation, in bytes.</summary>
     public const int MinBytes = RespMemory.GranularityBytes;
 
-    private MemoryReservations.Reservation? _output;
+    private MemoryReservation? _output;
     private bool _isClosed;
 
     /// <summary>Gets the reservation for the command that is being received or executed, if there is one.</summary>
-    public MemoryReservations.Reservation? Input { get; private set; }
+    public MemoryReservation? Input { get; private set; }
 
     /// <summary>Gets the reservation for the values that are being read or sent, if there is one.</summary>
-    public MemoryReservations.Reservation? Output => Volatile.Read(ref _output);
+    public MemoryReservation? Output => Volatile.Read(ref _output);
 
     /// <summary>
     /// Returns true if the parser's partial command needs a reservation. A command that exceeds the whole memory limit gets none,
@@ -70,6 +71,12 @@ internal sealed class ClientReservations(RespServer server, RespSession session,
         ReleaseOutput();
     }
 
-    private Task<MemoryReservations.Reservation?> ReserveAsync(MemoryReservations pool, long bytes) =>
-        pool.ReserveAsync(session.Flow, bytes, TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs), terminated);
+    private async Task<MemoryReservation?> ReserveAsync(FairSemaphore pool, long bytes)
+    {
+        var (flow, timeout) = (session.Flow, TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs));
+        bytes = Math.Min(bytes, pool.Capacity / 2);
+        return await pool.TryAcquireAsync(flow, bytes, timeout, terminated)
+            ? new MemoryReservation(pool, flow.Principal, bytes, server.Time)
+            : null;
+    }
 }

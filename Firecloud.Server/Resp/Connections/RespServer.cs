@@ -10,6 +10,7 @@ using Akka.Configuration;
 using Akka.Event;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Commands;
@@ -80,12 +81,12 @@ internal sealed class RespServer : IAsyncDisposable
             new RateLimitedWarning(Log, 309, Time)
         );
         Memory = new RespMemory(settings.MemoryBytes);
-        InputReservations = new MemoryReservations(settings.MemoryBytes / 4, Time);
-        OutputReservations = new MemoryReservations(settings.MemoryBytes / 4, Time);
+        InputReservations = MemoryReservation.CreatePool(settings.MemoryBytes / 4, Time);
+        OutputReservations = MemoryReservation.CreatePool(settings.MemoryBytes / 4, Time);
         ScanAnchors = new ScanAnchors(node);
         Users = users;
         var client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
-        Watches = new KeyWatches(() => client.Value, Time, new RateLimitedWarning(Log, 315, Time).Log);
+        Watches = new KeyWatches(() => client.Value, Work, Time, new RateLimitedWarning(Log, 315, Time).Log);
         Audit = new AuditLog(settings.Audit, Log, Time);
         _certificateWarning = new RateLimitedWarning(Log, 310, Time);
         _revocations = new RevocationMonitor(tls);
@@ -110,12 +111,12 @@ internal sealed class RespServer : IAsyncDisposable
     public RespMemory Memory { get; }
 
     /// <summary>Gets the part of the memory limit from which large commands are reserved.</summary>
-    public MemoryReservations InputReservations { get; }
+    public FairSemaphore InputReservations { get; }
 
     /// <summary>Gets the part of the memory limit from which large results are reserved.</summary>
-    public MemoryReservations OutputReservations { get; }
+    public FairSemaphore OutputReservations { get; }
 
-    /// <summary>Gets the queue in which the expensive steps of all connections run.</summary>
+    /// <summary>Gets the queue in which the expensive steps of all connections and the delivery of notifications run.</summary>
     public FairWorkQueue Work { get; } = new();
 
     /// <summary>Gets the processor time that closed connections have left unpaid.</summary>

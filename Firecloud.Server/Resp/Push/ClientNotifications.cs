@@ -251,7 +251,7 @@ internal sealed class ClientNotifications : IKeySubscriber
         }
         if (_patterns.Count == 0)
             return;
-        _unmatched ??= new(_connection.Server.Watches.Work, User, e => MatchPatterns(e.Prefix, e.Key, e.Name));
+        _unmatched ??= new(_connection.Server.Work, User, e => MatchPatterns(e.Prefix, e.Key, e.Name));
         if (_unmatched.Add((prefix, key, name), key.Length).Count > 0)
             Disconnect(
                 $"Matching the client's {_patterns.Count} patterns is more than {_unmatched.MaxDelay.TotalSeconds} s or "

@@ -41,11 +41,13 @@ internal interface IKeySubscriber
 /// A function that returns the client used to run the watches. The client reads from the local node, and falls back to other
 /// nodes while the local node is unavailable.
 /// </param>
+/// <param name="work">The queue that divides the time for delivering notifications among the users.</param>
 /// <param name="time">
 /// The clock that measures how long a prefix still counts against a user's quota after its watch has ended.
 /// </param>
 /// <param name="warn">A callback that logs the reason why a watch failed.</param>
-internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time, Action<string>? warn = null) : IDisposable
+internal sealed class KeyWatches(Func<FirecloudClient> client, FairWorkQueue work, TimeProvider time, Action<string>? warn = null)
+    : IDisposable
 {
     private const int MaxPrefixes = 512;
     private const int MaxPrefixesPerClient = 64;
@@ -63,9 +65,6 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
     private readonly UserPrefixQuota _quota = new(MaxPrefixes);
     private readonly Dictionary<string, UserFeed> _feedsByUser = [];
     private readonly CancellationTokenSource _stopping = new();
-
-    /// <summary>Gets the queue that divides the time for delivering notifications among the users.</summary>
-    public FairWorkQueue Work { get; } = new();
 
     /// <summary>
     /// Subscribes to additional key prefixes and waits until their watches are established. Afterwards, the caller must call
@@ -94,7 +93,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
                 return $"ERR {reason}";
             _prefixesBySubscriber[subscriber] = ownedPrefixes;
             if (!_feedsByUser.TryGetValue(subscriber.User, out var feed))
-                _feedsByUser[subscriber.User] = feed = new UserFeed(Work, subscriber.User);
+                _feedsByUser[subscriber.User] = feed = new UserFeed(work, subscriber.User);
             foreach (var prefix in added)
             {
                 ownedPrefixes[prefix] = user;
@@ -138,7 +137,6 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
     {
         _stopping.Cancel();
         _stopping.Dispose();
-        Work.Dispose();
     }
 
     private sealed class KeyWatch

@@ -1,0 +1,119 @@
+// Tests the semaphore with each of the share rules that the product uses.
+using System.Net;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Web;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Http;
+using Microsoft.Extensions.Time.Testing;
+using Xunit;
+
+namespace Firecloud.Tests.Actors;
+
+public sealed class FairSemaphoreTests
+{
+    private static readonly TimeSpan MaxWait = TimeSpan.FromSeconds(5);
+
+    private readonly FakeTimeProvider _time = new();
+
+    [Fact]
+    public async Task Scan_limiter_skips_abandoned_scans_and_lets_principals_take_turns()
+    {
+        var limiter = KeyScan.CreateLimiter(_time);
+        for (var i = 0; i < limiter.Capacity; i++)
+            Assert.True(await AcquireAsync(limiter, "greedy", 1));
+        Assert.False(await limiter.TryAcquireAsync(new Flow("greedy"), 1, TimeSpan.Zero, default));
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => AcquireAsync(limiter, "greedy", 1, new(true)));
+        var (queued, modest) = (AcquireAsync(limiter, "greedy", 1), AcquireAsync(limiter, "modest", 1));
+        limiter.Release("greedy", 1);
+        Assert.Same(modest, await Task.WhenAny(queued, modest));
+        limiter.Release("modest", 1);
+        Assert.True(await queued);
+    }
+
+    [Fact]
+    public async Task Principals_alternate_when_they_hold_equal_amounts()
+    {
+        var limiter = KeyScan.CreateLimiter(_time);
+        Assert.True(limiter.TryAcquire("eve", limiter.Capacity));
+        var (first, second) = (AcquireAsync(limiter, "ann", 1), AcquireAsync(limiter, "ann", 1));
+        var other = AcquireAsync(limiter, "bob", 1);
+        limiter.Release("eve", 1);
+        Assert.Same(first, await Task.WhenAny(first, second, other));
+        limiter.Release("ann", 1);
+        Assert.Same(other, await Task.WhenAny(second, other));
+    }
+
+    [Fact]
+    public async Task Http_user_waits_at_half_of_the_memory_while_other_users_proceed()
+    {
+        var memory = RequestAccount.CreateMemory(100, _time);
+        Assert.True(await AcquireAsync(memory, "ann", 50));
+        var waiting = AcquireAsync(memory, "ann", 10);
+        Assert.True(AcquireAsync(memory, "bob", 10).IsCompletedSuccessfully);
+        Assert.True(AcquireAsync(memory, "bob", 10).IsCompletedSuccessfully);
+        Assert.True(AcquireAsync(memory, "eve", 500).IsCompletedSuccessfully);
+        Assert.False(waiting.IsCompleted);
+        memory.Release("ann", 50);
+        Assert.True(await waiting);
+        Assert.Equal(530, memory.Used);
+    }
+
+    [Fact]
+    public async Task Waiter_holds_nothing_after_it_is_aborted_or_times_out()
+    {
+        using var abort = new CancellationTokenSource();
+        var memory = RequestAccount.CreateMemory(100, _time);
+        Assert.True(await AcquireAsync(memory, "ann", 50));
+        var (aborted, late) = (AcquireAsync(memory, "ann", 10, abort.Token), AcquireAsync(memory, "ann", 10));
+        await abort.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => aborted);
+        _time.Advance(MaxWait);
+        Assert.False(await late);
+        memory.Release("ann", 50);
+        Assert.Equal(0, memory.Used);
+    }
+
+    [Fact]
+    public async Task Http_request_receives_503_when_its_wait_for_memory_times_out()
+    {
+        var (memory, context) = (RequestAccount.CreateMemory(100, _time), new DefaultHttpContext());
+        Assert.True(memory.TryAcquire("ann", 50));
+        context.Items[typeof(Principal)] = new Principal("ann", AccessLevel.Read, []);
+        context.Features.Set(new HttpConnection(new DefaultConnectionContext { RemoteEndPoint = new IPEndPoint(1, 1) }));
+        context.Request.Method = HttpMethods.Get;
+        RequestDelegate read = c => RequestAccount.Of(c).ReserveResponseAsync(1);
+        await RequestAccount.RunAsync(context, read, new HttpConnections(8, 1000), memory, TimeSpan.Zero);
+        Assert.Equal(StatusCodes.Status503ServiceUnavailable, context.Response.StatusCode);
+        Assert.Equal(50, memory.Used);
+    }
+
+    [Fact]
+    public async Task Reservation_blocks_only_its_own_principal_until_its_client_stalls()
+    {
+        var pool = MemoryReservation.CreatePool(100, _time);
+        Assert.True(await AcquireAsync(pool, "greedy", 50));
+        using (var held = new MemoryReservation(pool, "greedy", 50, _time))
+        {
+            var waiting = AcquireAsync(pool, "greedy", 50);
+            Assert.True(await AcquireAsync(pool, "other", 50));
+            Assert.False(waiting.IsCompleted);
+            held.BeginWaitForClient();
+            _time.Advance(TimeSpan.FromSeconds(1));
+            Assert.True(await waiting);
+        }
+        var late = AcquireAsync(pool, "greedy", 50);
+        _time.Advance(MaxWait);
+        Assert.False(await late);
+    }
+
+    private static Task<bool> AcquireAsync(
+        FairSemaphore pool,
+        string principal,
+        long amount,
+        CancellationToken token = default
+    ) => pool.TryAcquireAsync(new Flow(principal), amount, MaxWait, token);
+}
