@@ -16,6 +16,9 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
     private readonly ConcurrentDictionary<PendingRequest, bool> _inFlightCalls = [];
     private volatile bool _closed;
 
+    // The number of calls in flight, which the dictionary could report only by taking all of its locks.
+    private int _inFlightCount;
+
     /// <summary>Gets a value indicating whether new calls can be submitted.</summary>
     public bool IsOpen => !_closed;
 
@@ -81,7 +84,8 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
     /// <summary>Stops tracking a call that has completed.</summary>
     public void OnCompleted(ClientCall call, in OperationResult result)
     {
-        _inFlightCalls.TryRemove(call, out _);
+        if (call.IsTracked && _inFlightCalls.TryRemove(call, out _))
+            Interlocked.Decrement(ref _inFlightCount);
         if (result.Kind != ResultKind.Done)
             connection.Outage?.OnResult(result);
         log.OnResult(result);
@@ -127,6 +131,14 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         var call = new ClientCall<T>(new Key(key.Bytes), operation, (int)timeout.TotalMilliseconds, convert, throwingToken, this);
         if (flow is not null)
             call.Flow = flow;
+        // The gateway would refuse the call too, but only after two thread switches, which take CPU time from the admitted calls.
+        if (connection is not LocalConnection && _inFlightCount >= FirecloudClientOptions.GatewayLimits.MaxPending)
+        {
+            call.Complete(TooManyCallsResult);
+            return call;
+        }
+        Interlocked.Increment(ref _inFlightCount);
+        call.IsTracked = true;
         _inFlightCalls.TryAdd(call, true);
         if (key.ValidationError is { } error)
             call.Complete(OperationResult.Refused(RefusalCode.BadRequest, error));
@@ -138,6 +150,11 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         : cancellationToken.IsCancellationRequested
             ? OperationResult.Refused(RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.")
         : connection.Outage?.Refusal;
+
+    private static OperationResult TooManyCallsResult { get; } =
+        FailureResults.Busy(
+            $"The client has reached its limit of {FirecloudClientOptions.GatewayLimits.MaxPending} pending requests."
+        );
 
     private static OperationResult ClientClosedResult { get; } =
         OperationResult.Refused(RefusalCode.NotReady, "The client or its ActorSystem was closed. Nothing was written.");

@@ -23,6 +23,9 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
     /// <summary>Gets a value indicating whether the call has a result. This property is thread-safe.</summary>
     public bool IsCompleted => _state == State.Completed;
 
+    /// <summary>Gets or sets a value indicating whether the <see cref="CallDispatcher"/> counts the call as in flight.</summary>
+    public bool IsTracked { get; set; }
+
     /// <summary>Gets the kind of the result. The value is valid only after the call has completed.</summary>
     public ResultKind Kind { get; private set; }
 

@@ -13,8 +13,13 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
     // unknown outcome.
     private const int MaxExecutionReserveMs = 2500;
 
+    // A sweep visits every waiting request, so a longer queue is swept only at this interval, or when a deadline has passed.
+    private const int MaxWaitingForSweepPerTick = 1024;
+    private const int SweepIntervalMs = 500;
+
     private readonly RequestScheduler<PendingRequest> _scheduler = limits.CreateScheduler<PendingRequest>();
     private long _bytes;
+    private long _nextSweepMs;
     private bool _isStarting;
 
     /// <summary>Gets the number of requests that are waiting or in flight.</summary>
@@ -22,6 +27,8 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
 
     /// <summary>Gets a value indicating whether no request is waiting or in flight, and all capacity is free.</summary>
     public bool IsIdle => Count == 0 && _bytes == 0 && _scheduler.IsIdle;
+
+    public bool HasBacklog => _scheduler.WaitingCount > 0;
 
     /// <summary>Starts, queues or refuses a new request.</summary>
     public void Submit(PendingRequest request)
@@ -40,7 +47,10 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         if (canStart)
             start(request);
         else
+        {
             _scheduler.Enqueue(request);
+            _nextSweepMs = Math.Min(_nextSweepMs, request.DeadlineMs);
+        }
     }
 
     /// <summary>Releases the capacity of a request that has started. Call <see cref="StartWaiting"/> afterwards.</summary>
@@ -71,7 +81,7 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         _isStarting = false;
     }
 
-    /// <summary>Refuses a request if it is waiting. The request leaves the queue at the next tick.</summary>
+    /// <summary>Refuses a request if it is waiting. The request leaves the queue at the next sweep.</summary>
     public void Refuse(PendingRequest request, in OperationResult refusal)
     {
         if (!request.IsWaiting)
@@ -83,10 +93,19 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
     /// <summary>Refuses the waiting requests that are too close to their deadline or whose flow has been closed.</summary>
     public void OnTick(long nowMs)
     {
-        if (_scheduler.WaitingCount == 0)
+        if (_scheduler.WaitingCount == 0 || (_scheduler.WaitingCount > MaxWaitingForSweepPerTick && nowMs < _nextSweepMs))
             return;
-        foreach (var request in _scheduler.RemoveWaiting(r => MustNotStart(r, nowMs)))
+        _nextSweepMs = nowMs + SweepIntervalMs;
+        foreach (var request in _scheduler.RemoveWaiting(MustRefuse))
             Discard(request, GetRefusal(request));
+
+        bool MustRefuse(PendingRequest request)
+        {
+            if (MustNotStart(request, nowMs))
+                return true;
+            _nextSweepMs = Math.Min(_nextSweepMs, request.DeadlineMs);
+            return false;
+        }
     }
 
     /// <summary>Refuses all waiting requests.</summary>
