@@ -31,9 +31,6 @@ internal sealed class KeyScanException(in OperationResult result) : Exception(re
 /// <param name="flow">The flow to which the scan and its gets are charged.</param>
 internal sealed class KeyScan(FirecloudNode node, Flow flow)
 {
-    // The number of scans that a node runs at a time. A scan has one request in flight per member, so the scans of all nodes
-    // together fit into the queue of a ScanActor.
-    private const int MaxRunning = 3;
     private const int BatchSize = 64;
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(2);
 
@@ -42,8 +39,10 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
     /// <summary>Gets a predicate that selects the data types of the keys to return. By default, all types are returned.</summary>
     public Predicate<ValueKind> KindFilter { get; init; } = _ => true;
 
-    /// <summary>Creates the semaphore that limits the concurrent scans of a node.</summary>
-    public static FairSemaphore CreateLimiter(TimeProvider time) => new(MaxRunning, time, (amount, _, free) => amount <= free);
+    /// <summary>
+    /// Creates the semaphore that lets a node run one scan at a time. A second scan would keep all replicas busy without a pause.
+    /// </summary>
+    public static FairSemaphore CreateLimiter(TimeProvider time) => new(capacity: 1, time, (amount, _, free) => amount <= free);
 
     /// <summary>
     /// Returns the total number of Merkle tree leaves in all shards, which is the exclusive upper bound for cursors.
@@ -80,8 +79,7 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
         {
             throw new KeyScanException(
                 FailureResults.Busy(
-                    $"The scan could not start within {timeoutMs} ms, because the node runs only {MaxRunning} "
-                        + "scans at a time."
+                    $"The scan could not start within {timeoutMs} ms, because the node runs only one scan at a time."
                 )
             );
         }

@@ -12,8 +12,10 @@ internal static class ScanServer
     /// </summary>
     public const int MaxRangeEntries = 1024;
 
-    // A page of a full scan is smaller, because each record costs a random read in leaf order.
-    private const int MaxEntries = 256;
+    private const int MaxKeyOrderEntries = 256;
+
+    // A page in leaf order is smaller, because each record costs a seek in the index and a random read.
+    private const int MaxLeafOrderEntries = 64;
 
     // The maximum size of the values that are read for a range page that does not include them.
     private const int MaxOmittedValueBytes = 1 << 20;
@@ -40,6 +42,7 @@ internal static class ScanServer
     )
     {
         var (entries, bytes, shards) = (new List<ScanEntry>(), 0, configuration.Shards);
+        var maxEntries = request.Order == ScanOrder.Key ? MaxKeyOrderEntries : MaxLeafOrderEntries;
         var upTo = request.Order == ScanOrder.Key ? ReadInKeyOrder() : ReadInLeafOrder();
         return new ScanResponse(
             self,
@@ -58,7 +61,7 @@ internal static class ScanServer
         ScanPosition ReadInKeyOrder()
         {
             var interval = request.After.Key is { } last ? KeyInterval.All.After(last.Span, isReverse: false)! : KeyInterval.All;
-            foreach (var (key, stored) in store.GetRange(interval, isReverse: false, MaxEntries))
+            foreach (var (key, stored) in store.GetRange(interval, isReverse: false, MaxKeyOrderEntries))
             {
                 Add(key, stored);
                 if (IsFull())
@@ -91,7 +94,7 @@ internal static class ScanServer
             bytes += Batching.SizeOf(key, stored.Record);
         }
 
-        bool IsFull() => entries.Count >= MaxEntries || bytes >= maxBytes;
+        bool IsFull() => entries.Count >= maxEntries || bytes >= maxBytes;
     }
 
     /// <summary>Reads the first records of an interval in key order.</summary>

@@ -16,7 +16,7 @@ internal static class ScanCommands
     private const string Group = "generic";
     private const int DefaultCount = 10;
     private const int MaxCount = 10_000;
-    private const int RoundsPerCall = 4;
+    private const int RoundsPerCall = 8;
     private const int RandomKeyCandidates = 256;
 
     public static readonly CommandSpec[] All =
