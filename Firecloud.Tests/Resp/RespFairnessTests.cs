@@ -35,6 +35,21 @@ public sealed class RespFairnessTests
     }
 
     [Fact]
+    public async Task Server_delays_only_the_long_pipelines_of_a_user_who_has_too_many_parsed_commands()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
+        await using var client = await cluster.ConnectAsync();
+        await client.ExecuteAsync("PING");
+        var (pool, flow) = (cluster.Resp(0).CommandReservations, cluster.Resp(0).Clients.Single().Session.Flow);
+        Assert.True(pool.TryAcquire(flow.Principal, pool.Capacity / 2));
+        var longPipeline = client.PipelineAsync([.. Enumerable.Repeat<string[]>(["INCR", "n"], 100)]);
+        await using var other = await cluster.ConnectAsync();
+        Assert.All(await other.PipelineAsync([.. Enumerable.Repeat<string[]>(["GET", "n"], 32)]), n => Assert.Equal("nil", n));
+        pool.Release(flow.Principal, pool.Capacity / 2);
+        Assert.Equal(":100", (await longPipeline.WaitAsync(MaxWait))[^1]);
+    }
+
+    [Fact]
     public async Task Server_slows_down_large_commands_instead_of_evicting_them()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync(

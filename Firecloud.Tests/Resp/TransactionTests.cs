@@ -106,5 +106,16 @@ public sealed class TransactionTests
             responses[^1]
         );
         Assert.Equal(":600000", await client.ExecuteAsync("STRLEN", "k"));
+
+        // Intermediate values do not count toward the limit if the responses are short.
+        responses = await client.PipelineAsync(
+            ["MULTI"],
+            ["STRLEN", "k"],
+            ["APPEND", "k", "y"],
+            ["HLEN", "k"],
+            ["STRLEN", "k"],
+            ["EXEC"]
+        );
+        Assert.Matches("^\\[:600000, :600001, -WRONGTYPE .*, :600001]$", responses[^1]);
     }
 }

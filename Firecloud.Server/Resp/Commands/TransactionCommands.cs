@@ -222,27 +222,26 @@ internal static class TransactionCommands
             return Fail("EXECABORT Transaction discarded because of previous errors.");
         if (watched is { Version: null })
             return Fail("EXECABORT Transaction discarded because WATCH failed.");
-        var requests = new List<RespRequest>();
-        var (responses, cpu) = (new List<(CommandCall Call, ResponseWriter Response)>(), call.Connection.Cpu);
+        var (commands, cpu) = (new List<PlannedCommand>(), call.Connection.Cpu);
         foreach (var queued in transaction.Calls)
         {
             if (cpu.MustWait(queued) && !await cpu.TakeTurn(canRefuse: false))
                 throw new OperationCanceledException();
             var startedAt = Stopwatch.GetTimestamp();
-            responses.Add((queued, queued.Spec.Plan!(queued with { TransactionRequests = requests })));
+            commands.Add(new PlannedCommand(queued));
             cpu.Charge(startedAt);
         }
-        var key = requests.Count > 0 ? requests[0].Key : watched?.Key;
+        var key = commands.SelectMany(c => c.Requests).FirstOrDefault()?.Key ?? watched?.Key;
         if (key is { } transactionKey && watched is not null && transactionKey != watched.Key)
             return Fail("EXECABORT Transaction discarded because its key differs from the watched key.");
-        var abortResponse = key is { } targetKey ? await CommitAsync(call, targetKey, requests, watched?.Version) : null;
-        return abortResponse ?? (writer => WriteResponses(writer, call.Connection, responses));
+        var abortResponse = key is { } targetKey ? await CommitAsync(call, targetKey, commands, watched?.Version) : null;
+        return abortResponse ?? (writer => WriteResponses(writer, call.Connection, commands));
     }
 
     /// <summary>Runs the operations of a transaction atomically and sets the results of their requests.</summary>
     /// <param name="call">The EXEC command.</param>
     /// <param name="key">The key that all of the operations use.</param>
-    /// <param name="requests">The requests that the queued commands produced.</param>
+    /// <param name="commands">The queued commands.</param>
     /// <param name="watchedVersion">The version that the key must have, or null if the key is not watched.</param>
     /// <returns>
     /// Null if the transaction committed. Otherwise, the response that EXEC returns instead of the individual results.
@@ -250,7 +249,7 @@ internal static class TransactionCommands
     private static async Task<ResponseWriter?> CommitAsync(
         CommandCall call,
         Key key,
-        List<RespRequest> requests,
+        List<PlannedCommand> commands,
         RecordVersion? watchedVersion
     )
     {
@@ -263,7 +262,7 @@ internal static class TransactionCommands
             if (watchedVersion is { } version && version != current.Version)
                 return writer => writer.NullArray();
             var transaction = new KeyTransaction(current);
-            if (await EvaluateAsync(call, transaction, requests) is { } error)
+            if (await EvaluateAsync(call, transaction, commands) is { } error)
                 return Fail(error);
             if (transaction.CommitOperation is not { } write)
                 return null;
@@ -282,18 +281,22 @@ internal static class TransactionCommands
 
     // Sets the results of the requests, or returns an error. The results retain intermediate values, which are charged as they
     // are created.
-    private static async Task<string?> EvaluateAsync(CommandCall call, KeyTransaction transaction, List<RespRequest> requests)
+    private static async Task<string?> EvaluateAsync(CommandCall call, KeyTransaction transaction, List<PlannedCommand> commands)
     {
         var (connection, bytes, reservedBytes, evaluated) = (call.Connection, 0L, 0L, 0);
         var (maxValueBytes, maxBytes) = (call.Server.Node.Settings.Limits.MaxValueBytes, call.Server.Settings.MaxOutputBytes);
-        foreach (var request in requests)
+        foreach (var command in commands)
         {
-            if (connection.Cpu.IsExhausted && !await connection.Cpu.TakeTurn(canRefuse: false))
-                throw new OperationCanceledException();
-            var startedAt = Stopwatch.GetTimestamp();
-            request.SetResult(transaction.Run(request.Operation, maxValueBytes, call.Server.Time.UnixMs()));
-            connection.Cpu.Charge(startedAt);
-            bytes += request.Result.Value?.Length ?? 0;
+            foreach (var request in command.Requests)
+            {
+                if (connection.Cpu.IsExhausted && !await connection.Cpu.TakeTurn(canRefuse: false))
+                    throw new OperationCanceledException();
+                var startedAt = Stopwatch.GetTimestamp();
+                request.SetResult(transaction.Run(request.Operation, maxValueBytes, call.Server.Time.UnixMs()));
+                if (request == command.Requests[^1])
+                    bytes += command.PrepareResponse();
+                connection.Cpu.Charge(startedAt);
+            }
             if (bytes > maxBytes)
                 return $"ERR EXEC would return at least {bytes} bytes of values, but the limit per client is {maxBytes} (firecloud.resp.max-output). The transaction was not applied.";
             if (!connection.ChargeRetainedBytes(bytes))
@@ -302,22 +305,18 @@ internal static class TransactionCommands
             if (bytes < ClientReservations.MinBytes || bytes <= reservedBytes)
                 continue;
             // Extrapolate from the results so far. If they outgrow the estimate, doubling keeps the number of waits small.
-            reservedBytes = Math.Min(maxBytes, Math.Max(2 * reservedBytes, bytes * requests.Count / evaluated));
+            reservedBytes = Math.Min(maxBytes, Math.Max(2 * reservedBytes, bytes * commands.Count / evaluated));
             if (!await connection.Reservations.TryReserveOutputAsync(reservedBytes))
                 return RespErrors.NoMemory;
         }
         return null;
     }
 
-    private static void WriteResponses(
-        RespWriter writer,
-        RespConnection connection,
-        List<(CommandCall Call, ResponseWriter Response)> responses
-    )
+    private static void WriteResponses(RespWriter writer, RespConnection connection, List<PlannedCommand> commands)
     {
         connection.Session.Executing = null;
-        writer.Array(responses.Count);
-        connection.AddElements(responses);
+        writer.Array(commands.Count);
+        connection.AddElements(commands.ConvertAll(command => (command.Call, command.Response)));
     }
 
     private static ResponseWriter Fail(string error) => writer => writer.Error(error);

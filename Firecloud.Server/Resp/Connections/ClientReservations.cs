@@ -1,3 +1,4 @@
+using System.Buffers;
 using Firecloud.Actors.Shared;
 using Firecloud.Server.Resp.Wire;
 
@@ -15,8 +16,12 @@ internal sealed class ClientReservations(RespServer server, RespSession session,
     /// <summary>The size from which a buffer needs a reservation, in bytes.</summary>
     public const int MinBytes = RespMemory.GranularityBytes;
 
+    private MemoryReservation? _commands;
     private MemoryReservation? _output;
     private bool _isClosed;
+
+    /// <summary>Gets the number of pipelined commands that the connection may parse without a reservation.</summary>
+    public int MaxUnreservedCommands => Math.Min(32, server.Settings.MaxPipeline);
 
     /// <summary>Gets the reservation for the command that is being received or executed, if there is one.</summary>
     public MemoryReservation? Input { get; private set; }
@@ -40,6 +45,26 @@ internal sealed class ClientReservations(RespServer server, RespSession session,
             parser.DiscardCommand(RespErrors.NoMemory);
     }
 
+    /// <summary>
+    /// Waits until the connection may parse the rest of a long pipeline, and returns the maximum number of commands to parse.
+    /// </summary>
+    /// <remarks>
+    /// Parsed commands that wait in the gateway survive garbage collections, and the resulting pauses make the other members
+    /// suspect this node. The commands therefore wait as unparsed bytes. The wait needs no timeout, because a reservation lasts
+    /// at most a second.
+    /// </remarks>
+    /// <param name="parsedCount">The number of commands that have been parsed.</param>
+    /// <param name="input">The buffered input, including the parsed commands.</param>
+    /// <param name="unparsed">The part of the input that has not been parsed.</param>
+    public async Task<int> ReserveCommandsAsync(int parsedCount, ReadOnlySequence<byte> input, ReadOnlySequence<byte> unparsed)
+    {
+        var estimate = 1 + (parsedCount * input.Length / (input.Length - unparsed.Length));
+        var count = (int)Math.Min(estimate, server.Settings.MaxPipeline);
+        _commands = await ReserveAsync(server.CommandReservations, count, Timeout.InfiniteTimeSpan);
+        _commands!.BeginWaitForClient();
+        return count;
+    }
+
     /// <summary>Replaces the output reservation. Returns false after the request timeout or <see cref="Close"/>.</summary>
     public async Task<bool> TryReserveOutputAsync(long bytes)
     {
@@ -54,7 +79,8 @@ internal sealed class ClientReservations(RespServer server, RespSession session,
     public void ReleaseInput()
     {
         Input?.Dispose();
-        Input = null;
+        _commands?.Dispose();
+        (Input, _commands) = (null, null);
     }
 
     public void ReleaseOutput()
@@ -71,11 +97,12 @@ internal sealed class ClientReservations(RespServer server, RespSession session,
         ReleaseOutput();
     }
 
-    private async Task<MemoryReservation?> ReserveAsync(FairSemaphore pool, long bytes)
+    private async Task<MemoryReservation?> ReserveAsync(FairSemaphore pool, long bytes, TimeSpan? timeout = null)
     {
-        var (flow, timeout) = (session.Flow, TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs));
+        var flow = session.Flow;
+        timeout ??= TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs);
         bytes = Math.Min(bytes, pool.Capacity / 2);
-        return await pool.TryAcquireAsync(flow, bytes, timeout, terminated)
+        return await pool.TryAcquireAsync(flow, bytes, timeout.Value, terminated)
             ? new MemoryReservation(pool, flow.Principal, bytes, server.Time)
             : null;
     }

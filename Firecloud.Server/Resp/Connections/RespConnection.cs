@@ -227,7 +227,11 @@ internal sealed class RespConnection
             Session.LastActivityMs = Server.Time.MonotonicMs();
             var buffer = read.Buffer;
             var isUnauthenticated = Session.User is null;
-            var hasMore = Parse(ref buffer, isUnauthenticated);
+            // Parse one command at a time before authentication, because a login changes the limits for the commands that follow.
+            _parser.IsUnauthenticated = isUnauthenticated;
+            var hasMore = Parse(ref buffer, isUnauthenticated ? 1 : Reservations.MaxUnreservedCommands);
+            if (hasMore && !isUnauthenticated && !buffer.IsEmpty)
+                hasMore = Parse(ref buffer, await Reservations.ReserveCommandsAsync(_commands.Count, read.Buffer, buffer));
             var hasCommands = _commands.Count > 0;
             if (hasCommands)
                 Reservations.Input?.EndWaitForClient();
@@ -290,11 +294,8 @@ internal sealed class RespConnection
     }
 
     /// <returns>True if parsing stopped at the command limit, so that the buffer may contain more commands.</returns>
-    private bool Parse(ref ReadOnlySequence<byte> buffer, bool isUnauthenticated)
+    private bool Parse(ref ReadOnlySequence<byte> buffer, int maxCommands)
     {
-        // Parse one command at a time before authentication, because a login changes the limits for the commands that follow.
-        var maxCommands = isUnauthenticated ? 1 : Server.Settings.MaxPipeline;
-        _parser.IsUnauthenticated = isUnauthenticated;
         while (_commands.Count < maxCommands)
         {
             if (_parser.TryRead(ref buffer, out var command) != ParseStatus.Command)

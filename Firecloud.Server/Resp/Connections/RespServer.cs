@@ -82,6 +82,7 @@ internal sealed class RespServer : IAsyncDisposable
         );
         Memory = new RespMemory(settings.MemoryBytes);
         InputReservations = MemoryReservation.CreatePool(settings.MemoryBytes / 4, Time);
+        CommandReservations = MemoryReservation.CreatePool(4L * settings.MaxPipeline, Time);
         OutputReservations = MemoryReservation.CreatePool(settings.MemoryBytes / 4, Time);
         ScanAnchors = new ScanAnchors(node);
         Users = users;
@@ -112,6 +113,9 @@ internal sealed class RespServer : IAsyncDisposable
 
     /// <summary>Gets the part of the memory limit from which large commands are reserved.</summary>
     public FairSemaphore InputReservations { get; }
+
+    /// <summary>Gets the pool that limits the number of parsed commands in long pipelines.</summary>
+    public FairSemaphore CommandReservations { get; }
 
     /// <summary>Gets the part of the memory limit from which large results are reserved.</summary>
     public FairSemaphore OutputReservations { get; }

@@ -139,6 +139,13 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
         WriteRaw(Crlf);
     }
 
+    /// <summary>Writes a response that another writer has encoded, and records the first error that it contains.</summary>
+    public void Encoded(ReadOnlySpan<byte> response, string? firstError)
+    {
+        FirstError ??= firstError;
+        WriteRaw(response);
+    }
+
     /// <summary>Writes a null value.</summary>
     public void Null() => WriteRaw(Protocol == 2 ? "$-1\r\n"u8 : "_\r\n"u8);
 
