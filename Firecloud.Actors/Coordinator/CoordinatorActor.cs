@@ -44,6 +44,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private readonly StartupRequestBuffer _startupRequests;
     private readonly LargeRequestPacer _pacer = new();
     private readonly RequestTraces _traces = new();
+    private readonly OverloadDetector _overload = new();
     private readonly OperationMeter _meter;
     private readonly ReplyQueue _replies;
     private readonly OwnershipTracker _ownership;
@@ -394,17 +395,19 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void OnTick()
     {
         var now = NowMs;
-        _coordinator.Gateway.TimeoutMultiplier = PeerDirectory.For(Context.System).TimeoutMultiplier;
+        var peers = PeerDirectory.For(Context.System);
+        _coordinator.Gateway.TimeoutMultiplier = peers.TimeoutMultiplier;
+        peers.IsOverloaded = _overload.Update(HasQuorum && _coordinator.HasBacklog, now);
         _coordinator.OnTick(now);
         _audit?.OnTick(now);
         ReleaseStartupRequests();
         _node.Counters.ShardsOwned = _coordinator.Proposer.OwnedShardCount;
         if (_ownership.TakeChange(_coordinator.Proposer) is { } owned)
             Context.Parent.Tell(owned, Self);
-        _node.Counters.RequestsPending = _coordinator.Gateway.PendingCount;
+        _node.Counters.RequestsPending = _coordinator.Gateway.Queue.Count;
         if (_meter.TakeSummary(now) is { } operations)
             _node.Counters.Operations = operations;
-        if (now - _lastActivityMs > IdleAfterMs && _coordinator.Gateway.PendingCount == 0 && !_coordinator.HasClientRequests)
+        if (now - _lastActivityMs > IdleAfterMs && _coordinator.Gateway.Queue.Count == 0 && !_coordinator.HasClientRequests)
             _ticker.IsBusy = false;
         // Every member stores every value, so a node without large values knows that no member has requests to pace.
         if (_node.LargeValues.HasRecordedAny && _pacer.TakeReport() is { } principalIds)

@@ -80,9 +80,8 @@ internal sealed class Gateway
     /// <summary>Gets the requests that are waiting to be sent, indexed by the coordinator's member index.</summary>
     public List<Request>[] Outbox { get; }
 
-    public int PendingCount => _queue.Count;
-
-    public bool IsIdle => _queue.IsIdle;
+    /// <summary>Gets the queue, which counts the pending requests.</summary>
+    public GatewayQueue Queue => _queue;
 
     /// <summary>Gets or sets the factor for failure detection timeouts, which exceeds 1 while processes are starved.</summary>
     public int TimeoutMultiplier { get; set; } = 1;

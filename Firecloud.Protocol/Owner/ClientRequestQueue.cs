@@ -26,6 +26,8 @@ internal sealed class ClientRequestQueue(
     /// <inheritdoc cref="RequestScheduler{T}.IsIdle"/>
     public bool IsIdle => _scheduler.IsIdle;
 
+    public bool HasBacklog => _scheduler.WaitingCount > 0;
+
     /// <summary>Starts, queues or refuses a new request.</summary>
     public void Submit(RemoteRequest request)
     {

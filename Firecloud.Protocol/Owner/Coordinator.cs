@@ -123,6 +123,9 @@ internal sealed class Coordinator
     /// <summary>Gets a value indicating whether a request of a remote client is waiting or in flight.</summary>
     public bool HasClientRequests => !_clientRequests.IsIdle;
 
+    /// <summary>Gets a value indicating whether a request of a local or remote client is waiting for the window.</summary>
+    public bool HasBacklog => Gateway.Queue.HasBacklog || _clientRequests.HasBacklog;
+
     /// <summary>
     /// Gets or sets a value indicating whether the node has joined a cluster. While false, requests from remote gateways are
     /// refused.

@@ -31,7 +31,7 @@ public sealed class HedgedGetsTests
         _bench.Reply(faster, ReplyStatus.Done);
         Assert.Equal(ResultKind.Done, (await get.Task).Kind);
         CheckHedges(HedgedGets.HedgeDelayMs + 1);
-        Assert.Equal((0, false), (_bench.Gateway.PendingCount, _hedges.HasPendingGets));
+        Assert.Equal((0, false), (_bench.Gateway.Queue.Count, _hedges.HasPendingGets));
         _bench.Reply(slower, ReplyStatus.NotReady);
         Assert.Equal(ResultKind.Done, get.Kind);
     }

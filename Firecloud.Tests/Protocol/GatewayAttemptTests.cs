@@ -267,7 +267,7 @@ public class GatewayAttemptTests
         _bench.Reply(first, ReplyStatus.Deposed);
         _bench.Reply((second.To, first.Request), ReplyStatus.NoQuorum);
         Assert.Empty(_bench.TakeAllRequests());
-        Assert.Equal(1, _bench.Gateway.PendingCount);
+        Assert.Equal(1, _bench.Gateway.Queue.Count);
     }
 
     [Fact]
@@ -280,6 +280,6 @@ public class GatewayAttemptTests
         var duplicate = new PendingCall(Make.Key, Make.Put("v"), 5000) { RetryOf = call.RetryOf };
         _bench.Gateway.Submit(duplicate);
         Assert.Equal(ResultKind.Unknown, GatewayHarness.GetResult(duplicate).Kind);
-        Assert.Equal(1, _bench.Gateway.PendingCount);
+        Assert.Equal(1, _bench.Gateway.Queue.Count);
     }
 }

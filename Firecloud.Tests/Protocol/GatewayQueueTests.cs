@@ -35,7 +35,7 @@ public sealed class GatewayQueueTests
         AssertRefused(cancelled, RefusalCode.Cancelled);
         AssertRefused(closed, RefusalCode.Cancelled);
         Assert.Empty(_harness.TakeAllRequests());
-        Assert.True(_harness.Gateway.IsIdle);
+        Assert.True(_harness.Gateway.Queue.IsIdle);
     }
 
     [Fact]
@@ -45,7 +45,7 @@ public sealed class GatewayQueueTests
         _harness.Gateway.Close("The node is shutting down.");
         AssertUnknown(sent);
         AssertRefused(waiting, RefusalCode.NotReady);
-        Assert.True(_harness.Gateway.IsIdle);
+        Assert.True(_harness.Gateway.Queue.IsIdle);
     }
 
     [Fact]

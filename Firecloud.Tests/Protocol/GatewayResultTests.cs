@@ -39,7 +39,7 @@ public class GatewayResultTests
             (result.Kind, result.Number, result.ValueKnown, result.Version)
         );
         Assert.Equal([1], result.Value!);
-        Assert.Equal(0, _bench.Gateway.PendingCount);
+        Assert.Equal(0, _bench.Gateway.Queue.Count);
     }
 
     [Fact]
@@ -121,7 +121,7 @@ public class GatewayResultTests
         _bench.Gateway.Cancel(get);
         GatewayHarness.AssertUnknown(put);
         GatewayHarness.AssertRefused(get, RefusalCode.Cancelled);
-        Assert.Equal(0, _bench.Gateway.PendingCount);
+        Assert.Equal(0, _bench.Gateway.Queue.Count);
         // Cancelling a completed call does not affect an identical pending call.
         var other = _bench.Submit(Make.Put("v"));
         _bench.Gateway.Cancel(put);

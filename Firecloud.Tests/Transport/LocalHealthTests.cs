@@ -1,4 +1,5 @@
 // Tests on virtual time how the transport measures its own lateness, and how the router uses it. All times are in microseconds.
+using Firecloud.Actors.Coordinator;
 using Firecloud.Transport.Routing;
 using Firecloud.Transport.Timing;
 using Xunit;
@@ -42,6 +43,26 @@ public class LocalHealthTests
         for (var endUs = _nowUs + 15_000_000; _nowUs < endUs; )
             RunTimer(lateUs: 0);
         Assert.Equal(1, _health.Multiplier);
+    }
+
+    [Fact]
+    public void LocalHealth_stretches_the_timeouts_while_requests_keep_waiting()
+    {
+        var detector = new OverloadDetector();
+        int MultiplierAt(long nowMs, bool hasBacklog)
+        {
+            _health.IsOverloaded = detector.Update(hasBacklog, nowMs);
+            return _health.Multiplier;
+        }
+
+        Assert.Equal(
+            [1, 1, 1, 1],
+            [MultiplierAt(0, true), MultiplierAt(99, true), MultiplierAt(100, false), MultiplierAt(110, true)]
+        );
+        Assert.Equal(LocalHealth.OverloadMultiplier, MultiplierAt(210, true));
+        Assert.Equal(1, _health.PauseMultiplier);
+        Assert.Equal(LocalHealth.OverloadMultiplier, MultiplierAt(2209, false));
+        Assert.Equal(1, MultiplierAt(2210, false));
     }
 
     [Fact]

@@ -75,7 +75,7 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
     }
 
     /// <summary>Logs once per period of starvation. Only the timer thread calls this method.</summary>
-    /// <param name="multiplier">The current value of <see cref="Timing.LocalHealth.Multiplier"/>.</param>
+    /// <param name="multiplier">The current value of <see cref="Timing.LocalHealth.PauseMultiplier"/>.</param>
     public void OnLocalHealth(int multiplier)
     {
         if (multiplier == 1)

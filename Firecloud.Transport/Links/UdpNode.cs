@@ -274,7 +274,8 @@ internal sealed class UdpNode
     private void OnTimer(long nowUs, long lateUs)
     {
         var pauseUs = Health.OnTimer(nowUs, lateUs, _receiver.CheckStalled());
-        Events.OnLocalHealth(Health.Multiplier);
+        Health.IsOverloaded = Peers.IsOverloaded;
+        Events.OnLocalHealth(Health.PauseMultiplier);
         _faults.Flush(_socket, nowUs);
         _buffers.WarnIfDropped(nowUs);
         if (nowUs >= _nextCleanupAtUs)

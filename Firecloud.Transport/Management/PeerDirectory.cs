@@ -55,9 +55,12 @@ internal sealed class PeerDirectory
     /// </summary>
     public bool HasForwardedPeers { get; set; }
 
+    /// <inheritdoc cref="Timing.LocalHealth.IsOverloaded"/>
+    public bool IsOverloaded { get; set; }
+
     /// <summary>
     /// Gets or sets the factor by which actors stretch their failure detection timeouts. The factor is 1 unless this process or
-    /// a member is starved of CPU time (see <see cref="Timing.LocalHealth"/>).
+    /// a member is overloaded or starved of CPU time (see <see cref="Timing.LocalHealth"/>).
     /// </summary>
     public int TimeoutMultiplier
     {

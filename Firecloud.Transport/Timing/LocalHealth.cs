@@ -11,6 +11,9 @@ internal sealed class LocalHealth(long startUs)
     /// <summary>The upper limit of <see cref="Multiplier"/>, so that a starved node still detects a real failure.</summary>
     public const int MaxMultiplier = 16;
 
+    /// <summary>The lower limit of the multiplier while the node is overloaded.</summary>
+    public const int OverloadMultiplier = 8;
+
     /// <summary>The delay, in microseconds, above which a late thread counts as paused.</summary>
     private const long PauseThresholdUs = 50_000;
 
@@ -37,7 +40,16 @@ internal sealed class LocalHealth(long startUs)
     /// <summary>
     /// Gets the factor for failure detection timeouts, from 1 to <see cref="MaxMultiplier"/>. This property is thread-safe.
     /// </summary>
-    public int Multiplier => _multiplier;
+    public int Multiplier => IsOverloaded ? Math.Max(_multiplier, OverloadMultiplier) : _multiplier;
+
+    /// <summary>Gets the factor that the recent pauses alone require.</summary>
+    public int PauseMultiplier => _multiplier;
+
+    /// <summary>
+    /// Gets or sets a value indicating whether the node receives more requests than it can serve. The pauses of such a node are
+    /// predictable, so the timeouts are stretched before the first pause causes a needless failover.
+    /// </summary>
+    public bool IsOverloaded { get; set; }
 
     /// <summary>Records one run of the timer thread.</summary>
     /// <param name="nowUs">The current time in microseconds.</param>

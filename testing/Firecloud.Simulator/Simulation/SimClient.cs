@@ -108,7 +108,7 @@ internal sealed class SimClient : ISimEndpoint
     public void Tick()
     {
         Gateway.OnTick(_simulation.NowMs);
-        _ticking = Gateway.PendingCount > 0;
+        _ticking = Gateway.Queue.Count > 0;
         if (_ticking)
             _simulation.Schedule(_simulation.Options.TickIntervalMs, new SimEvent(EventKind.Tick, Id, Id, null, 0));
         Flush();
@@ -135,7 +135,7 @@ internal sealed class SimClient : ISimEndpoint
 
     private void AfterInput()
     {
-        if (!_ticking && Gateway.PendingCount > 0)
+        if (!_ticking && Gateway.Queue.Count > 0)
         {
             _ticking = true;
             _simulation.Schedule(_simulation.Options.TickIntervalMs, new SimEvent(EventKind.Tick, Id, Id, null, 0));

@@ -113,7 +113,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
     private void ScheduleTick()
     {
         var busy =
-            Coordinator.Gateway.PendingCount > 0
+            Coordinator.Gateway.Queue.Count > 0
             || Coordinator.Proposer.Context.Calls.Count > 0
             || Coordinator.Proposer.PendingPurgeCount > 0
             || (simulation.Options.HasSmallWindow && Coordinator.HasClientRequests)

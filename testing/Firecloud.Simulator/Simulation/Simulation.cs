@@ -286,7 +286,7 @@ internal sealed partial class Simulation
         Options.HasSmallWindow
             ? Array.Find(Endpoints, e =>
                 _workload.Healthy[e.Id]
-                && (e.Gateway is { IsIdle: false } || e is SimNode { Coordinator.HasClientRequests: true })
+                && (e.Gateway is { Queue.IsIdle: false } || e is SimNode { Coordinator.HasClientRequests: true })
             )
             : null;
 
