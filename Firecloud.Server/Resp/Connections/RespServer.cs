@@ -81,7 +81,8 @@ internal sealed class RespServer : IAsyncDisposable
             new RateLimitedWarning(Log, 309, Time)
         );
         Memory = new RespMemory(settings.MemoryBytes);
-        InputReservations = MemoryReservation.CreatePool(settings.MemoryBytes / 4, Time);
+        // Large commands beyond a few windows would only wait in the gateway, where each garbage collection must copy them.
+        InputReservations = MemoryReservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
         CommandReservations = MemoryReservation.CreatePool(4L * settings.MaxPipeline, Time);
         OutputReservations = MemoryReservation.CreatePool(settings.MemoryBytes / 4, Time);
         ScanAnchors = new ScanAnchors(node);
