@@ -4,6 +4,7 @@ using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Transport.Logs;
 
 namespace Firecloud.Actors.Coordinator;
 
@@ -12,44 +13,30 @@ namespace Firecloud.Actors.Coordinator;
 /// <param name="log">The log that receives the entries.</param>
 internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
 {
-    /// <summary>
-    /// The number of refusals of one principal that are logged individually in an interval. A refusal costs the client almost
-    /// nothing, so further refusals are only counted.
-    /// </summary>
-    public const int MaxRefusalsPerInterval = 100;
-
-    /// <summary>The length of an interval, in milliseconds.</summary>
-    public const int IntervalMs = 10_000;
-
     private readonly AuditWriter _writer = new(log);
-    private readonly Dictionary<string, (long Count, Requester Last)> _refusals = [];
+    private readonly RefusalLimiter _refusals = new(new AuditWriter(log), "writes", time: null);
     private long _intervalEndMs;
+
+    /// <summary>Gets the output that the entries reach.</summary>
+    public LogWriter Output { get; init; } = LogWriter.Output;
+
+    /// <summary>
+    /// Returns true if a client's batch contains a write while the log has a backlog. The node treats such a batch as lost, which
+    /// slows the client down until the log has caught up.
+    /// </summary>
+    public bool MustDiscard(RequestBatch batch) => Output.HasAuditBacklog && batch.Requests.Any(r => !r.Operation.IsGet);
 
     /// <summary>Starts the next interval if it is due.</summary>
     public void OnTick(long nowMs)
     {
         if (nowMs < _intervalEndMs)
             return;
-        _intervalEndMs = nowMs + IntervalMs;
+        _intervalEndMs = nowMs + RefusalLimiter.IntervalMs;
         EndInterval();
     }
 
     /// <summary>Writes one entry for each principal with the number of its refusals that were not logged.</summary>
-    public void EndInterval()
-    {
-        foreach (var (principal, (count, last)) in _refusals)
-        {
-            if (count - MaxRefusalsPerInterval is > 0 and var omitted)
-                _writer.Write(
-                    principal,
-                    Caller.DescribeAddress(system, last),
-                    AuditWriter.WasRefused,
-                    $"{omitted} more writes",
-                    []
-                );
-        }
-        _refusals.Clear();
-    }
+    public void EndInterval() => _refusals.EndInterval();
 
     /// <summary>Audits a request, unless it is a read or the reply makes the client send it again without any effect.</summary>
     /// <param name="remote">The request. The request of a member is skipped, because that member has audited it.</param>
@@ -66,18 +53,14 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
         var from = remote.Gateway.From;
         if (outcome is null || remote.Operation.IsGet || from.Principal is null)
             return;
-        if (outcome == AuditWriter.WasRefused)
-        {
-            var count = _refusals.GetValueOrDefault(from.Principal).Count + 1;
-            _refusals[from.Principal] = (count, from);
-            if (count > MaxRefusalsPerInterval)
-                return;
-        }
+        var address = Caller.DescribeAddress(system, from);
+        if (outcome == AuditWriter.WasRefused && !_refusals.Admit(from.Principal, address))
+            return;
         var operation = remote.Operation;
         var name = operation.Update is { } update ? $"Update.{update.Change}" : $"{operation.Kind}";
         _writer.Write(
             from.Principal,
-            Caller.DescribeAddress(system, from),
+            address,
             outcome,
             LockNames.IsLockKey(remote.Key.Span) ? $"Lock.{name}" : name,
             [LockNames.TrimPrefix(remote.Key.Span).ToArray()]

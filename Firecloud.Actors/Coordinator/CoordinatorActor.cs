@@ -330,6 +330,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _node.Counters.CountBadFrame();
             return;
         }
+        if (!isMember && _audit?.MustDiscard(batch) == true)
+            return;
         if (batch.Requests.Any(r => (caller.GetDenial(r) ?? Validate(r.Key, r.Operation, isMember)) is not null))
         {
             batch = batch with

@@ -16,9 +16,15 @@ internal sealed record IssuedCommand(object Command, string User, object? Client
 /// <summary>Writes the audit entries of admin commands, whichever listener received them. This class is thread-safe.</summary>
 /// <param name="kind">The configured audit level.</param>
 /// <param name="log">The node's log.</param>
-internal sealed class AdminAudit(AuditKind kind, ILoggingAdapter log)
+/// <param name="time">The clock that limits the rate of entries for denied commands.</param>
+internal sealed class AdminAudit(AuditKind kind, ILoggingAdapter log, TimeProvider time)
 {
     private readonly AuditWriter _writer = new(log);
+    private readonly RefusalLimiter _denials = new(new AuditWriter(log), "admin commands", time);
+
+    /// <summary>Records that the sender of a command lacks the admin right, and returns the reply.</summary>
+    public AdminReply OnDenied(IssuedCommand command, AdminReply reply) =>
+        kind != AuditKind.Off && _denials.Admit(command.User, command.ClientAddress) ? OnEnded(command, reply) : reply;
 
     /// <summary>Records that a command starts. This entry remains if the node stops before the outcome is known.</summary>
     public void OnStarted(IssuedCommand command) => Write(command, "started");

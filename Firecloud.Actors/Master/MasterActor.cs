@@ -48,7 +48,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     public MasterActor(NodeContext node)
     {
         (_node, _startedMs) = (node, node.Time.MonotonicMs());
-        _audit = new AdminAudit(node.Settings.Resp.Audit, Logging.GetLogger(Context.System, "admin"));
+        _audit = new AdminAudit(node.Settings.Resp.Audit, Logging.GetLogger(Context.System, "admin"), Context.System.Time());
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -137,7 +137,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             var address = Caller.DescribeAddress(Context.System, caller.Requester);
             var command = new IssuedCommand(request, caller.Principal.Name, address);
             if (caller.GetDenial(AccessLevel.Admin) is { } reason)
-                Sender.Tell(node.Encode(_audit.OnEnded(command, AdminReply.Denied(reason))), Self);
+                Sender.Tell(node.Encode(_audit.OnDenied(command, AdminReply.Denied(reason))), Self);
             else
                 Execute(command, node.Encode);
         }

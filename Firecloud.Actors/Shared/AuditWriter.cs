@@ -20,7 +20,7 @@ internal sealed class AuditWriter(ILoggingAdapter log)
     /// <summary>The maximum number of bytes of an argument that are logged.</summary>
     public const int MaxArgumentBytes = 128;
 
-    private const int MaxArguments = 8;
+    private const int MaxArgumentsPerLine = 8;
 
     /// <summary>
     /// Formats a key or name for the audit log. Spaces are escaped as well as control characters, so that one key cannot be
@@ -29,20 +29,36 @@ internal sealed class AuditWriter(ILoggingAdapter log)
     public static string FormatArgument(byte[] bytes) =>
         bytes.Length <= MaxArgumentBytes ? Escaping.Word(bytes) : $"{Escaping.Word(bytes.AsSpan(0, MaxArgumentBytes))}…";
 
-    /// <summary>Writes one entry.</summary>
+    /// <summary>
+    /// Writes one entry. It lists all arguments, on several lines if necessary. Only a refused command, which had no effect, is
+    /// cut off after the first line.
+    /// </summary>
     /// <param name="user">The name of the principal that sent the command.</param>
     /// <param name="clientAddress">The address of the client, which may contain a host name that the client chose.</param>
     /// <param name="outcome">The outcome of the command.</param>
     /// <param name="command">The name of the command, which must not come from the client.</param>
     /// <param name="arguments">The keys or arguments, which are escaped and truncated.</param>
-    public void Write(string user, object? clientAddress, string outcome, string command, IReadOnlyList<byte[]> arguments) =>
-        log.Info(
-            "F301 Audit: {User} at {ClientAddress} {Outcome} {Command}{Arguments}{OmittedArguments}",
-            user,
-            FormatArgument(Encoding.UTF8.GetBytes($"{clientAddress}")),
-            outcome,
-            command,
-            string.Concat(arguments.Take(MaxArguments).Select(argument => " " + FormatArgument(argument))),
-            arguments.Count > MaxArguments ? $" and {arguments.Count - MaxArguments} more" : ""
-        );
+    public void Write(string user, object? clientAddress, string outcome, string command, IReadOnlyList<byte[]> arguments)
+    {
+        var address = FormatArgument(Encoding.UTF8.GetBytes($"{clientAddress}"));
+        var omitted = arguments.Count - MaxArgumentsPerLine;
+        var lines = omitted <= 0 || outcome == WasRefused ? 1 : (arguments.Count - 1) / MaxArgumentsPerLine + 1;
+        for (var line = 0; line < lines; line++)
+        {
+            var part = arguments.Skip(line * MaxArgumentsPerLine).Take(MaxArgumentsPerLine);
+            var suffix =
+                lines > 1 ? $" (part {line + 1} of {lines})"
+                : omitted > 0 ? $" and {omitted} more"
+                : "";
+            log.Info(
+                "F301 Audit: {User} at {ClientAddress} {Outcome} {Command}{Arguments}{Suffix}",
+                user,
+                address,
+                outcome,
+                command,
+                string.Concat(part.Select(argument => " " + FormatArgument(argument))),
+                suffix
+            );
+        }
+    }
 }

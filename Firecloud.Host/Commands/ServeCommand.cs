@@ -33,7 +33,7 @@ internal static class ServeCommand
     /// <summary>Builds and validates the configuration that a node starts with.</summary>
     /// <exception cref="ConfigurationException">A setting is invalid.</exception>
     public static Config BuildConfig(IReadOnlyList<SettingsLayer> layers) =>
-        FirecloudNode.SystemConfig(SettingsLayer.Merge(layers).WithFallback(NodeLog.Config));
+        FirecloudNode.SystemConfig(NodeLog.AddTo(SettingsLayer.Merge(layers)));
 
     private static Config? TryBuildConfig(IReadOnlyList<SettingsLayer> layers)
     {

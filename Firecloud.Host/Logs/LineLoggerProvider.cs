@@ -16,6 +16,8 @@ namespace Firecloud.Host.Logs;
 internal sealed class LineLoggerProvider(ConsoleFormatter formatter, LogWriter writer) : ILoggerProvider
 {
     private const string TimestampFormat = "yyyy-MM-ddTHH:mm:ss.fffZ ";
+    private const int FirstAuditId = 301;
+    private const int LastAuditId = 303;
 
     public static void AddTo(ILoggingBuilder logging, LogFormat format)
     {
@@ -67,7 +69,7 @@ internal sealed class LineLoggerProvider(ConsoleFormatter formatter, LogWriter w
         {
             using var text = new StringWriter();
             formatter.Write(new LogEntry<TState>(logLevel, category, eventId, state, exception, messageFormatter), null, text);
-            writer.Write(text.ToString().TrimEnd('\n'));
+            writer.Write(text.ToString().TrimEnd('\n'), isAudit: eventId.Id is >= FirstAuditId and <= LastAuditId);
         }
     }
 }

@@ -15,19 +15,29 @@ internal sealed class NodeLog : AkkaLog
     private const int IdLength = 4; // The length of an event ID prefix such as "F204".
 
     /// <summary>
-    /// Gets the configuration that registers this logger. This configuration takes precedence over the transport's defaults, but
-    /// not over user settings.
-    /// </summary>
-    public static Config Config { get; } =
-        ConfigurationFactory.ParseString(
-            $"akka.stdout-logger-class = \"{typeof(NodeLog).FullName}, {typeof(NodeLog).Assembly.GetName().Name}\""
-        );
-
-    /// <summary>
     /// Gets or sets the logger factory that receives the log events. The property is static because Akka instantiates the logger
     /// itself and a process runs only one node.
     /// </summary>
     public static ILoggerFactory Factory { get; set; } = LoggerFactory.Create(_ => { });
+
+    /// <summary>
+    /// Returns the configuration of a node with this logger registered. The registration takes precedence over the transport's
+    /// defaults, but not over user settings.
+    /// </summary>
+    /// <remarks>
+    /// Naming this class in akka.loggers makes Akka call it on the thread that logs, at akka.stdout-loglevel. A logger actor
+    /// would put an unbounded mailbox in front of the bounded <see cref="LogWriter"/>.
+    /// </remarks>
+    public static Config AddTo(Config settings)
+    {
+        var name = $"{typeof(NodeLog).FullName}, {typeof(NodeLog).Assembly.GetName().Name}";
+        var level = settings.GetString("akka.loglevel", "INFO");
+        return settings.WithFallback(
+            ConfigurationFactory.ParseString(
+                $$"""akka { stdout-logger-class = "{{name}}", loggers = ["{{name}}"], stdout-loglevel = "{{level}}" }"""
+            )
+        );
+    }
 
     /// <inheritdoc/>
     protected override void Write(LogEvent logEvent, string suffix)

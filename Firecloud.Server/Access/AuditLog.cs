@@ -1,3 +1,4 @@
+using System.Net;
 using System.Text;
 using Akka.Event;
 using Firecloud.Actors.Settings;
@@ -10,48 +11,65 @@ namespace Firecloud.Server.Access;
 /// <summary>Writes an audit log of writes and admin commands. The log never contains values.</summary>
 /// <param name="kind">The kinds of commands to log.</param>
 /// <param name="log">The node's log.</param>
-/// <param name="time">The clock that limits the rate of warnings.</param>
+/// <param name="time">The clock that limits the rate of warnings and of entries for refusals.</param>
 internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider time)
 {
     // Percent-encoding triples the length of a key, and must not push the key out of the entry.
     private const int MaxRequestLength = 32 + 3 * AuditWriter.MaxArgumentBytes;
 
+    private const string Nobody = "(nobody)";
+
     private readonly AuditWriter _writer = new(log);
+    private readonly RefusalLimiter _refusals = new(new AuditWriter(log), "requests", time);
     private readonly RateLimitedWarning _loginWarning = new(log, 311, time);
 
     /// <summary>Gets the kinds of commands that are logged.</summary>
     public AuditKind Kind => kind;
 
+    /// <summary>Gets or sets the output that the entries reach. Audited requests wait while it has a backlog.</summary>
+    public LogWriter Output { get; set; } = LogWriter.Output;
+
+    /// <summary>Returns true if admin commands, or otherwise writes, are logged.</summary>
+    public bool Includes(bool isAdmin) => kind == AuditKind.Writes || (isAdmin && kind == AuditKind.Admin);
+
+    /// <summary>Logs the number of refusals that have only been counted so far. A listener calls this when it stops.</summary>
+    public void LogRefusalCounts() => _refusals.EndInterval();
+
     /// <summary>
-    /// Writes an audit entry for a Redis command. The caller must first check that <see cref="Kind"/> includes the command.
+    /// Writes an audit entry for a Redis or kv739 command. The caller must first check <see cref="Includes"/>.
     /// </summary>
     /// <param name="user">The user who sent the command, or null if the client has not logged in.</param>
     /// <param name="clientAddress">The address of the client.</param>
     /// <param name="command">The name of the command.</param>
     /// <param name="arguments">The keys of the command, or the arguments of an admin subcommand.</param>
-    /// <param name="error">The first error in the command's response, or null if the command succeeded.</param>
+    /// <param name="outcome">The outcome of the command, as defined by <see cref="AuditWriter"/>.</param>
     public void LogCommand(
         Principal? user,
-        object? clientAddress,
+        EndPoint? clientAddress,
         string command,
         IReadOnlyList<byte[]> arguments,
-        string? error
-    ) => _writer.Write(user?.Name ?? "(nobody)", clientAddress, DescribeOutcome(error), command, arguments);
+        string outcome
+    )
+    {
+        var name = user?.Name ?? Nobody;
+        var source = user is null ? ConnectionLimiter.NormalizeAddress((clientAddress as IPEndPoint)?.Address) : null;
+        if (outcome != AuditWriter.WasRefused || _refusals.Admit(name, clientAddress, source))
+            _writer.Write(name, clientAddress, outcome, command, arguments);
+    }
 
-    /// <summary>Writes an audit entry for an HTTP request that modifies a key or the cluster.</summary>
+    /// <summary>Writes an audit entry for an HTTP request. The caller must first check <see cref="Includes"/>.</summary>
     /// <param name="user">The user who sent the request.</param>
     /// <param name="clientAddress">The address of the client.</param>
     /// <param name="methodAndPath">The HTTP method and path of the request.</param>
-    /// <param name="isAdmin">True for an admin command, false for a write to a key.</param>
     /// <param name="status">The HTTP status code of the response.</param>
-    public void Log(Principal user, object? clientAddress, string methodAndPath, bool isAdmin, int status)
+    public void Log(Principal user, object? clientAddress, string methodAndPath, int status)
     {
-        if (kind == AuditKind.Off || (!isAdmin && kind != AuditKind.Writes))
-            return;
         var outcome =
             status < 400 ? AuditWriter.Ran
             : status == 504 ? AuditWriter.MayHaveRun
             : AuditWriter.WasRefused;
+        if (outcome == AuditWriter.WasRefused && !_refusals.Admit(user.Name, clientAddress))
+            return;
         log.Info(
             "F302 Audit: {User} at {ClientAddress} {Outcome} {Request}",
             user.Name,
@@ -76,10 +94,4 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
                     + " (rejected without verification: the password is already known to be wrong, or there were too many login attempts)"
             ); // Rate-limit this warning, because a client can cause these rejections at an unlimited rate.
     }
-
-    private static string DescribeOutcome(string? error) =>
-        error is null ? AuditWriter.Ran
-        : error.StartsWith("UNKNOWN", StringComparison.Ordinal) || error.StartsWith("PARTIAL", StringComparison.Ordinal)
-            ? AuditWriter.MayHaveRun
-        : AuditWriter.WasRefused;
 }

@@ -21,6 +21,7 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Server.Access;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Timing;
@@ -54,10 +55,12 @@ internal sealed class Kv739Server : IAsyncDisposable
     // stored IDs that have not expired yet.
     private readonly ConcurrentQueue<long> _claims = new();
     private readonly ITimer _cleanupTimer;
+    private readonly AuditLog _audit;
 
     private Kv739Server(ActorSystem system, FirecloudNode node)
     {
         (_system, _node, _time) = (system, node, system.Time());
+        _audit = new AuditLog(node.Settings.Resp.Audit, Logging.GetLogger(system, "kv739"), _time);
         _cleanupTimer = _time.CreateTimer(_ => RemoveExpiredClaims(), null, CleanupInterval, CleanupInterval);
     }
 
@@ -71,6 +74,7 @@ internal sealed class Kv739Server : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         await _cleanupTimer.DisposeAsync();
+        _audit.LogRefusalCounts();
         if (!_system.WhenTerminated.IsCompleted)
             await UdpTransport.Manage(_system, new SetTextHandler(null));
     }
@@ -79,6 +83,9 @@ internal sealed class Kv739Server : IAsyncDisposable
     internal void OnText(ReadOnlySpan<byte> text, IDatagramReply reply)
     {
         if (Kv739Request.TryParse(text) is not { } request)
+            return;
+        // The client sends the request again, so dropping it slows the client down until the log has caught up.
+        if (request.IsPut && _audit.Includes(isAdmin: false) && _audit.Output.HasAuditBacklog)
             return;
         // A duplicate of an in-flight request can be dropped, because the response to the original goes to the same address.
         if (_inFlight.Count >= MaxInFlight || !_inFlight.TryAdd((reply.From, request.Id), true))
@@ -99,7 +106,7 @@ internal sealed class Kv739Server : IAsyncDisposable
                 error is not null ? OperationResult.Refused(RefusalCode.BadRequest, error)
                 : request.IsPut ? await PutAsync(request, reply.From)
                 : await RunAsync(new PendingCall(new Key(request.Key), Operation.Get, TimeoutMs), reply.From);
-            if (request.IsPut && _node.Settings.Resp.Audit == AuditKind.Writes)
+            if (request.IsPut && _audit.Includes(isAdmin: false))
                 Audit(request, reply.From, result);
             var hasResult =
                 result is { Kind: ResultKind.Done, ValueKnown: true, ValueKind: ValueKind.String }
@@ -123,8 +130,7 @@ internal sealed class Kv739Server : IAsyncDisposable
             ResultKind.Refused => AuditWriter.WasRefused,
             _ => AuditWriter.MayHaveRun,
         };
-        var writer = new AuditWriter(Logging.GetLogger(_system, "kv739"));
-        writer.Write(_node.Settings.Access.Anonymous.Name, client, outcome, "PUT", [put.Key]);
+        _audit.LogCommand(_node.Settings.Access.Anonymous, client, "PUT", [put.Key], outcome);
     }
 
     // The claim and the write are internal requests. The request metrics count them together as one put, and skip a copy of a

@@ -82,6 +82,13 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             return;
         context.Items[typeof(Principal)] = user;
         var required = GetRequiredLevel(request.Path, changesState);
+        // The deletion of a range is audited like an admin command, because it can delete as much as FLUSHALL.
+        var deletedRange = changesState ? RangeEndpoints.GetDeletedRange(context) : null;
+        var isAdmin = required == AccessLevel.Admin || deletedRange is not null;
+        // Audit requests that change state. Skip clients that have no rights at all, so that they cannot flood the log.
+        var isAudited = changesState && user.Level > AccessLevel.None && audit.Includes(isAdmin);
+        if (isAudited)
+            await audit.Output.WaitForAuditBacklogAsync(context.RequestAborted);
         // If the handler throws, the audit log records this default status, 504, which means that the outcome is unknown.
         var status = StatusCodes.Status504GatewayTimeout;
         try
@@ -107,19 +114,15 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
         }
         finally
         {
-            // Audit requests that change state. Skip clients that have no rights at all, so that they cannot flood the log.
-            if (changesState && user.Level > AccessLevel.None)
+            if (isAudited)
             {
                 // For a write to a key, log the raw path. ASP.NET Core removes "." and ".." segments from Request.Path, although
                 // they may be part of the key.
                 var keyPath = required == AccessLevel.Write ? KeyEndpoints.GetRawPath(context) : null;
-                // The deletion of a range is audited like an admin command, because it can delete as much as FLUSHALL.
-                var deletedRange = RangeEndpoints.GetDeletedRange(context);
                 audit.Log(
                     user,
                     context.Connection.RemoteIpAddress,
                     $"{request.Method} {deletedRange ?? keyPath ?? request.Path.ToString()}",
-                    isAdmin: required == AccessLevel.Admin || deletedRange is not null,
                     status
                 );
             }

@@ -88,8 +88,8 @@ internal sealed class WebServer : IAsyncDisposable
                 });
             });
         _app = builder.Build();
-        var audit = new AuditLog(node.Settings.Resp.Audit, Logging.GetLogger(system, "http"), system.Time());
-        var access = new WebAccess(node.Settings, users, audit, tls?.RequiresClientCertificate == true);
+        Audit = new AuditLog(node.Settings.Resp.Audit, Logging.GetLogger(system, "http"), system.Time());
+        var access = new WebAccess(node.Settings, users, Audit, tls?.RequiresClientCertificate == true);
         _app.Use(next => context => access.InvokeAsync(context, next));
         _app.Use(next =>
             context =>
@@ -120,6 +120,8 @@ internal sealed class WebServer : IAsyncDisposable
 
     /// <summary>Gets the endpoint on which the server listens.</summary>
     public IPEndPoint Address { get; private set; } = new(IPAddress.None, 0);
+
+    public AuditLog Audit { get; }
 
     public HttpConnections Connections { get; }
 
@@ -218,6 +220,7 @@ internal sealed class WebServer : IAsyncDisposable
         using var deadline = new CancellationTokenSource(ShutdownTimeout);
         await _app.StopAsync(deadline.Token);
         await _app.DisposeAsync();
+        Audit.LogRefusalCounts();
         _metrics.Dispose();
     }
 }

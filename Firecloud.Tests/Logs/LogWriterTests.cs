@@ -1,5 +1,6 @@
 using Akka.Actor;
 using Akka.Event;
+using Firecloud.Host.Logs;
 using Firecloud.Transport.Logs;
 using Xunit;
 
@@ -48,6 +49,35 @@ public sealed class LogWriterTests
         Assert.Contains($"{writer.Dropped} log lines were dropped", output.Text, StringComparison.Ordinal);
         Assert.EndsWith("after\n", output.Text, StringComparison.Ordinal);
         Assert.Equal(2000 - writer.Dropped, output.Text.Split('\n').Count(l => l == line));
+    }
+
+    [Fact]
+    public void LogWriter_keeps_audit_entries_up_to_their_own_limit_and_reports_a_loss_without_a_further_line()
+    {
+        using var output = new FakeOutputStream();
+        output.Gate.Reset();
+        var writer = new LogWriter(() => output);
+        writer.Write("first");
+        Assert.True(SpinWait.SpinUntil(() => output.HasBeenCalled, WaitTimeout));
+        writer.Write(new string('x', LogWriter.MaxBufferedChars));
+        var entry = new string('a', LogWriter.MaxAuditChars / 16 - 1);
+        for (var i = 0; i < 17; i++)
+            writer.Write(entry, isAudit: true);
+        Assert.Equal(1, writer.Dropped);
+        Assert.True(writer.HasAuditBacklog);
+        output.Gate.Set();
+        Assert.True(SpinWait.SpinUntil(() => output.Text.EndsWith("too slow\n", StringComparison.Ordinal), WaitTimeout));
+        Assert.Equal(16, output.Text.Split('\n').Count(line => line == entry));
+        Assert.False(writer.HasAuditBacklog);
+    }
+
+    [Fact]
+    public async Task NodeLog_receives_events_without_a_logger_actor()
+    {
+        using var system = ActorSystem.Create("log", NodeLog.AddTo("akka.loglevel = ERROR"));
+        Assert.IsType<NodeLog>(system.Settings.StdoutLogger);
+        Assert.Equal("ERROR", system.Settings.StdoutLogLevel);
+        await Assert.ThrowsAsync<ActorNotFoundException>(() => system.ActorSelection("/system/log*").ResolveOne(WaitTimeout));
     }
 
     [Fact]

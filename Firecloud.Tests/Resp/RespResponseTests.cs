@@ -245,7 +245,8 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         [
             $"Audit: reader at {from} was refused SET denied",
             $"Audit: default at {from} ran SET k\\n\\x20x",
-            $"Audit: default at {from} ran MSET m0 m1 m2 m3 m4 m5 m6 m7 and 2 more",
+            $"Audit: default at {from} ran MSET m0 m1 m2 m3 m4 m5 m6 m7 (part 1 of 2)",
+            $"Audit: default at {from} ran MSET m8 m9 (part 2 of 2)",
             $"Audit: default at {from} ran FIRECLOUD.LOCK job",
         ];
         Assert.Equal(

@@ -3,12 +3,17 @@ using System.Net.Sockets;
 using System.Text.RegularExpressions;
 using Akka.Actor;
 using Akka.Event;
+using Firecloud.Actors.Coordinator;
+using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Server.Kv739;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Firecloud.Transport.Logs;
 using Xunit;
 
 namespace Firecloud.Tests.Security;
@@ -128,6 +133,90 @@ public sealed partial class AuditCoverageTests
         using var udp = new UdpClient("127.0.0.1", cluster.Ports[0]);
         await udp.SendAsync("PUT [k] [hidden] [1]"u8.ToArray());
         Assert.Equal("ran PUT k", ReadNextAuditEntry(inbox));
+    }
+
+    [Fact]
+    public async Task Audit_log_counts_refusals_above_the_limit_and_keeps_executed_commands()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings);
+        var (resp, web) = (await cluster.StartRespServerAsync(0), await cluster.StartWebServerAsync(0));
+        using var inbox = Subscribe(cluster);
+        await using var client = await RespTestClient.ConnectAsync(resp.Address.Port);
+        using var http = new HttpClient();
+        http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
+        for (var i = 0; i < RefusalLimiter.MaxPerPrincipal + 3; i++)
+        {
+            await client.ExecuteAsync("FLUSHALL");
+            if (i < RefusalLimiter.MaxPerPrincipal)
+                Assert.Equal("was refused FLUSHALL", ReadNextAuditEntry(inbox));
+        }
+        await client.ExecuteAsync("SET", "a", "1");
+        Assert.Equal("ran SET a", ReadNextAuditEntry(inbox));
+        await client.ExecuteAsync("PING");
+        resp.Audit.LogRefusalCounts();
+        Assert.Equal("was refused 3 more requests", ReadNextAuditEntry(inbox));
+        for (var i = 0; i < RefusalLimiter.MaxPerPrincipal + 3; i++)
+        {
+            using var refused = await http.PostAsync(new Uri($"http://{web.Address}/api/v1/members"), null);
+            if (i < RefusalLimiter.MaxPerPrincipal)
+                Assert.Equal("was refused POST /api/v1/members", ReadNextAuditEntry(inbox));
+        }
+        using var deleted = await http.DeleteAsync(new Uri($"http://{web.Address}/api/v1/keys/a"));
+        Assert.Equal("ran DELETE /api/v1/keys/a", ReadNextAuditEntry(inbox));
+        web.Audit.LogRefusalCounts();
+        Assert.Equal("was refused 3 more requests", ReadNextAuditEntry(inbox));
+    }
+
+    [Fact]
+    public void RefusalLimiter_shares_one_limit_when_there_are_too_many_addresses()
+    {
+        var limiter = new RefusalLimiter(new AuditWriter(NoLogger.Instance), "requests", time: null);
+        Assert.Equal(RefusalLimiter.MaxPerAddress, Enumerable.Range(0, 1000).Count(_ => Admit(0)));
+        limiter.EndInterval();
+        Assert.Equal(RefusalLimiter.MaxAddresses + RefusalLimiter.MaxPerAddress, Enumerable.Range(0, 1000).Count(Admit));
+        Assert.True(limiter.Admit("user", null));
+
+        bool Admit(int address) => limiter.Admit("(nobody)", null, new IPAddress(address));
+    }
+
+    [Fact]
+    public async Task Audited_requests_wait_while_the_log_has_a_backlog()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings);
+        var (resp, web) = (await cluster.StartRespServerAsync(0), await cluster.StartWebServerAsync(0));
+        var (isOpening, stream) = (new TaskCompletionSource(), new TaskCompletionSource<Stream>());
+        var output = new LogWriter(() =>
+        {
+            isOpening.SetResult();
+            return stream.Task.GetAwaiter().GetResult();
+        });
+        resp.Audit.Output = web.Audit.Output = output;
+        output.Write("first");
+        await isOpening.Task;
+        output.Write(new string('a', LogWriter.AuditBacklogChars), isAudit: true);
+        await using var writer = await RespTestClient.ConnectAsync(resp.Address.Port);
+        await using var reader = await RespTestClient.ConnectAsync(resp.Address.Port);
+        using var http = new HttpClient();
+        http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
+        var set = writer.ExecuteAsync("SET", "a", "1");
+        var delete = http.DeleteAsync(new Uri($"http://{web.Address}/api/v1/keys/b"));
+        for (var i = 0; i < 20; i++)
+        {
+            await reader.ExecuteAsync("GET", "a");
+            using var read = await http.GetAsync(new Uri($"http://{web.Address}/api/v1/keys/a"));
+            Assert.Equal(HttpStatusCode.NotFound, read.StatusCode);
+        }
+        Assert.False(set.IsCompleted || delete.IsCompleted);
+        var clientAudit = new ClientWriteAudit(cluster.System(0), NoLogger.Instance) { Output = output };
+        var put = new RequestBatch(1, 1, [Make.Request(1, Make.Put("v"))]);
+        Assert.True(clientAudit.MustDiscard(put));
+        Assert.False(clientAudit.MustDiscard(new RequestBatch(1, 2, [Make.Request(2, Operation.Get)])));
+        stream.SetResult(Stream.Null);
+        await set;
+        Assert.False(clientAudit.MustDiscard(put));
+        using var deleted = await delete;
+        using var written = await http.GetAsync(new Uri($"http://{web.Address}/api/v1/keys/a"));
+        Assert.Equal(HttpStatusCode.OK, written.StatusCode);
     }
 
     private static Inbox Subscribe(InProcessCluster cluster)

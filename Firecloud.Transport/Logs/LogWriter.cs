@@ -1,8 +1,11 @@
 // Logging must never block or fail, because a node must keep voting and be able to shut down even if the disk is full or the
 // reader of a pipe has stalled.
 //
-// Memory is bounded by MaxBufferedChars plus the batch being written. Lines that cannot be written are dropped and counted. When
-// the stream recovers, a warning reports how many lines were dropped.
+// Memory is bounded by MaxBufferedChars and MaxAuditChars, plus the batch being written. Lines that cannot be written are dropped
+// and counted. When the stream recovers, a warning reports how many lines were dropped.
+//
+// Audit entries have their own, larger limit. Listeners hold back audited requests long before it is reached (HasAuditBacklog),
+// so a slow stream slows these requests down instead of losing their entries.
 using System.Text;
 using Firecloud.Transport.Timing;
 
@@ -12,14 +15,22 @@ namespace Firecloud.Transport.Logs;
 /// <param name="open">The function that opens the stream when the first line is written.</param>
 internal sealed class LogWriter(Func<Stream> open)
 {
-    /// <summary>The maximum number of buffered characters. Further lines are dropped.</summary>
+    /// <summary>The maximum number of buffered characters of ordinary lines. Further lines are dropped.</summary>
     public const int MaxBufferedChars = 1 << 19;
+
+    /// <summary>The number of buffered characters of audit entries above which audited requests must wait.</summary>
+    public const int AuditBacklogChars = 1 << 19;
+
+    /// <summary>The maximum number of buffered characters of audit entries, which leaves room for requests in flight.</summary>
+    public const int MaxAuditChars = 1 << 24;
 
     private static readonly TimeSpan ExitFlushTimeout = TimeSpan.FromMilliseconds(500);
 
     private readonly object _gate = new();
     private readonly StringBuilder _buffer = new();
     private Thread? _thread;
+    private volatile TaskCompletionSource? _auditBacklog; // Completes when the buffer with the backlog is taken.
+    private int _auditChars; // The number of characters in the buffer that belong to audit entries.
     private long _bufferedLines; // The number of lines in the buffer.
     private long _droppedAfterBuffer; // The number of lines dropped since the buffer became full.
     private long _dropped;
@@ -45,19 +56,27 @@ internal sealed class LogWriter(Func<Stream> open)
         }
     }
 
+    /// <summary>True if audit entries arrive faster than the stream accepts them.</summary>
+    public bool HasAuditBacklog => _auditBacklog is not null;
+
     // Monitor.Wait measures real time, so its deadlines must come from the system clock.
     private static long NowMs => TimeProvider.System.MonotonicMs();
 
     /// <summary>Queues a line for writing. This method is thread-safe, does not block and does not throw.</summary>
     /// <param name="line">The text without a line terminator. Line breaks and other control characters are escaped.</param>
-    public void Write(string line)
+    /// <param name="isAudit">True if the line is an audit entry.</param>
+    public void Write(string line, bool isAudit = false)
     {
         line = Escaping.Line(line);
         lock (_gate)
         {
             if (_thread is null)
                 (_thread = new Thread(Run) { IsBackground = true, Name = "log" }).Start();
-            if (_droppedAfterBuffer > 0 || (_buffer.Length > 0 && _buffer.Length + line.Length > MaxBufferedChars))
+            var ordinaryChars = _buffer.Length - _auditChars;
+            var isFull = isAudit
+                ? _auditChars + line.Length > MaxAuditChars
+                : _droppedAfterBuffer > 0 || (ordinaryChars > 0 && ordinaryChars + line.Length > MaxBufferedChars);
+            if (isFull)
             {
                 _droppedAfterBuffer++;
                 _dropped++;
@@ -65,8 +84,18 @@ internal sealed class LogWriter(Func<Stream> open)
             }
             _buffer.Append(line).Append('\n');
             _bufferedLines++;
+            if (isAudit && (_auditChars += line.Length + 1) > AuditBacklogChars)
+                _auditBacklog ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
             Monitor.PulseAll(_gate);
         }
+    }
+
+    /// <summary>Waits until <see cref="HasAuditBacklog"/> is false.</summary>
+    /// <exception cref="OperationCanceledException">The token was canceled during the wait.</exception>
+    public async Task WaitForAuditBacklogAsync(CancellationToken cancellationToken)
+    {
+        while (_auditBacklog is { } backlog)
+            await backlog.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Waits until all queued lines are written, the stream fails or the timeout expires.</summary>
@@ -92,11 +121,11 @@ internal sealed class LogWriter(Func<Stream> open)
     private void Run()
     {
         Stream? stream = null;
-        var dropWarning = ""; // The warning about dropped lines, which is written before the next batch.
+        var dropWarning = ""; // The warning about dropped lines, which is written even if no further line arrives.
         var lost = 0L;
         while (true)
         {
-            var (text, lines, droppedAfter) = TakeBatch();
+            var (text, lines, droppedAfter) = TakeBatch(waitForLines: dropWarning.Length == 0);
             try
             {
                 stream ??= open();
@@ -117,15 +146,18 @@ internal sealed class LogWriter(Func<Stream> open)
         }
     }
 
-    private (string Text, long Lines, long DroppedAfter) TakeBatch()
+    private (string Text, long Lines, long DroppedAfter) TakeBatch(bool waitForLines)
     {
         lock (_gate)
         {
-            while (_buffer.Length == 0 && _droppedAfterBuffer == 0)
+            while (waitForLines && _buffer.Length == 0 && _droppedAfterBuffer == 0)
                 Monitor.Wait(_gate);
             var next = (_buffer.ToString(), _bufferedLines, _droppedAfterBuffer);
             _buffer.Clear();
-            (_bufferedLines, _droppedAfterBuffer, _isWriting) = (0, 0, true);
+            (_bufferedLines, _droppedAfterBuffer, _auditChars, _isWriting) = (0, 0, 0, true);
+            var backlog = _auditBacklog;
+            _auditBacklog = null;
+            backlog?.SetResult();
             return next;
         }
     }

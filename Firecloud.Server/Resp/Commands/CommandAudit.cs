@@ -1,10 +1,21 @@
 using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
 
 namespace Firecloud.Server.Resp.Commands;
 
 /// <summary>Selects the Redis commands and the arguments that are written to the audit log.</summary>
 internal static class CommandAudit
 {
+    /// <summary>
+    /// Waits while the log has a backlog, if the command can add to it. A connection waits before it runs a command, so that no
+    /// new entries arise, and before it writes a response, so that the entries of a batch are not all buffered at once.
+    /// </summary>
+    /// <exception cref="OperationCanceledException">The connection was terminated during the wait.</exception>
+    public static Task WaitForLogAsync(CommandCall call, CancellationToken terminated) =>
+        call.Server.Audit.Output.HasAuditBacklog && (IsAudited(call) || CausesOtherEntries(call))
+            ? call.Server.Audit.Output.WaitForAuditBacklogAsync(terminated)
+            : Task.CompletedTask;
+
     /// <summary>
     /// Writes an audit entry for a command that has completed, or whose connection closed before the response was sent.
     /// </summary>
@@ -20,14 +31,29 @@ internal static class CommandAudit
             foreach (var command in commands)
                 Log(command, error ?? "EXECABORT");
         }
-        var audit = call.Server.Audit;
-        if (audit.Kind == AuditKind.Off)
-            return;
-        var isAuditedWrite = audit.Kind == AuditKind.Writes && call.Spec.Flags.HasFlag(CommandFlags.Write);
-        if (!call.IsAdmin && !call.Spec.IsAlwaysAudited && !isAuditedWrite)
+        if (!IsAudited(call))
             return;
         var auditsAllArguments = call.IsAdmin || call.Spec.IsAlwaysAudited || call.Spec.AdminSubcommands.Count > 0;
         var auditedArguments = auditsAllArguments ? [.. call.Arguments.Skip(1)] : call.Spec.Keys.GetKeys(call.Arguments).ToList();
-        audit.LogCommand(call.Session.User, call.Session.RemoteEndPoint, call.Spec.Name, auditedArguments, error);
+        // A rejected command has certainly not run, even if its connection closed before the response was sent.
+        var outcome = call.IsRejected ? AuditWriter.WasRefused : DescribeOutcome(error);
+        call.Server.Audit.LogCommand(call.Session.User, call.Session.RemoteEndPoint, call.Spec.Name, auditedArguments, outcome);
     }
+
+    private static bool IsAudited(CommandCall call) =>
+        call.Server.Audit.Kind != AuditKind.Off
+        && (
+            call.IsAdmin
+            || call.Spec.IsAlwaysAudited
+            || (call.Server.Audit.Kind == AuditKind.Writes && call.Spec.Flags.HasFlag(CommandFlags.Write))
+        );
+
+    // These commands are not audited themselves, but a login and the commands of a transaction are.
+    private static bool CausesOtherEntries(CommandCall call) => call.Spec.Name is "AUTH" or "HELLO" or "EXEC";
+
+    private static string DescribeOutcome(string? error) =>
+        error is null ? AuditWriter.Ran
+        : error.StartsWith("UNKNOWN", StringComparison.Ordinal) || error.StartsWith("PARTIAL", StringComparison.Ordinal)
+            ? AuditWriter.MayHaveRun
+        : AuditWriter.WasRefused;
 }

@@ -322,6 +322,7 @@ internal sealed class RespConnection
                 await Cpu.PayDebtAsync();
             var spec = FindCommand(arguments[0]);
             var call = new CommandCall(this, spec ?? CommandTable.Unknown, arguments);
+            await CommandAudit.WaitForLogAsync(call, Terminated);
             if (spec is not null)
                 Session.LastCommand = spec.LowerName;
             var isMeasured = CpuMeter.MustMeasure(call, 0);
@@ -407,6 +408,7 @@ internal sealed class RespConnection
         var valueBytes = Batch.Bytes + _retainedBytes;
         while (_responses.TryPeek(out var next))
         {
+            await CommandAudit.WaitForLogAsync(next.Call, Terminated);
             var (spec, isMeasured) = (next.Call.Spec, CpuMeter.MustMeasure(next.Call, valueBytes));
             if (isMeasured && (Cpu.MustWait(next.Call) || spec.IsExpensive) && !await Cpu.TakeTurn(spec.IsSlowRead))
                 next.Response =

@@ -220,6 +220,7 @@ internal sealed class RespServer : IAsyncDisposable
         using var shutdownTimeout = new CancellationTokenSource(ShutdownTimeout);
         await _web.StopAsync(shutdownTimeout.Token);
         await _web.DisposeAsync();
+        Audit.LogRefusalCounts();
         Work.Dispose();
         Watches.Dispose();
         _stopping.Dispose();
