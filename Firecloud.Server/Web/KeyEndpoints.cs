@@ -111,11 +111,15 @@ internal sealed class KeyEndpoints
         context.Response.Headers.ETag = tag;
         if (!await preconditions.CheckAsync(context, exists: true, tag))
             return;
-        await JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json =>
+        await EntryResponses.SendAsync(context, entry, () =>
+            JsonResponses.WriteAsync(context, StatusCodes.Status200OK, WriteBody)
+        );
+
+        void WriteBody(Utf8JsonWriter json)
         {
             json.WriteString("key", Encoding.UTF8.GetString(key));
             WriteEntry(json, entry);
-        });
+        }
     }
 
     /// <summary>Writes the type, value, version and expiration of an entry to the current JSON object.</summary>

@@ -111,7 +111,13 @@ internal sealed class RangeEndpoints(FirecloudNode node)
             if (valueBytes >= MaxPageBytes)
                 break;
         }
-        await JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json =>
+        var hashBytes = entries.Sum(entry => entry.ValueKind == ValueKind.Hash ? entry.Value?.Length ?? 0 : 0);
+        await EntryResponses.SendAsync(context, hashBytes, () =>
+            JsonResponses.WriteAsync(context, StatusCodes.Status200OK, WriteBody)
+        );
+        return true;
+
+        void WriteBody(Utf8JsonWriter json)
         {
             WriteArray(json, "keys", entries, entry => json.WriteStringValue(Encoding.UTF8.GetString(entry.Key.Span)));
             // A key that is not valid UTF-8 cannot be represented exactly as a JSON string.
@@ -119,8 +125,7 @@ internal sealed class RangeEndpoints(FirecloudNode node)
             if (withValues)
                 WriteArray(json, "values", entries, entry => WriteValue(json, entry));
             json.WriteString("next", query.FormatCursor(remaining));
-        });
-        return true;
+        }
     }
 
     /// <summary>Deletes the keys with a prefix.</summary>

@@ -86,7 +86,7 @@ internal sealed class WatchEndpoint
                 if (watchEvent.Key.Bytes is { } key && !user.CanSeeKey(key))
                     continue;
                 await account.ReserveResponseAsync(watchEvent.Entry?.Value.Length ?? 0);
-                await SendAsync(FormatEvent(watchEvent));
+                await EntryResponses.SendAsync(context, watchEvent.Entry, () => SendAsync(FormatEvent(watchEvent)));
                 account.ReduceTo(0);
             }
         }

@@ -60,7 +60,7 @@ internal sealed class WebServer : IAsyncDisposable
         var timeout = TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs);
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
         builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>();
-        builder.Services.AddLogging().AddRoutingCore();
+        builder.Services.AddSingleton(Work).AddLogging().AddRoutingCore();
         AddTelemetry(builder);
         builder
             .WebHost.UseKestrelCore()
@@ -125,6 +125,9 @@ internal sealed class WebServer : IAsyncDisposable
 
     /// <summary>Gets the memory for request bodies and responses, in bytes.</summary>
     public FairSemaphore Memory { get; }
+
+    /// <summary>Gets the queue in which large hashes are encoded.</summary>
+    public FairWorkQueue Work { get; } = new();
 
     /// <summary>Gets all routes of the server.</summary>
     public IEnumerable<RouteEndpoint> Routes =>
@@ -219,5 +222,6 @@ internal sealed class WebServer : IAsyncDisposable
         await _app.StopAsync(deadline.Token);
         await _app.DisposeAsync();
         _metrics.Dispose();
+        Work.Dispose();
     }
 }

@@ -7,6 +7,7 @@ using System.Text.Json.Nodes;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Server.Web;
+using Firecloud.Tests.Resp;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 
@@ -104,6 +105,24 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         using var events = new StreamReader(await (await WatchAsync("ann")).Content.ReadAsStreamAsync());
         Assert.Contains(Fields, await ReadEventAsync(events), StringComparison.Ordinal);
         Assert.StartsWith(Fields, await _browser.GetStringAsync("/api/v1/keys/h"), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Watch_and_read_wait_for_a_turn_when_a_hash_is_large()
+    {
+        await using var client = FirecloudClient.For(_cluster.System(0));
+        var value = new string('v', 5000);
+        using var events = new StreamReader(await (await WatchAsync("ann", "?changes")).Content.ReadAsStreamAsync());
+        Assert.Contains("event: caughtup", await ReadEventAsync(events), StringComparison.Ordinal);
+        Task<string[]> reads;
+        using (await RespFairnessTests.OccupyAsync(_server.Work))
+        {
+            await client.HashSetAsync("h", "a", value);
+            reads = Task.WhenAll(_browser.GetStringAsync("/api/v1/keys/h"), _browser.GetStringAsync("/api/v1/keys?values=true"));
+            await RespFairnessTests.UntilAsync(() => _server.Work.Count == 3);
+        }
+        Assert.Contains(value, await ReadEventAsync(events), StringComparison.Ordinal);
+        Assert.All(await reads, read => Assert.Contains(value, read, StringComparison.Ordinal));
     }
 
     [Fact]

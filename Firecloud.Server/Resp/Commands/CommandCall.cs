@@ -98,6 +98,9 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
         {
             Connection.Notifications.Tracking?.OnSubmitted(request);
             Connection.Batch.Add(request, operation.IsBlind ? 0 : Server.Node.LargeValues.Get(name));
+            // A coalesced request is not a further store operation. Only the first get that joins another one is not recognized.
+            if (request.Coalesced is null)
+                Connection.Cpu.CreditOperation(key.Length + (operation.Value?.Length ?? 0));
         }
         return request;
     }

@@ -120,14 +120,9 @@ internal static class PushCommands
         });
         if (channels.Length == 0)
             counts.Add(pushes.SubscriptionCount);
-        var writeResponse = RespondWithSubscriptionCounts(isPattern ? "punsubscribe" : "unsubscribe", channels, counts);
-        return writer =>
-        {
-            // Write pending notifications before the response. After a RESP2 client has unsubscribed, it would mistake them for
-            // command responses.
-            pushes.WriteTo(writer);
-            writeResponse(writer);
-        };
+        // After a RESP2 client has unsubscribed, it would mistake pending notifications for command responses.
+        pushes.MustPrecedeResponse = true;
+        return RespondWithSubscriptionCounts(isPattern ? "punsubscribe" : "unsubscribe", channels, counts);
     }
 
     private static ResponseWriter RespondWithSubscriptionCounts(string messageKind, byte[][] channels, List<int> counts) =>

@@ -6,21 +6,62 @@ using Microsoft.AspNetCore.Connections.Features;
 
 namespace Firecloud.Server.Resp.Connections;
 
-/// <summary>Waits for a client to read its responses.</summary>
-internal static class ClientOutput
+/// <summary>Sends the output of one connection and waits for the client to read it.</summary>
+/// <param name="connection">The connection that is charged for unread output.</param>
+/// <param name="context">The transport of the connection.</param>
+/// <param name="input">The input, which is still read while an unauthenticated client's output is waiting.</param>
+/// <param name="writer">The writer that fills the output buffer.</param>
+/// <param name="evicted">A token that is canceled when the client is evicted.</param>
+internal sealed class ClientOutput(
+    RespConnection connection,
+    ConnectionContext context,
+    ClientInput input,
+    RespWriter writer,
+    CancellationToken evicted
+)
 {
     // The minimum number of bytes that a client must read per output-timeout. Without this minimum, a client that reads one byte
     // at a time could hold max-output bytes indefinitely.
     private const long MinProgressBytes = 64 * 1024;
 
-    /// <summary>Waits for a flush to complete. A slow client is tolerated.</summary>
+    private long _unflushedBytes;
+
+    /// <summary>Flushes the output if it has reached <see cref="RespWriter.FlushThresholdBytes"/>.</summary>
+    /// <exception cref="OperationCanceledException">The client has disconnected, stopped reading or was evicted.</exception>
+    public ValueTask FlushIfFullAsync() => writer.BytesWritten < RespWriter.FlushThresholdBytes ? default : FlushOrThrowAsync();
+
+    /// <summary>Flushes the output. A slow client is tolerated.</summary>
+    /// <returns>False if the client has disconnected.</returns>
     /// <exception cref="ConnectionAbortedException">The client stopped reading or was evicted.</exception>
-    public static async Task<FlushResult> WaitForFlushAsync(
-        RespConnection connection,
-        ConnectionContext context,
-        Task<FlushResult> flush,
-        CancellationToken cancellationToken
-    )
+    public async ValueTask<bool> FlushAsync()
+    {
+        var written = writer.ResetBytesWritten();
+        connection.Server.Counters.CountOutput(written);
+        var flush = context.Transport.Output.FlushAsync();
+        if (flush.IsCompletedSuccessfully)
+            return IsConnected(flush.Result);
+        connection.MemoryAccount.SetUsage(ref _unflushedBytes, written);
+        connection.Reservations.Output?.BeginWaitForClient();
+        var result = await WaitForFlushAsync(flush.AsTask());
+        connection.MemoryAccount.SetUsage(ref _unflushedBytes, 0);
+        return IsConnected(result);
+
+        static bool IsConnected(FlushResult result) => !result.IsCompleted && !result.IsCanceled;
+    }
+
+    private async ValueTask FlushOrThrowAsync()
+    {
+        if (!await FlushAsync())
+            throw new OperationCanceledException();
+    }
+
+    // Keeps waiting even if the input has ended, because a client may close its sending side and still read responses.
+    private Task<FlushResult> WaitForFlushAsync(Task<FlushResult> flush) =>
+        connection.Session.User is null
+            ? input.RunWhileReadingAsync(token => WaitWhileClientReadsAsync(flush, token))
+            : WaitWhileClientReadsAsync(flush, evicted);
+
+    private async Task<FlushResult> WaitWhileClientReadsAsync(Task<FlushResult> flush, CancellationToken cancellationToken)
     {
         var (socket, timeoutMs) = (
             context.Features.Get<IConnectionSocketFeature>()?.Socket,

@@ -2,8 +2,14 @@
 // of a transaction. The steps are measured instead of estimated, so that a new command is covered without declaring its cost. A
 // connection that has used up its slice continues in the node's FairWorkQueue, and stays there while its steps are expensive.
 //
-// Two kinds of time become a debt, which the connection pays with empty turns before it continues: the time for receiving input
-// that is rejected, and the time that earlier connections of the same user have left unpaid (see CpuDebts).
+// Three kinds of time become a debt, which the connection pays with empty turns before it continues: the time for receiving input
+// that is rejected, the time that earlier connections of the same user have left unpaid (see CpuDebts), and overhead.
+//
+// Overhead is the time of steps that are cheap but can be repeated without limit: reading input, dispatching a command, and the
+// first microseconds of a measured step. An operation that is sent to the store pays for a fixed amount of overhead, because the
+// store already makes it wait for its user's share. Overhead therefore adds up only for commands that fail, are answered locally,
+// or are coalesced. Without this debt, their connection would never wait, and would keep the thread that serves all sockets.
+// Reads and commands have fixed prices, because a clock would also count garbage collections and the time of other processes.
 using System.Diagnostics;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Wire;
@@ -34,14 +40,26 @@ internal sealed class CpuMeter(
     // Several times the cost of receiving a byte, so that rejected input takes only a small part of a core.
     private const int NanosecondsPerRejectedByte = 8;
 
+    // Encoding a push message of this size takes tens of microseconds at most, even for a hash with many small fields.
+    private const int MaxInlinePushBytes = 2048;
+
+    // The prices of overhead, and the amounts that a store operation pays for.
+    private const long NanosecondsPerRead = 10_000;
+    private const long NanosecondsPerReadByte = 4;
+    private const long NanosecondsPerCommand = 2_000;
+    private const long CreditNanosecondsPerOperation = 50_000;
+    private const long CreditNanosecondsPerByte = 8;
+    private const long MaxCreditNanoseconds = 2_000_000;
+
     private static readonly TimeSpan Slice = TimeSpan.FromMilliseconds(1);
 
-    // Each step may take this long without being charged, plus one nanosecond for each byte that it sends to the client.
-    private static readonly TimeSpan FreeTimePerStep = TimeSpan.FromMicroseconds(5);
+    // This much of a measured step counts as overhead. One nanosecond for each byte that the step sends to the client is free.
+    private static readonly TimeSpan MaxOverheadPerStep = TimeSpan.FromMicroseconds(5);
 
     private TimeSpan _used;
     private TimeSpan _usedInline;
     private TimeSpan _debt;
+    private long _overheadNanoseconds; // Negative if store operations have paid in advance.
     private (FairWorkQueue.Turn? Turn, TimeSpan Inline) _lastTurn;
     private string? _user;
 
@@ -53,6 +71,10 @@ internal sealed class CpuMeter(
 
     /// <summary>Returns true if the connection must await <see cref="TakeTurn"/> before a measured step of a command.</summary>
     public bool MustWait(CommandCall call) => IsExhausted || call.Count > MaxInlineArguments;
+
+    /// <summary>Returns true if the connection must await <see cref="TakeTurn"/> before it encodes a push message.</summary>
+    /// <param name="bytes">The size of the message's contents, in bytes.</param>
+    public bool MustWaitForPush(long bytes) => IsExhausted || (bytes > MaxInlinePushBytes && !work.IsCurrentThread);
 
     /// <summary>Returns false for a small command on keys, whose steps cost little more than reading the clock.</summary>
     /// <param name="call">The command.</param>
@@ -68,14 +90,30 @@ internal sealed class CpuMeter(
     /// <param name="outputBytes">The number of bytes that the step wrote to the client.</param>
     public void Charge(long startedAt, long outputBytes = 0)
     {
-        var free = FreeTimePerStep + TimeSpan.FromTicks(outputBytes / TimeSpan.NanosecondsPerTick);
-        var excess = Stopwatch.GetElapsedTime(startedAt) - free;
+        var elapsed = Stopwatch.GetElapsedTime(startedAt) - TimeSpan.FromTicks(outputBytes / TimeSpan.NanosecondsPerTick);
+        AddOverhead(Math.Clamp(elapsed.Ticks, 0, MaxOverheadPerStep.Ticks) * TimeSpan.NanosecondsPerTick);
+        var excess = elapsed - MaxOverheadPerStep;
         if (excess <= TimeSpan.Zero)
             return;
         _used += excess;
         if (!work.IsCurrentThread)
             _usedInline += excess;
     }
+
+    /// <summary>Charges the overhead of reading and parsing input, and of flushing the output afterward.</summary>
+    /// <param name="bytes">The size of the parsed input, in bytes.</param>
+    public void ChargeRead(long bytes) => AddOverhead(NanosecondsPerRead + (bytes * NanosecondsPerReadByte));
+
+    /// <summary>Charges the overhead of one command, regardless of its outcome.</summary>
+    public void ChargeCommand() => AddOverhead(NanosecondsPerCommand);
+
+    /// <summary>Reduces the overhead for an operation that is sent to the store.</summary>
+    /// <param name="bytes">The size of the operation's key and value, in bytes.</param>
+    public void CreditOperation(long bytes) =>
+        _overheadNanoseconds = Math.Max(
+            -MaxCreditNanoseconds,
+            _overheadNanoseconds - CreditNanosecondsPerOperation - (bytes * CreditNanosecondsPerByte)
+        );
 
     /// <summary>Charges for receiving input that was of no use.</summary>
     /// <param name="bytes">The size of the input, in bytes.</param>
@@ -109,9 +147,10 @@ internal sealed class CpuMeter(
         if (_user is not null)
         {
             var inline = _usedInline + (_lastTurn.Turn is { IsCompleted: false } ? _lastTurn.Inline : TimeSpan.Zero);
-            debts.Add(_user, _debt + (inline < FairWorkQueue.MaxPause ? inline : FairWorkQueue.MaxPause));
+            var overhead = TimeSpan.FromTicks(Math.Max(0, _overheadNanoseconds) / TimeSpan.NanosecondsPerTick);
+            debts.Add(_user, _debt + overhead + (inline < FairWorkQueue.MaxPause ? inline : FairWorkQueue.MaxPause));
         }
-        (_used, _usedInline, _lastTurn) = (TimeSpan.Zero, TimeSpan.Zero, default);
+        (_used, _usedInline, _lastTurn, _overheadNanoseconds) = (TimeSpan.Zero, TimeSpan.Zero, default, 0);
         (_user, _debt) = (user, user is null ? TimeSpan.Zero : debts.Take(user));
     }
 
@@ -128,5 +167,14 @@ internal sealed class CpuMeter(
         return turn;
 
         bool IsObsolete() => readsStopped.IsCancellationRequested || Stopwatch.GetElapsedTime(queuedAt) > timeout;
+    }
+
+    private void AddOverhead(long nanoseconds)
+    {
+        _overheadNanoseconds += nanoseconds;
+        if (_overheadNanoseconds < Slice.Ticks * TimeSpan.NanosecondsPerTick)
+            return;
+        _debt += TimeSpan.FromTicks(_overheadNanoseconds / TimeSpan.NanosecondsPerTick);
+        _overheadNanoseconds = 0;
     }
 }

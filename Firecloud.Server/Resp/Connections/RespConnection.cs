@@ -7,7 +7,6 @@
 // and expensive steps wait for their turn (CpuMeter).
 using System.Buffers;
 using System.Diagnostics;
-using System.IO.Pipelines;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Push;
@@ -28,6 +27,7 @@ internal sealed class RespConnection
     private readonly ConnectionContext _context;
     private readonly ConnectionSlot _slot;
     private readonly ClientInput _input;
+    private readonly ClientOutput _output;
     private readonly RespParser _parser;
     private readonly RespWriter _writer;
     private readonly List<(byte[][] Arguments, string? Rejection)> _commands = [];
@@ -38,12 +38,11 @@ internal sealed class RespConnection
     private (byte[] Name, CommandSpec? Spec) _lastLookup = ([], null);
     private bool _closing;
 
-    // The client's memory usage in bytes, by category: unprocessed input, commands queued for EXEC, data held for a pending
-    // response, and unread output.
+    // The client's memory usage in bytes, by category: unprocessed input, commands queued for EXEC, and data held for a pending
+    // response.
     private long _inputBytes;
     private long _queuedBytes;
     private long _retainedBytes;
-    private long _unflushedBytes;
 
     public RespConnection(RespServer server, ConnectionContext context, ConnectionSlot slot, RespSession session)
     {
@@ -51,6 +50,7 @@ internal sealed class RespConnection
         _input = new ClientInput(context.Transport.Input);
         _parser = new RespParser(server.Settings.MaxQueryBytes, CommandRules.CreateSizeRule(server.Settings.MaxPipeline));
         _writer = new RespWriter(context.Transport.Output);
+        _output = new ClientOutput(this, context, _input, _writer, _eviction.Token);
         MemoryAccount = new ClientMemoryAccount(server.Memory, slot.Address, () => session.User?.Name ?? "", OnEvicted);
         Batch = new RespBatch(server.Node, server.Settings.MaxOutputBytes, MemoryAccount);
         Notifications = new ClientNotifications(this, _input.Wake);
@@ -237,6 +237,8 @@ internal sealed class RespConnection
                 Reservations.Input?.EndWaitForClient();
             var exceedsInputLimit = isUnauthenticated && _input.ExceedsUnauthenticatedLimit(read.Buffer.Length);
             var unparsedBytes = buffer.Length;
+            if (Reservations.Input is null)
+                Cpu.ChargeRead(read.Buffer.Length - unparsedBytes);
             _input.Advance(read.Buffer, buffer, hasMore, isUnauthenticated);
             MemoryAccount.SetUsage(ref _inputBytes, unparsedBytes + _parser.RetainedBytes);
             var evictionError = MemoryAccount.IsEvicted ? RespErrors.Evicted : null;
@@ -269,12 +271,11 @@ internal sealed class RespConnection
                 _writer.Error(error);
                 _closing = true;
             }
+            await Notifications.WriteAsync(_writer, _output);
             // Give up the thread after a full pipeline, and do not use the work queue's thread for network I/O.
             if ((hasMore && !isUnauthenticated) || Server.Work.IsCurrentThread)
                 await Task.Yield();
-            (_writer.Protocol, _writer.IsMuted) = (Session.Protocol, false);
-            Notifications.WriteTo(_writer);
-            if (!await FlushAsync() || (read.IsCompleted && !hasMore))
+            if (!await _output.FlushAsync() || (read.IsCompleted && !hasMore))
                 break;
             Reservations.ReleaseOutput();
             Session.LastActivityMs = Server.Time.MonotonicMs();
@@ -320,6 +321,7 @@ internal sealed class RespConnection
                 break;
             if (Cpu.IsInDebt)
                 await Cpu.PayDebtAsync();
+            Cpu.ChargeCommand();
             var spec = FindCommand(arguments[0]);
             var call = new CommandCall(this, spec ?? CommandTable.Unknown, arguments);
             if (spec is not null)
@@ -353,12 +355,14 @@ internal sealed class RespConnection
                 await CompleteBatchAsync();
                 _responses.Enqueue((call, _ => { }));
                 var response = await Measure(spec.Run!, call).WaitAsync(_eviction.Token);
+                if (Notifications.MustPrecedeResponse)
+                    await Notifications.WriteAsync(_writer, _output);
                 ThrowIfEvicted();
                 _responses.Dequeue();
                 WriteResponse(call, response, isMeasured);
                 await WriteResponsesAsync(areElements: true);
                 ChargeRetainedBytes(0);
-                await FlushIfFullAsync();
+                await _output.FlushIfFullAsync();
                 Reservations.ReleaseOutput();
             }
         }
@@ -416,12 +420,12 @@ internal sealed class RespConnection
             _responses.Dequeue();
             WriteResponse(next.Call, next.Response, isMeasured, areElements);
             for (; _writer.HasPending; _writer.WritePending())
-                await FlushIfFullAsync();
+                await _output.FlushIfFullAsync();
             // After the last response, all values have been copied to the output buffer. Clear the batch before flushing, so that
             // the client is not charged for both copies.
             if (_responses.Count == 0)
                 Batch.Clear();
-            await FlushIfFullAsync();
+            await _output.FlushIfFullAsync();
         }
     }
 
@@ -452,36 +456,4 @@ internal sealed class RespConnection
             Cpu.ChargeFailedCommand(call, error);
         CommandAudit.Log(call, _writer.FirstError);
     }
-
-    private ValueTask FlushIfFullAsync() => _writer.BytesWritten < RespWriter.FlushThresholdBytes ? default : FlushOrThrowAsync();
-
-    private async ValueTask FlushOrThrowAsync()
-    {
-        if (!await FlushAsync())
-            throw new OperationCanceledException();
-    }
-
-    private async ValueTask<bool> FlushAsync()
-    {
-        var written = _writer.ResetBytesWritten();
-        Server.Counters.CountOutput(written);
-        var flush = _context.Transport.Output.FlushAsync();
-        if (flush.IsCompletedSuccessfully)
-            return IsConnected(flush.Result);
-        MemoryAccount.SetUsage(ref _unflushedBytes, written);
-        Reservations.Output?.BeginWaitForClient();
-        var result = await WaitForFlushAsync(flush.AsTask());
-        MemoryAccount.SetUsage(ref _unflushedBytes, 0);
-        return IsConnected(result);
-
-        static bool IsConnected(FlushResult result) => !result.IsCompleted && !result.IsCanceled;
-    }
-
-    private Task<FlushResult> WaitForFlushAsync(Task<FlushResult> flush) =>
-        // Keep waiting for the flush even if the input has ended, because a client may close its sending side and still read
-        // responses.
-        Session.User
-            is null
-            ? _input.RunWhileReadingAsync(token => ClientOutput.WaitForFlushAsync(this, _context, flush, token))
-            : ClientOutput.WaitForFlushAsync(this, _context, flush, _eviction.Token);
 }

@@ -6,7 +6,8 @@
 //
 // Handling an event takes bounded time. Pattern matching does not, so it runs from a queue of its own and is charged to the
 // connection's user. The subscriptions and both queues are bounded and count toward the client's memory usage. A subscriber that
-// exceeds a bound is disconnected.
+// exceeds a bound is disconnected. Encoding the messages is charged to the connection like encoding responses (CpuMeter).
+using System.Diagnostics;
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
@@ -25,6 +26,7 @@ internal sealed class ClientNotifications : IKeySubscriber
     // The maximum total size of the queued messages, in bytes.
     private const long MaxBufferedBytes = 8 << 20;
     private const int EntryOverheadBytes = 100; // The estimated overhead of a subscription or queued message, in bytes.
+    private const int MaxIdleCapacity = 64; // The number of message slots that an empty queue may keep.
 
     private static readonly byte[] KeySpace = Encoding.ASCII.GetBytes(PushCommands.KeySpace);
     private static readonly byte[] KeyEvent = Encoding.ASCII.GetBytes(PushCommands.KeyEvent);
@@ -40,7 +42,7 @@ internal sealed class ClientNotifications : IKeySubscriber
     // The events that have not been matched against the patterns yet, or null if the client has never used a pattern.
     private DeliveryQueue<(string Prefix, byte[] Key, byte[] Name)>? _unmatched;
     private ILookup<string, byte[]>? _patternsByPrefix; // Null if the patterns have changed since the last event.
-    private List<ResponseWriter> _pendingMessages = [];
+    private Queue<(ResponseWriter Write, long Bytes)> _pendingMessages = [];
     private volatile ClientTracking? _tracking;
     private volatile string? _watchedPrefix;
     private long _subscriptionBytes;
@@ -74,6 +76,9 @@ internal sealed class ClientNotifications : IKeySubscriber
     /// if it sends no commands.
     /// </summary>
     public bool IsListening => SubscriptionCount > 0 || _watchedPrefix is not null || _tracking is not null;
+
+    /// <summary>True if the connection must await <see cref="WriteAsync"/> before it writes the next response.</summary>
+    public bool MustPrecedeResponse { get; set; }
 
     /// <summary>Gets the key prefixes that must be watched on behalf of this client.</summary>
     public IReadOnlySet<string> Prefixes
@@ -168,25 +173,19 @@ internal sealed class ClientNotifications : IKeySubscriber
     /// <inheritdoc/>
     public void Disconnect(string reason) => _connection.Abort(reason);
 
-    /// <summary>Writes all queued push messages to the client. No command may be in flight.</summary>
-    public void WriteTo(RespWriter writer)
+    /// <summary>
+    /// Writes the queued push messages, and may continue on the thread of the work queue. No command may be in flight.
+    /// </summary>
+    /// <exception cref="OperationCanceledException">The client has disconnected or stopped reading.</exception>
+    public ValueTask WriteAsync(RespWriter writer, ClientOutput output)
     {
+        // CLIENT REPLY OFF suppresses only responses and not notifications. The next response mutes the writer again.
+        (writer.Protocol, writer.IsMuted, MustPrecedeResponse) = (_connection.Session.Protocol, false, false);
         var isWoken = Volatile.Read(ref _isWakePending) != 0 && Interlocked.Exchange(ref _isWakePending, 0) != 0;
+        if (isWoken)
+            return WriteQueuedAsync(writer, output);
         _tracking?.WriteTo(writer);
-        if (!isWoken)
-            return;
-        List<ResponseWriter> messages;
-        lock (_lock)
-        {
-            (messages, _pendingMessages, _pendingBytes) = (_pendingMessages, [], 0);
-            UpdateMemoryUsage();
-        }
-        // Unmute the writer temporarily, because CLIENT REPLY OFF suppresses only responses and not notifications.
-        var wasMuted = writer.IsMuted;
-        writer.IsMuted = false;
-        foreach (var message in messages)
-            message(writer);
-        writer.IsMuted = wasMuted;
+        return default;
     }
 
     /// <summary>Removes all subscriptions, tracking and watches, and discards the queued messages.</summary>
@@ -208,6 +207,48 @@ internal sealed class ClientNotifications : IKeySubscriber
     {
         IsDisconnected = true;
         Reset();
+    }
+
+    // A message stays in the queue while it waits for its turn, so that it still counts toward the limits.
+    private async ValueTask WriteQueuedAsync(RespWriter writer, ClientOutput output)
+    {
+        var cpu = _connection.Cpu;
+        if (_tracking is { } tracking)
+        {
+            if (cpu.IsExhausted && !await cpu.TakeTurn(canRefuse: false))
+                return;
+            WriteMeasured(tracking.WriteTo, writer);
+        }
+        int count;
+        lock (_lock)
+            count = _pendingMessages.Count;
+        for (; count > 0; count--)
+        {
+            (ResponseWriter Write, long Bytes) message;
+            lock (_lock)
+                _pendingMessages.TryPeek(out message);
+            if (cpu.MustWaitForPush(message.Bytes) && !await cpu.TakeTurn(canRefuse: false))
+                return;
+            lock (_lock)
+            {
+                if (!_pendingMessages.TryDequeue(out message))
+                    return;
+                _pendingBytes -= message.Bytes + EntryOverheadBytes;
+                if (_pendingMessages.Count == 0 && _pendingMessages.Capacity > MaxIdleCapacity)
+                    _pendingMessages = [];
+                UpdateMemoryUsage();
+            }
+            WriteMeasured(message.Write, writer);
+            await output.FlushIfFullAsync();
+        }
+    }
+
+    // No time is free for the bytes that are sent, because the client did not wait for the store to receive them.
+    private void WriteMeasured(ResponseWriter write, RespWriter writer)
+    {
+        var startedAt = Stopwatch.GetTimestamp();
+        write(writer);
+        _connection.Cpu.Charge(startedAt);
     }
 
     private static long GetSubscriptionBytes(byte[] channel, string prefix) =>
@@ -303,7 +344,7 @@ internal sealed class ClientNotifications : IKeySubscriber
             return;
         }
         _pendingBytes += bytes + EntryOverheadBytes;
-        _pendingMessages.Add(message);
+        _pendingMessages.Enqueue((message, bytes));
         Wake();
     }
 
@@ -342,12 +383,14 @@ internal sealed class ClientNotifications : IKeySubscriber
                 writer.Bulk(watchEvent.Entry?.Value.ToArray());
                 return;
             }
-            var fields = hash.GetFields();
-            writer.Map(fields.Count);
-            foreach (var (name, value) in fields)
+            var count = 0;
+            for (var fields = new HashFields(hash.Value.Span); fields.MoveNext(); )
+                count++;
+            writer.Map(count);
+            for (var fields = new HashFields(hash.Value.Span); fields.MoveNext(); )
             {
-                writer.Bulk(name.Bytes.AsSpan());
-                writer.Bulk(value.Bytes.AsSpan());
+                writer.Bulk(fields.Name);
+                writer.Bulk(fields.Value);
             }
         };
 }
