@@ -1,6 +1,10 @@
 // Authenticated and unauthenticated connections use separate pools of slots, so that a flood of unauthenticated connections
 // cannot displace authenticated clients. A connection occupies an unauthenticated slot from the moment that it is accepted,
 // including during the TLS handshake.
+//
+// Users share the authenticated slots fairly. When all are in use, a login takes a slot from the user who holds the most, unless
+// that is the user who logs in. An idle connection is preferred. If there is none, a busy one is closed, because a user could
+// otherwise protect all slots by keeping them busy.
 using System.Net;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
@@ -22,6 +26,15 @@ internal sealed class ConnectionSlot(ConnectionContext context, IPAddress addres
 
     /// <summary>True if the connection has not authenticated.</summary>
     public bool IsUnauthenticated { get; set; }
+
+    /// <summary>The user who holds the slot, or null if the connection is unauthenticated, evicted or closed.</summary>
+    public string? User { get; set; }
+
+    /// <summary>Reports how the connection is used. Among a user's connections, the lowest value is evicted first.</summary>
+    public Func<(bool IsBusy, bool IsListening, long LastActivityMs)> GetActivity { get; set; } = () => default;
+
+    /// <summary>Closes the authenticated connection, and logs the given reason.</summary>
+    public Action<string> Abort { get; set; } = _ => { };
 }
 
 /// <summary>The maximum number of connections of each kind.</summary>
@@ -75,7 +88,11 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
 {
     private readonly Lock _lock = new();
     private readonly List<ConnectionSlot> _unauthenticated = []; // Ordered from oldest to newest.
+    private readonly Dictionary<string, HashSet<ConnectionSlot>> _slotsByUser = [];
     private int _clients;
+
+    /// <summary>Gets the number of authenticated connections.</summary>
+    public int ClientCount => Volatile.Read(ref _clients);
 
     /// <summary>
     /// Adds a new connection to the pool of unauthenticated connections. If the pool is full, evicts the oldest connection from
@@ -97,17 +114,32 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
     }
 
     /// <summary>Moves a connection to an authenticated slot after a successful login.</summary>
-    /// <returns>False if the limit of authenticated clients has been reached.</returns>
-    public bool TryLogIn(ConnectionSlot slot)
+    /// <param name="slot">The slot of the connection, which may already belong to a user.</param>
+    /// <param name="user">The name of the user who has logged in.</param>
+    /// <param name="evicted">
+    /// Receives the evicted slot, or null if none was evicted. The caller must close the evicted connection.
+    /// </param>
+    /// <returns>False if all slots are in use and no other user holds more of them, or if this connection was evicted.</returns>
+    public bool TryLogIn(ConnectionSlot slot, string user, out ConnectionSlot? evicted)
     {
         lock (_lock)
         {
-            if (!slot.IsUnauthenticated)
-                return true;
-            if (_clients == limits.Clients)
+            evicted = null;
+            if (!slot.IsUnauthenticated && !RemoveClient(slot))
                 return false;
+            if (_clients == limits.Clients)
+            {
+                var largest = _slotsByUser.Values.MaxBy(slots => slots.Count)!;
+                if (largest.Count <= (_slotsByUser.GetValueOrDefault(user)?.Count ?? 0))
+                    return false;
+                evicted = largest.MinBy(s => s.GetActivity())!;
+                RemoveClient(evicted);
+            }
+            if (!_slotsByUser.TryGetValue(user, out var own))
+                _slotsByUser[user] = own = [];
+            own.Add(slot);
             _clients++;
-            slot.IsUnauthenticated = false;
+            (slot.IsUnauthenticated, slot.User) = (false, user);
             _unauthenticated.Remove(slot);
             return true;
         }
@@ -119,11 +151,7 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
     {
         lock (_lock)
         {
-            evicted = null;
-            if (slot.IsUnauthenticated)
-                return;
-            _clients--;
-            evicted = AddUnauthenticated(slot, nowMs);
+            evicted = RemoveClient(slot) ? AddUnauthenticated(slot, nowMs) : null;
         }
     }
 
@@ -135,7 +163,7 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
             if (slot.IsUnauthenticated)
                 _unauthenticated.Remove(slot);
             else
-                _clients--;
+                RemoveClient(slot);
         }
     }
 
@@ -164,6 +192,20 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
         if (bytes.Length == 16)
             bytes.AsSpan(8).Clear();
         return new IPAddress(bytes);
+    }
+
+    // Frees an authenticated slot. Returns false if the connection holds none.
+    private bool RemoveClient(ConnectionSlot slot)
+    {
+        if (slot.User is not { } user)
+            return false;
+        var slots = _slotsByUser[user];
+        slots.Remove(slot);
+        if (slots.Count == 0)
+            _slotsByUser.Remove(user);
+        slot.User = null;
+        _clients--;
+        return true;
     }
 
     private ConnectionSlot? AddUnauthenticated(ConnectionSlot slot, long nowMs)

@@ -205,7 +205,8 @@ public sealed class RespLoginTests
     {
         var hash = PasswordHash.Create("open sesame"u8.ToArray(), 1000);
         await using var cluster = await InProcessCluster.StartWithRespAsync(
-            $"users = [\"default {hash} admin\"], max-unauthenticated-connections = 4, max-clients = 2, login-timeout = 2 s",
+            $"users = [\"default {hash} admin\", \"other {hash} read\"], max-unauthenticated-connections = 4, "
+                + "max-clients = 2, login-timeout = 2 s",
             2,
             1
         );
@@ -232,6 +233,11 @@ public sealed class RespLoginTests
         Assert.Equal("+PONG", await second.ExecuteAsync("PING"));
         Assert.Equal("+RESET", await second.ExecuteAsync("RESET"));
         await using var fourth = await LogInAsync();
+        // Another user takes the slot of the connection that has been idle for the longest time.
+        await using var other = await cluster.ConnectAsync();
+        Assert.Equal("+OK", await other.ExecuteAsync("AUTH", "other", "open sesame"));
+        await Assert.ThrowsAnyAsync<IOException>(async () => _ = await client.ReadAsync() ?? throw new EndOfStreamException());
+        Assert.Equal("+PONG", await fourth.ExecuteAsync("PING"));
 
         async Task<RespTestClient> LogInAsync()
         {

@@ -31,6 +31,66 @@ public sealed class RespMemoryTests
         Assert.Equal(0, memory.Bytes);
     }
 
+    [Fact]
+    public void Client_memory_usage_is_the_sum_of_its_buffers_when_each_is_below_GranularityBytes()
+    {
+        var memory = new RespMemory(10 * GranularityBytes);
+        var account = CreateAccount(memory, "a", FirstAddress);
+        for (var i = 0; i < 4; i++)
+            account.Adjust(0, GranularityBytes / 2);
+        Assert.Equal(2 * GranularityBytes, memory.Bytes);
+        for (var i = 0; i < 4; i++)
+            account.Adjust(GranularityBytes / 2, 0);
+        Assert.Equal(0, memory.Bytes);
+    }
+
+    [Fact]
+    public void RespMemory_charges_the_new_user_when_a_connection_changes_its_user()
+    {
+        var (memory, user) = (new RespMemory(10 * GranularityBytes), "");
+        var switching = new ClientMemoryAccount(memory, FirstAddress, () => user, () => { });
+        switching.Adjust(0, GranularityBytes);
+        user = "greedy";
+        switching.Adjust(GranularityBytes, 3 * GranularityBytes);
+        CreateAccount(memory, "greedy", FirstAddress).Adjust(0, 3 * GranularityBytes);
+        Assert.True(CreateAccount(memory, "honest", FirstAddress).Adjust(0, 5 * GranularityBytes));
+    }
+
+    [Fact]
+    public void ClientOverhead_limits_clients_and_spare_capacity()
+    {
+        Assert.Equal(2048, ClientOverhead.GetMaxClients(256 << 20));
+        var dictionary = Enumerable.Range(0, 1000).ToDictionary(i => i);
+        dictionary.Clear();
+        ClientOverhead.Trim(dictionary);
+        Assert.InRange(dictionary.Capacity, 0, ClientOverhead.SmallCapacity);
+    }
+
+    // Each connection holds 40,000 bytes in a transaction and 40,000 bytes of an incomplete command. At most 16 of them fit.
+    [Fact]
+    public async Task Server_evicts_clients_when_many_small_buffers_exceed_the_limit()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 1 MiB", 2, 1);
+        await using var wellBehaved = await cluster.ConnectAsync();
+        var echo = RespClient.EncodeCommand("ECHO"u8.ToArray(), new byte[40_000]);
+        var greedy = new List<RespTestClient>();
+        try
+        {
+            for (var i = 0; i < 30; i++)
+            {
+                greedy.Add(await cluster.ConnectAsync());
+                await TrySendAsync(greedy[^1], [.. "MULTI\r\n"u8, .. echo, .. echo[..^10]]);
+            }
+            await WaitUntilAsync(() => cluster.Resp(0).Counters.Evicted >= 14, "clients above the memory limit are evicted");
+            Assert.Equal("+OK", await wellBehaved.ExecuteAsync("SET", "k", "v"));
+        }
+        finally
+        {
+            foreach (var client in greedy)
+                await client.DisposeAsync();
+        }
+    }
+
     // One user has a single large connection and the other user has many small connections. Eviction is based on the total per
     // user.
     [Fact]

@@ -1,5 +1,5 @@
-// Kestrel buffers up to MaxReadAhead bytes per connection, which is more than an unauthenticated client may send. To enforce the
-// lower limit and to detect a disconnect, this class keeps reading while an unauthenticated client waits for a result.
+// Kestrel stops reading from a socket when its read-ahead buffer is full. To enforce the input limit for unauthenticated clients
+// and to detect a disconnect, this class keeps reading while an unauthenticated client waits for a result.
 using System.Buffers;
 using System.IO.Pipelines;
 
@@ -11,12 +11,6 @@ internal sealed class ClientInput(PipeReader pipe)
 {
     /// <summary>The maximum number of bytes that a client may send before it authenticates.</summary>
     public const int MaxUnauthenticatedBytes = 16 * 1024;
-
-    /// <summary>
-    /// The maximum number of bytes that Kestrel reads ahead from a client's socket. These bytes are not counted toward any memory
-    /// limit.
-    /// </summary>
-    public const int MaxReadAhead = RespMemory.GranularityBytes;
 
     private long _consumedBytes; // The number of bytes that the parser consumed while the client was unauthenticated.
 

@@ -28,7 +28,10 @@ internal sealed class ClientOutput(
 
     /// <summary>Flushes the output if it has reached <see cref="RespWriter.FlushThresholdBytes"/>.</summary>
     /// <exception cref="OperationCanceledException">The client has disconnected, stopped reading or was evicted.</exception>
-    public ValueTask FlushIfFullAsync() => writer.BytesWritten < RespWriter.FlushThresholdBytes ? default : FlushOrThrowAsync();
+    public ValueTask FlushIfFullAsync() =>
+        writer.BytesWritten < RespWriter.FlushThresholdBytes && ChargeUnflushed(writer.BytesWritten)
+            ? default
+            : FlushOrThrowAsync();
 
     /// <summary>Flushes the output. A slow client is tolerated.</summary>
     /// <returns>False if the client has disconnected.</returns>
@@ -38,16 +41,17 @@ internal sealed class ClientOutput(
         var written = writer.ResetBytesWritten();
         connection.Server.Counters.CountOutput(written);
         var flush = context.Transport.Output.FlushAsync();
-        if (flush.IsCompletedSuccessfully)
-            return IsConnected(flush.Result);
-        connection.MemoryAccount.SetUsage(ref _unflushedBytes, written);
-        connection.Reservations.Output?.BeginWaitForClient();
-        var result = await WaitForFlushAsync(flush.AsTask());
-        connection.MemoryAccount.SetUsage(ref _unflushedBytes, 0);
-        return IsConnected(result);
-
-        static bool IsConnected(FlushResult result) => !result.IsCompleted && !result.IsCanceled;
+        if (!flush.IsCompletedSuccessfully)
+        {
+            ChargeUnflushed(written);
+            connection.Reservations.Output?.BeginWaitForClient();
+        }
+        var result = flush.IsCompletedSuccessfully ? flush.Result : await WaitForFlushAsync(flush.AsTask());
+        ChargeUnflushed(0);
+        return !result.IsCompleted && !result.IsCanceled;
     }
+
+    private bool ChargeUnflushed(long bytes) => connection.MemoryAccount.SetUsage(ref _unflushedBytes, bytes);
 
     private async ValueTask FlushOrThrowAsync()
     {

@@ -14,7 +14,7 @@ namespace Firecloud.Server.Resp.Connections;
 internal sealed class ClientReservations(RespServer server, RespSession session, CancellationToken terminated)
 {
     /// <summary>The size from which a buffer needs a reservation, in bytes.</summary>
-    public const int MinBytes = RespMemory.GranularityBytes;
+    public const int MinBytes = 64 * 1024;
 
     private MemoryReservation? _commands;
     private MemoryReservation? _output;

@@ -315,6 +315,14 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
         (_bytes, _expectedBytes) = (0, 0);
     }
 
+    /// <summary>Frees the capacity that a large batch has left behind.</summary>
+    public void Trim()
+    {
+        ClientOverhead.Trim(_chains);
+        if (_initialRequests.Capacity > ClientOverhead.SmallCapacity)
+            _initialRequests.TrimExcess();
+    }
+
     internal void Send(RespRequest request)
     {
         if (!_isAbandoned)

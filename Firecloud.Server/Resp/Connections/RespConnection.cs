@@ -121,10 +121,9 @@ internal sealed class RespConnection
     /// <returns>Null on success. If the client limit has been reached, returns an error and closes the connection.</returns>
     public string? LogIn(Principal user)
     {
-        if (!Server.Limiter.TryLogIn(_slot))
+        if (!Server.TryLogIn(_slot, user))
         {
             Close();
-            Server.Counters.CountRejected();
             return RespErrors.TooManyClients;
         }
         _input.ResetUnauthenticatedBytes();
@@ -258,6 +257,7 @@ internal sealed class RespConnection
                 evictionError = RespErrors.EvictedWithCommandsInFlight;
             }
             _parser.Release();
+            ClientOverhead.Trim(this, _commands, _responses);
             if (hasCommands)
                 Reservations.ReleaseInput();
             MemoryAccount.SetUsage(ref _inputBytes, unparsedBytes + _parser.RetainedBytes);

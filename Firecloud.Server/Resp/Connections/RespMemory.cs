@@ -3,8 +3,8 @@
 // that address. A user who exhausts the memory therefore harms only their own connections, and gains nothing by opening more of
 // them.
 //
-// Each kind of usage (buffered input, values for pending responses, unread output) is rounded down to a multiple of 64 KiB. A
-// client that stays below 64 KiB therefore never takes the shared lock.
+// The sum of a client's buffers is rounded down to a multiple of 16 KiB. A client that stays below 16 KiB therefore never takes
+// the shared lock. ClientOverhead bounds the memory that is not charged.
 //
 // A client's account is updated by its connection and by the threads that complete its operations. The eviction callback runs on
 // a thread pool thread.
@@ -17,7 +17,7 @@ namespace Firecloud.Server.Resp.Connections;
 internal sealed class RespMemory(long limit)
 {
     /// <summary>The granularity of memory accounting, in bytes.</summary>
-    public const int GranularityBytes = 64 * 1024;
+    public const int GranularityBytes = 16 * 1024;
 
     private readonly Lock _lock = new();
     private readonly Dictionary<(string User, IPAddress Address), MemoryAccountGroup> _groups = [];
@@ -28,19 +28,20 @@ internal sealed class RespMemory(long limit)
     /// </summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
-    /// <summary>Adjusts a client's memory usage, and evicts clients if the total then exceeds the limit.</summary>
+    /// <summary>Charges a client for its current usage, and evicts clients if the total then exceeds the limit.</summary>
     /// <param name="account">The client's memory account.</param>
-    /// <param name="bytes">
-    /// The change in bytes, which is a positive or negative multiple of <see cref="GranularityBytes"/>.
-    /// </param>
-    internal void Adjust(ClientMemoryAccount account, long bytes)
+    internal void Update(ClientMemoryAccount account)
     {
         lock (_lock)
         {
             if (account.IsClosed)
                 return;
-            Add(account, bytes);
-            while (bytes > 0 && _bytes > limit)
+            // The charge follows the connection when it logs in as another user.
+            if (account.Group is { } group && group.Name.User != account.User)
+                Add(account, -account.Bytes);
+            // The usage is read under the lock, because the threads that changed it can arrive here in any order.
+            Add(account, (account.Usage / GranularityBytes * GranularityBytes) - account.Bytes);
+            while (_bytes > limit)
                 Evict(FindLargestConsumer());
         }
     }
@@ -131,10 +132,14 @@ internal sealed class ClientMemoryAccount(RespMemory memory, IPAddress address, 
     private Action? _onEvicted = onEvicted;
     private volatile bool _isEvicted;
     private volatile bool _isClosed;
+    private long _usage;
 
     public IPAddress Address => address;
 
     public string User => user();
+
+    /// <summary>Gets the exact total size of the client's buffers, in bytes.</summary>
+    public long Usage => Math.Max(0, Volatile.Read(ref _usage));
 
     /// <summary>
     /// True if the client was evicted to free memory. No further responses may be written to an evicted client.
@@ -169,9 +174,12 @@ internal sealed class ClientMemoryAccount(RespMemory memory, IPAddress address, 
     /// <returns>False if the client was evicted or has disconnected, in which case it must not retain more memory.</returns>
     public bool Adjust(long previousBytes, long currentBytes)
     {
-        var steps = (currentBytes / RespMemory.GranularityBytes) - (previousBytes / RespMemory.GranularityBytes);
-        if (steps != 0)
-            memory.Adjust(this, steps * RespMemory.GranularityBytes);
+        var change = currentBytes - previousBytes;
+        if (change == 0)
+            return !IsClosed;
+        var usage = Interlocked.Add(ref _usage, change);
+        if (usage / RespMemory.GranularityBytes != (usage - change) / RespMemory.GranularityBytes)
+            memory.Update(this);
         return !IsClosed;
     }
 

@@ -66,11 +66,12 @@ internal sealed class RespServer : IAsyncDisposable
         if (limits.Clients < settings.MaxClients)
         {
             Log.Warning(
-                "F304 The Redis protocol server is limited to {MaxClients} clients instead of the configured {ConfiguredMaxClients} (firecloud.resp.max-clients), because the open-file limit of this process is {OpenFileLimit}. "
-                    + "Raise the limit (ulimit -n, or LimitNOFILE in systemd), or lower max-clients",
+                "F304 The Redis protocol server is limited to {MaxClients} clients instead of the configured {ConfiguredMaxClients} (firecloud.resp.max-clients), because of the open-file limit of this process ({OpenFileLimit}) or its available memory ({AvailableBytes} bytes). "
+                    + "Raise the limit (ulimit -n, or LimitNOFILE in systemd), provide 128 KiB of memory per client, or lower max-clients",
                 limits.Clients,
                 settings.MaxClients,
-                OpenFiles.GetLimit()
+                OpenFiles.GetLimit(),
+                GC.GetGCMemoryInfo().TotalAvailableMemoryBytes
             );
         }
         (MaxClients, Limiter) = (limits.Clients, new ConnectionLimiter(limits));
@@ -102,7 +103,7 @@ internal sealed class RespServer : IAsyncDisposable
     public RespSettings Settings { get; }
 
     /// <summary>
-    /// Gets the maximum number of concurrent clients. This is lower than the configured value if the open-file limit is too low.
+    /// Gets the maximum number of concurrent clients. This is below the configured value if descriptors or memory are scarce.
     /// </summary>
     public int MaxClients { get; }
 
@@ -162,14 +163,18 @@ internal sealed class RespServer : IAsyncDisposable
 
     public int ClientCount => _clients.Count;
 
-    /// <summary>Computes how many connections the open-file limit of this process allows.</summary>
+    /// <summary>Computes how many connections the open-file limit and the memory of this process allow.</summary>
     /// <exception cref="ConfigurationException">The limit is too low for any client.</exception>
-    public static ConnectionQuota ComputeConnectionLimits(RespSettings settings) =>
-        ConnectionQuota.Compute(
+    public static ConnectionQuota ComputeConnectionLimits(RespSettings settings)
+    {
+        var quota = ConnectionQuota.Compute(
             settings,
             OpenFiles.GetLimit(),
             OpenFiles.CountOpen() + OpenFiles.StoreLimit + ConnectionQuota.MaxHttpConnections
         );
+        var fitting = ClientOverhead.GetMaxClients(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes);
+        return quota with { Clients = Math.Min(quota.Clients, fitting) };
+    }
 
     /// <summary>Starts listening on the address in the node's settings.</summary>
     /// <param name="system">The actor system, which provides the log.</param>
@@ -225,6 +230,20 @@ internal sealed class RespServer : IAsyncDisposable
         Work.Dispose();
         Watches.Dispose();
         _stopping.Dispose();
+    }
+
+    /// <summary>Gives a client slot to a connection, and closes a connection of another user if that is necessary.</summary>
+    /// <returns>False if all slots are in use and no other user holds more of them.</returns>
+    public bool TryLogIn(ConnectionSlot slot, Principal user)
+    {
+        var isAdmitted = Limiter.TryLogIn(slot, user.Name, out var evicted);
+        if (!isAdmitted)
+            Counters.CountRejected();
+        evicted?.Abort(
+            $"All {MaxClients} client slots were in use (firecloud.resp.max-clients) when user {user.Name} logged in, and this "
+                + "client's user held the most. Open fewer connections, or raise the limit."
+        );
+        return isAdmitted;
     }
 
     /// <summary>
@@ -283,7 +302,10 @@ internal sealed class RespServer : IAsyncDisposable
             LocalEndPoint = context.LocalEndPoint,
             Anonymous = GetAnonymousPrincipal((context.RemoteEndPoint as IPEndPoint)?.Address),
         };
-        var connection = new RespConnection(this, context, context.Features.Get<ConnectionSlot>()!, session);
+        var slot = context.Features.Get<ConnectionSlot>()!;
+        var connection = new RespConnection(this, context, slot, session);
+        slot.Abort = connection.Abort;
+        slot.GetActivity = () => (!connection.IsWaiting, connection.Notifications.IsListening, session.LastActivityMs);
         var refusal = GetRejectionReason((context.RemoteEndPoint as IPEndPoint)?.Address);
         if (refusal is not null)
             Counters.CountRejected();
@@ -398,12 +420,11 @@ internal sealed class RespServer : IAsyncDisposable
         builder
             .WebHost.UseKestrelCore()
             .UseSockets(sockets =>
-                (sockets.UnsafePreferInlineScheduling, sockets.WaitForDataBeforeAllocatingBuffer, sockets.MaxReadBufferSize) = (
-                    true,
-                    false,
-                    ClientInput.MaxReadAhead
-                )
-            );
+            {
+                (sockets.UnsafePreferInlineScheduling, sockets.WaitForDataBeforeAllocatingBuffer) = (true, false);
+                sockets.MaxReadBufferSize = ClientOverhead.GetReadAheadBytes(Settings);
+                sockets.MaxWriteBufferSize = ClientOverhead.WriteBufferBytes;
+            });
         builder
             .WebHost.UseKestrelHttpsConfiguration()
             .ConfigureKestrel(options =>

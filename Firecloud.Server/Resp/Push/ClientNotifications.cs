@@ -102,7 +102,7 @@ internal sealed class ClientNotifications : IKeySubscriber
     /// <summary>Disables tracking and discards the set of tracked keys.</summary>
     public void DisableTracking()
     {
-        _tracking?.InvalidateAll();
+        _tracking?.Release();
         _tracking = null;
     }
 
@@ -261,6 +261,8 @@ internal sealed class ClientNotifications : IKeySubscriber
     private void OnSubscriptionsChanged(long addedBytes)
     {
         (_subscriptionBytes, _patternsByPrefix) = (_subscriptionBytes + addedBytes, null);
+        ClientOverhead.Trim(_channels);
+        ClientOverhead.Trim(_patterns);
         UpdateMemoryUsage();
     }
 

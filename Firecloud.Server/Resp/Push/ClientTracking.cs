@@ -49,6 +49,7 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
     private List<KeyChange> _changes = [];
     private bool _mustInvalidateAll;
     private long _bytes;
+    private long _prefixBytes;
 
     public TrackingMode Mode { get; private set; }
 
@@ -68,6 +69,18 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
         {
             (Mode, IsNoLoop, HasCachingRequest) = (mode, isNoLoop, false);
             _prefixes = _prefixes.Keys.Union(prefixes).ToDictionary(p => p, Encoding.UTF8.GetBytes);
+            // Each prefix is stored as UTF-8 and as UTF-16.
+            account.SetUsage(ref _prefixBytes, _prefixes.Values.Sum(p => (3L * p.Length) + EntryOverheadBytes));
+        }
+    }
+
+    /// <summary>Releases all memory that is charged for the state, when tracking is disabled.</summary>
+    public void Release()
+    {
+        lock (_lock)
+        {
+            InvalidateAll();
+            account.SetUsage(ref _prefixBytes, 0);
         }
     }
 
@@ -175,7 +188,9 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
             _readKeys.Clear();
             _readKeys.TrimExcess();
             _ownChanges.Clear();
+            _ownChanges.TrimExcess();
             _ownChangeOrder.Clear();
+            _ownChangeOrder.TrimExcess();
             account.SetUsage(ref _bytes, 0);
         }
     }
@@ -213,6 +228,8 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
                     continue;
                 keys.Add(change.Key.Bytes);
             }
+            if (_readKeys.Capacity > Math.Max(ClientOverhead.SmallCapacity, 4 * _readKeys.Count))
+                _readKeys.TrimExcess();
             return keys;
         }
     }
@@ -234,6 +251,8 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
             Charge(-oldest.SizeInBytes);
         }
         _ownWrites.Clear();
+        if (_ownWrites.Capacity > ClientOverhead.SmallCapacity)
+            _ownWrites.TrimExcess();
     }
 
     private bool MayBeCached(byte[] key) =>

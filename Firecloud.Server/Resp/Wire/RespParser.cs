@@ -47,6 +47,7 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
     public const int ArgumentOverheadBytes = 32;
 
     private const int MaxFastPathArguments = 8;
+    private const int MaxInternedNameBytes = 64;
     private const int MaxKeptArguments = 3;
     private const int MaxKeptBytes = 1024;
     private const int MaxUnauthenticatedArguments = 10;
@@ -200,8 +201,11 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
     }
 
     // Returns the command name as an array. Reuses the previous command's array if the name is the same, because clients often
-    // repeat a command.
-    private byte[] InternName(ReadOnlySpan<byte> name) => name.SequenceEqual(_lastName) ? _lastName : _lastName = name.ToArray();
+    // repeat a command. A long name is not kept, because the client is not charged for it after the command has completed.
+    private byte[] InternName(ReadOnlySpan<byte> name) =>
+        name.SequenceEqual(_lastName) ? _lastName
+        : name.Length > MaxInternedNameBytes ? name.ToArray()
+        : _lastName = name.ToArray();
 
     private static byte FirstByte(in ReadOnlySequence<byte> input)
     {
