@@ -17,7 +17,9 @@ internal sealed class RefusalLimiter(AuditWriter writer, string noun, TimeProvid
     /// <summary>The number of refusals before a login that are logged individually for one address in an interval.</summary>
     public const int MaxPerAddress = 10;
 
-    /// <summary>The number of addresses that have their own limit in an interval. All further addresses share one limit.</summary>
+    /// <summary>
+    /// The number of addresses that have their own limit in an interval. Further addresses share one limit.
+    /// </summary>
     public const int MaxAddresses = 32;
 
     /// <summary>The length of an interval, in milliseconds.</summary>

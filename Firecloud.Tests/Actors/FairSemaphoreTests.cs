@@ -20,9 +20,9 @@ public sealed class FairSemaphoreTests
     private readonly FakeTimeProvider _time = new();
 
     [Fact]
-    public async Task Scan_limiter_skips_abandoned_scans_and_lets_principals_take_turns()
+    public async Task Semaphore_skips_abandoned_waiters_and_serves_the_principal_that_holds_the_least()
     {
-        var limiter = KeyScan.CreateLimiter(_time);
+        var limiter = new FairSemaphore(3, _time, (amount, _, free) => amount <= free);
         for (var i = 0; i < limiter.Capacity; i++)
             Assert.True(await AcquireAsync(limiter, "greedy", 1));
         Assert.False(await limiter.TryAcquireAsync(new Flow("greedy"), 1, TimeSpan.Zero, default));

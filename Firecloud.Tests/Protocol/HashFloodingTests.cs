@@ -55,7 +55,7 @@ public sealed class HashFloodingTests
         var leaf = new ScanPosition(0, CollidingKey(0).Leaf, null);
         var request = new ScanRequest(configuration.Epoch, 1, leaf, WithValues: false, ScanOrder.Leaf);
         var page = ScanServer.ReadPage(store, configuration, 0, request, 48 << 10);
-        Assert.InRange(page.Entries.Count, 100, 300);
+        Assert.Equal(64, page.Entries.Count);
         Assert.InRange(listed(), page.Entries.Count, page.Entries.Count + 40);
         Assert.Equal(page.Entries[^1].Key, page.UpTo.Key);
     }

@@ -175,7 +175,7 @@ public class ScanTests
         var bench = new ScanHarness(byLeaf: byLeaf);
         for (var i = 0; i < 3000; i++)
             bench.StoreAccepted($"k{i}", Make.Version(1, 1), "v", 0);
-        Assert.Equal(256, bench.Read(0, default, int.MaxValue).Entries.Count);
+        Assert.Equal(byLeaf ? 64 : 256, bench.Read(0, default, int.MaxValue).Entries.Count);
         Assert.InRange(bench.Read(0, default, 500).Entries.Count, 1, 20);
         Assert.Single(bench.Read(0, default, 1).Entries);
         var empty = new ScanHarness(shards: 256, byLeaf: byLeaf);
