@@ -42,13 +42,14 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         TimeSpan timeout,
         Flow? flow,
         bool isInternal,
-        CancellationToken cancellationToken
+        CancellationToken cancellationToken,
+        bool isUrgent = false
     )
     {
         var calls = operations.Select(o => RegisterCall(o.Key, o.Operation, r => r, timeout, flow, null)).ToArray();
         PendingRequest[] sent = [.. calls.Where(call => !call.IsCompleted)];
         foreach (var call in sent)
-            call.IsInternal = isInternal;
+            (call.IsInternal, call.IsUrgent) = (isInternal, isUrgent);
         if (GetEarlyRefusal(cancellationToken) is { } refusal)
             Array.ForEach(sent, call => call.Complete(refusal));
         else

@@ -167,7 +167,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     private void SubmitRequest(PendingRequest request)
     {
-        if (_sizeLimits?.ValidateKeyOrLock(request.Key.Span, request.Operation.Value?.Length ?? 0) is { } sizeError)
+        if (_sizeLimits?.ValidateRequest(request.Key, request.Operation) is { } sizeError)
         {
             request.Complete(OperationResult.Refused(RefusalCode.BadRequest, sizeError));
         }

@@ -38,7 +38,7 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
         var previousState = Interlocked.Exchange(ref _state, State.Completed);
         if (previousState == State.Completed)
             return;
-        var mayBeApplied = previousState == State.Sent && !Operation.IsGet;
+        var mayBeApplied = previousState == State.Sent && !Operation.IsRead;
         var reported = result.Kind == ResultKind.Refused && mayBeApplied ? Interrupted : result;
         (Kind, Reason) = (reported.Kind, reported.Reason);
         SetResult(reported);

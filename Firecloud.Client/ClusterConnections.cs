@@ -34,7 +34,7 @@ internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : 
 
     private bool ValidateOrRefuse(PendingRequest request)
     {
-        var error = node.Limits.ValidateKeyOrLock(request.Key.Span, request.Operation.Value?.Length ?? 0);
+        var error = node.Limits.ValidateRequest(request.Key, request.Operation);
         if (error is not null)
             request.Complete(OperationResult.Refused(RefusalCode.BadRequest, error));
         return error is null;

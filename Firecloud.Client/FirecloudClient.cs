@@ -36,12 +36,13 @@ public sealed class FirecloudClient : IFirecloudClient
         _calls = new CallDispatcher(connection, Log);
         Nodes = new NodeCalls(connection, options);
         (Watches, Ranges) = (new SharedWatches(Nodes), new RangeCalls(connection, options, Log));
+        Transactions = new TransactionRunner(_calls, connection, () => Time);
     }
 
     internal FirecloudClient(FirecloudClient owner, TimeSpan timeout, Flow? flow)
     {
         (_connection, _options, _calls, _isView) = (owner._connection, owner._options, owner._calls, true);
-        (Log, Nodes, Watches, Ranges) = (owner.Log, owner.Nodes, owner.Watches, owner.Ranges);
+        (Log, Nodes, Watches, Ranges, Transactions) = (owner.Log, owner.Nodes, owner.Watches, owner.Ranges, owner.Transactions);
         (Time, OperationTimeout, _flow) = (owner.Time, timeout, flow);
     }
 
@@ -64,6 +65,8 @@ public sealed class FirecloudClient : IFirecloudClient
     internal SharedWatches Watches { get; }
 
     internal RangeCalls Ranges { get; }
+
+    internal TransactionRunner Transactions { get; }
 
     internal ClientLog Log { get; }
 

@@ -76,6 +76,7 @@ internal static class RecordCodec
             Previous = Has(RecordFlags.Previous) ? reader.ReadBytes() : null,
             ValueKind = extension.ValueKind,
             PreviousKind = extension.PreviousKind,
+            Lock = extension.Lock,
             PackedDedupList = PackedDedupList.Read(ref reader),
         };
         return new StoredRecord(record, Has(RecordFlags.Unaccepted));
@@ -88,18 +89,18 @@ internal static class RecordCodec
     {
         var flags = (RecordFlags)reader.ReadByte();
         var version = reader.ReadVersion();
-        var kind = (flags & RecordFlags.Extended) != 0 ? RecordExtension.Read(ref reader).ValueKind : ValueKind.String;
+        var (kind, _, transactionLock) = (flags & RecordFlags.Extended) != 0 ? RecordExtension.Read(ref reader) : default;
         if ((flags & RecordFlags.ModifiedDiffers) != 0)
             reader.ReadVersion();
-        var isTombstone = (flags & RecordFlags.Value) == 0;
-        var value = isTombstone ? default : reader.ReadSpan();
+        var isAbsent = (flags & RecordFlags.Value) == 0;
+        var value = isAbsent ? default : reader.ReadSpan();
         var expiresAt = (flags & RecordFlags.Expires) != 0 ? reader.ReadExpiry(out _) : 0;
         var previous = (flags & RecordFlags.Previous) != 0 ? reader.ReadSpan() : default;
-        return new RecordMetadata(version, MerkleTree.ComputeDigest(key, version, value, kind, isTombstone, expiresAt))
+        return new RecordMetadata(version, MerkleTree.ComputeDigest(key, version, value, kind, isAbsent, expiresAt))
         {
             IsUnaccepted = (flags & RecordFlags.Unaccepted) != 0,
-            IsTombstone = isTombstone,
-            Expires = isTombstone ? 0 : expiresAt,
+            IsTombstone = isAbsent && transactionLock is null,
+            Expires = transactionLock?.OverdueAt ?? (isAbsent ? 0 : expiresAt),
             ValueBytes = value.Length + previous.Length,
         };
     }

@@ -132,7 +132,7 @@ internal sealed class RocksChanges
             batch.Delete(RocksLayout.RecordKey(key.Span));
         if (entry.ChangesIndex)
             WriteIndexRow(batch, key, entry);
-        if (entry.PreviousExpiry != record.EffectiveExpiresAt)
+        if (entry.PreviousExpiry != record.DueAt)
             WriteExpiry(batch, key, entry);
         if (!record.IsTombstone && !entry.WasTombstone)
             return;
@@ -156,7 +156,7 @@ internal sealed class RocksChanges
 
     private static void WriteExpiry(RocksBatch batch, Key key, in Entry entry)
     {
-        var time = entry.Stored.Record.EffectiveExpiresAt;
+        var time = entry.Stored.Record.DueAt;
         if (entry.PreviousExpiry != 0)
             batch.Delete(RocksLayout.ExpiryKey(entry.PreviousExpiry, entry.Shard, key.Leaf, key.Span));
         if (time != 0)

@@ -12,8 +12,8 @@ internal sealed class RocksExpiryIndex
     /// <summary>Notes a record that the store has written.</summary>
     public void OnWritten(Record record)
     {
-        if (record.EffectiveExpiresAt != 0)
-            _earliestExpiryMs = Math.Min(_earliestExpiryMs, record.EffectiveExpiresAt);
+        if (record.DueAt != 0)
+            _earliestExpiryMs = Math.Min(_earliestExpiryMs, record.DueAt);
     }
 
     /// <inheritdoc cref="Protocol.Replicas.IRecordStore.GetExpiredKeys" path="/summary"/>
@@ -28,7 +28,7 @@ internal sealed class RocksExpiryIndex
         var (keys, earliestExpiry) = (new List<Key>(), untilMs == long.MaxValue ? untilMs : untilMs + 1);
         foreach (var (key, stored) in RocksChanges.Combine(syncing, pending, _ => true))
         {
-            var time = stored.Record.EffectiveExpiresAt;
+            var time = stored.Record.DueAt;
             if (time == 0 || time > untilMs)
                 continue;
             earliestExpiry = Math.Min(earliestExpiry, time);

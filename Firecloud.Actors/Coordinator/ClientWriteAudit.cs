@@ -24,7 +24,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
     /// Returns true if a client's batch contains a write while the log has a backlog. The node treats such a batch as lost, which
     /// slows the client down until the log has caught up.
     /// </summary>
-    public bool MustDiscard(RequestBatch batch) => Output.HasAuditBacklog && batch.Requests.Any(r => !r.Operation.IsGet);
+    public bool MustDiscard(RequestBatch batch) => Output.HasAuditBacklog && batch.Requests.Any(r => !r.Operation.IsRead);
 
     /// <summary>Starts the next interval if it is due.</summary>
     public void OnTick(long nowMs)
@@ -51,7 +51,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
             _ => null,
         };
         var from = remote.Gateway.From;
-        if (outcome is null || remote.Operation.IsGet || from.Principal is null)
+        if (outcome is null || remote.Operation.IsRead || from.Principal is null)
             return;
         var address = Caller.DescribeAddress(system, from);
         if (outcome == AuditWriter.WasRefused && !_refusals.Admit(from.Principal, address))

@@ -368,7 +368,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private string? Validate(Key key, Operation operation, bool allowReservedKeys) =>
         allowReservedKeys && key == ConfigurationRecord.Key
             ? null
-            : _node.Settings.Limits.ValidateKeyOrLock(key.Span, operation.Value?.Length ?? 0, allowReservedKeys);
+            : _node.Settings.Limits.ValidateRequest(key, operation, allowReservedKeys);
 
     private bool HasQuorum =>
         _membershipView is { State: not NodeState.Waiting } view && _node.Configuration.Votes.IsQuorum(view.Usable);

@@ -63,11 +63,16 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
                 _ => $"Permission denied: user {Principal.Name} may only read. Grant write rights in firecloud.resp.users.",
             };
 
-    /// <summary>Returns the reason why the caller may not send a request, or null if it may. A lock counts as its name.</summary>
+    /// <summary>
+    /// Returns the reason why the caller may not send a request, or null if it may. A lock counts as its name. A commit slot is
+    /// protected by its secret name, and its commit can change only keys that the caller was allowed to lock.
+    /// </summary>
     public string? GetDenial(Request request) =>
         GetDenial(
-            request.Operation.IsGet ? AccessLevel.Read : AccessLevel.Write,
-            Principal.Prefixes.Count == 0 ? null : GetKeyOrLockName(request.Key.Bytes)
+            request.Operation.IsRead && !TransactionKeys.IsSlot(request.Key.Span) ? AccessLevel.Read
+                : request.Key == TransactionKeys.RunningBackups ? AccessLevel.Admin
+                : AccessLevel.Write,
+            Principal.Prefixes.Count == 0 || TransactionKeys.Contains(request.Key) ? null : GetKeyOrLockName(request.Key.Bytes)
         );
 
     /// <summary>Returns the reason why the caller may not read any key of an interval, or null if it may read some.</summary>

@@ -93,10 +93,15 @@ internal sealed class RequestScheduler<T>(
     }
 
     /// <summary>Adds a request to the queue, from which <see cref="TryStartNext"/> takes it.</summary>
-    public void Enqueue(T request)
+    /// <param name="request">The request.</param>
+    /// <param name="isUrgent">True if the request overtakes the other requests of its principal.</param>
+    public void Enqueue(T request, bool isUrgent = false)
     {
         var bytes = EstimateBytes(request);
-        _waiting.Enqueue(request.Flow, (request, bytes), bytes);
+        if (isUrgent)
+            _waiting.EnqueueFirst(request.Flow.Principal, (request, bytes), bytes);
+        else
+            _waiting.Enqueue(request.Flow, (request, bytes), bytes);
         request.Charge = new Charge(0, IsFromReserve: false, Track(request));
         CollectionsMarshal.GetValueRefOrAddDefault(_waitingByKey, request.Key, out _)++;
     }

@@ -46,12 +46,8 @@ internal sealed class Gateway
 
     /// <summary>Creates a gateway for the given cluster configuration.</summary>
     /// <param name="configuration">The initial cluster configuration.</param>
-    /// <param name="self">
-    /// The index of the member whose coordinator runs in the same actor, or -1 if the gateway belongs to a client.
-    /// </param>
-    /// <param name="gatewayId">
-    /// A random ID that is unique among all gateways. The ID is the first part of each request ID.
-    /// </param>
+    /// <param name="self">The index of the member whose coordinator runs in the same actor, or -1 for a client.</param>
+    /// <param name="gatewayId">A random ID that is unique among all gateways. It is the first part of each request ID.</param>
     /// <param name="limits">The capacity limits and timeouts.</param>
     /// <param name="jitter">The random number generator for retry jitter.</param>
     /// <param name="rules">The protocol's safety rules, or null for the standard rules. Tests pass faulty rules here.</param>
@@ -233,6 +229,11 @@ internal sealed class Gateway
             case ReplyStatus.Busy:
                 OnBusy(pending, from);
                 break;
+            case ReplyStatus.Waiting:
+                pending.RetryAtMs = _nowMs + TransactionLock.MaxWaitMs + _limits.AttemptTimeoutMs;
+                _queue.ReleaseCharge(pending);
+                StartWaiting();
+                break;
             default:
                 BackOff(pending);
                 break;
@@ -246,9 +247,7 @@ internal sealed class Gateway
     /// immediately retried at another member.
     /// </summary>
     /// <param name="members">The reachable members.</param>
-    /// <param name="suspected">
-    /// The reachable members that have recently stopped responding.
-    /// </param>
+    /// <param name="suspected">The reachable members that have recently stopped responding.</param>
     public void SetReachable(MemberSet members, MemberSet suspected = default)
     {
         var hadQuorum = _configuration.Votes.IsQuorum(_reachable);
@@ -325,9 +324,9 @@ internal sealed class Gateway
     private void OnDone(PendingRequest pending, Reply reply)
     {
         // The failure of a conditional write is final only if the shard owner stored it or the request was never retried.
-        // Otherwise, another attempt may still succeed, so ignore this reply.
-        var isConditionFailed = reply.Outcome != Outcome.Applied;
-        if (isConditionFailed && !pending.Operation.IsGet && !_rules.AtMostOnce.IsFailedConditionFinal(reply, pending.Attempt))
+        // Otherwise, another attempt may still succeed, so ignore this reply. A Lock that succeeds too late is harmless.
+        var isConditionFailed = reply.Outcome is not (Outcome.Applied or Outcome.Conflict);
+        if (isConditionFailed && !pending.Operation.IsRead && !_rules.AtMostOnce.IsFailedConditionFinal(reply, pending.Attempt))
             return;
         Finish(pending, reply.ToResult());
     }
@@ -412,7 +411,7 @@ internal sealed class Gateway
 
     private void StartNextAttempt(PendingRequest pending, bool mayHaveRun, MemberSet excludedMembers)
     {
-        pending.MayHaveRun |= mayHaveRun && !pending.Operation.IsGet;
+        pending.MayHaveRun |= mayHaveRun && !pending.Operation.IsRead;
         pending.Attempt++;
         pending.Hops = 0;
         pending.MembersWithoutQuorum = [];
@@ -477,7 +476,7 @@ internal sealed class Gateway
 
     private void Abandon(PendingRequest pending, RefusalCode reason, string message)
     {
-        pending.MayHaveRun |= pending.Target >= 0 && !pending.Operation.IsGet;
+        pending.MayHaveRun |= pending.Target >= 0 && !pending.Operation.IsRead;
         Finish(pending, FailureResults.Create(pending, reason, message));
     }
 

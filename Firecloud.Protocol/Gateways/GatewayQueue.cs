@@ -48,7 +48,7 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
             start(request);
         else
         {
-            _scheduler.Enqueue(request);
+            _scheduler.Enqueue(request, request.IsUrgent);
             _nextSweepMs = Math.Min(_nextSweepMs, request.DeadlineMs);
         }
     }
@@ -60,6 +60,9 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         Count--;
         _bytes -= request.Operation.SizeInBytes;
     }
+
+    /// <summary>Frees the window capacity of a request that waits for a lock, so that the lock's holder can use it.</summary>
+    public void ReleaseCharge(PendingRequest request) => _scheduler.Release(request);
 
     /// <summary>Starts the waiting requests that fit into the window.</summary>
     public void StartWaiting(long nowMs)

@@ -59,6 +59,12 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// </summary>
     internal bool IsInternal { get; set; }
 
+    /// <summary>
+    /// Gets or sets a value indicating whether the request continues a transaction that holds locks. It then overtakes the other
+    /// waiting requests of its principal.
+    /// </summary>
+    internal bool IsUrgent { get; set; }
+
     /// <summary>Gets or sets the flow to which the request is charged. It must not change after submission.</summary>
     public Flow Flow
     {

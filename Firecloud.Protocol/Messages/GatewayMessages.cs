@@ -127,6 +127,9 @@ internal enum ReplyStatus : byte
 
     /// <summary>The request was rejected permanently, because the client lacks the rights. The reply has the reason.</summary>
     Denied = 11,
+
+    /// <summary>The request waits for a transaction's lock and uses no capacity meanwhile. Another reply follows.</summary>
+    Waiting = 12,
 }
 
 /// <summary>A coordinator's reply to one attempt of a request.</summary>
@@ -206,7 +209,7 @@ internal sealed record Reply
 
     /// <summary>
     /// Gets the version that the coordinator assigned to this attempt before losing its ballot, or none if no such version is
-    /// known. Set only if the status is <see cref="ReplyStatus.Deposed"/>.
+    /// known, if the status is <see cref="ReplyStatus.Deposed"/>. For a completed Lock or Peek operation, gets the read version.
     /// </summary>
     public RecordVersion AssignedVersion
     {
@@ -235,7 +238,7 @@ internal sealed record Reply
             ValueKind = ValueKind,
             ValueKnown = ValueKnown,
             Version = VisibleVersion,
-            Chosen = Chosen,
+            Chosen = _assignedVersion is RecordVersion readVersion ? readVersion : Chosen,
             Number = Number,
             ExpiresAt = ExpiresAt,
             LeaseMs = LeaseMs,

@@ -26,8 +26,14 @@ internal sealed class KeyTransaction
     public KeyTransaction(in OperationResult initial)
     {
         _initial = initial;
-        _record = CreateRecord(initial.Value, initial.ValueKind, initial.ExpiresAt);
+        _record = CreateRecord(initial.Value, initial.ValueKind, initial.ExpiresAt, initial.LeaseMs);
     }
+
+    /// <summary>Gets the value and the expiration that the operations have produced so far.</summary>
+    public Record Current => _record;
+
+    /// <summary>Gets a value indicating whether <see cref="Current"/> must be written.</summary>
+    public bool HasChanges => _hasWrites && (_record.Value is not null || _initial.Value is not null);
 
     /// <summary>
     /// Gets the conditional update that commits the transaction, or null if the transaction changes nothing. If the condition
@@ -37,7 +43,7 @@ internal sealed class KeyTransaction
     {
         get
         {
-            if (!_hasWrites || (_record.Value is null && _initial.Value is null))
+            if (!HasChanges)
                 return null;
             var update = new Update
             {
@@ -58,7 +64,7 @@ internal sealed class KeyTransaction
 
     /// <summary>Evaluates the next operation against the transaction's local state.</summary>
     /// <param name="operation">
-    /// The operation to evaluate. It must not refer to a version or a lease, because intermediate states have no version.
+    /// The operation to evaluate. It must not refer to a version, because intermediate states have no version.
     /// </param>
     /// <param name="maxValueBytes">The maximum length of the resulting value, in bytes.</param>
     /// <param name="wallMs">
@@ -75,7 +81,7 @@ internal sealed class KeyTransaction
         if (decision.Writes)
         {
             _hasWrites = true;
-            _record = CreateRecord(decision.Value, decision.ValueKind, decision.ExpiresAt);
+            _record = CreateRecord(decision.Value, decision.ValueKind, decision.ExpiresAt, decision.LeaseMs);
             UpdateExpiry(operation);
         }
         var returnsNew = !decision.Writes || operation.Update is { ReturnsNew: true };
@@ -92,6 +98,7 @@ internal sealed class KeyTransaction
             ValueKnown = isValueKnown,
             Number = decision.Number,
             ExpiresAt = operation.ReturnsExpiry ? _record.ExpiresAt : 0,
+            LeaseMs = operation.ReturnsExpiry ? _record.LeaseMs : 0,
         };
     }
 
@@ -110,7 +117,7 @@ internal sealed class KeyTransaction
             (_expiry, _expiryOperation) = (rule, operation);
     }
 
-    private static Record CreateRecord(byte[]? value, ValueKind valueKind, long expiresAt) =>
+    private static Record CreateRecord(byte[]? value, ValueKind valueKind, long expiresAt, long leaseMs) =>
         value is null
             ? Record.None
             : new Record
@@ -118,5 +125,6 @@ internal sealed class KeyTransaction
                 Value = value,
                 ValueKind = valueKind,
                 ExpiresAt = expiresAt,
+                LeaseMs = leaseMs,
             };
 }

@@ -26,6 +26,18 @@ internal enum OperationKind : byte
 
     /// <summary>Performs the general read-modify-write that <see cref="Operation.Update"/> describes.</summary>
     Update = 7,
+
+    /// <summary>Locks the key for a transaction. See <see cref="TransactionStep.CreateLock"/>.</summary>
+    Lock = 8,
+
+    /// <summary>Reads the key for a transaction. See <see cref="TransactionStep.CreatePeek"/>.</summary>
+    Peek = 9,
+
+    /// <summary>Validates a transaction's read. See <see cref="TransactionStep.CreateCheck"/>.</summary>
+    Check = 10,
+
+    /// <summary>Removes a transaction's lock. See <see cref="TransactionStep.CreateFinish"/>.</summary>
+    Finish = 11,
 }
 
 /// <summary>
@@ -99,6 +111,9 @@ internal sealed record Operation
     /// </summary>
     public Update? Update { get; init; }
 
+    /// <summary>Gets the arguments of a Lock, Peek or Finish operation, or null for any other kind.</summary>
+    public TransactionStep? Step { get; init; }
+
     /// <summary>
     /// Gets a value indicating whether the operation is a blind write. A blind write does not depend on the current value, so it
     /// needs only one round trip.
@@ -109,20 +124,32 @@ internal sealed record Operation
     public bool DeletesKey =>
         Kind switch
         {
-            OperationKind.Get or OperationKind.Increment => false,
+            OperationKind.Get or OperationKind.Increment or OperationKind.Lock or OperationKind.Peek or OperationKind.Check =>
+                false,
+            OperationKind.Finish => Step!.Writes && Value is null,
             OperationKind.Update => Update!.Change == UpdateChange.Delete,
             _ => Value is null,
         };
 
     /// <summary>Gets a value indicating whether the operation may store a value and therefore requires free disk space.</summary>
-    public bool RequiresDiskSpace => !IsGet && !DeletesKey;
+    /// <remarks>
+    /// The steps of a transaction are always admitted, because only its commit decides whether values are stored.
+    /// </remarks>
+    public bool RequiresDiskSpace => !IsRead && !DeletesKey && Step is null;
 
     /// <summary>Gets a value indicating whether the operation is a get, which never changes the value.</summary>
     public bool IsGet => Kind == OperationKind.Get;
 
+    /// <summary>Gets a value indicating whether the operation is a get or a step of a transaction that only reads.</summary>
+    public bool IsRead => Kind is OperationKind.Get or OperationKind.Peek or OperationKind.Check;
+
     /// <summary>Gets the reason why the operation is invalid, or null if it is valid.</summary>
     internal string? ValidationError =>
-        Update?.Validate(this) ?? ExpectedVersion.ValidationError ?? ExpiryValidationError ?? ValueKindValidationError;
+        Update?.Validate(this)
+        ?? Step?.Validate(this)
+        ?? ExpectedVersion.ValidationError
+        ?? ExpiryValidationError
+        ?? ValueKindValidationError;
 
     /// <summary>Gets the reason why the value is invalid for its type, or null if it is valid.</summary>
     internal string? ValueKindValidationError =>

@@ -68,7 +68,7 @@ internal readonly record struct OperationResult(ResultKind Kind)
 
     /// <summary>
     /// Gets the version of the record that produced the result, even if that record is a tombstone. The version is empty if the
-    /// key has no record.
+    /// key has no record. For a Lock or Peek operation, this is the read version.
     /// </summary>
     internal RecordVersion Chosen { get; init; }
 

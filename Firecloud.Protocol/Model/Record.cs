@@ -31,6 +31,9 @@ internal enum Outcome : byte
 
     /// <summary>Nothing was changed, because the resulting value would exceed the size limit.</summary>
     TooLarge = 4,
+
+    /// <summary>A step of a transaction was not executed, because an older transaction has locked the key.</summary>
+    Conflict = 5,
 }
 
 /// <summary>
@@ -180,11 +183,22 @@ internal sealed class Record
         }
     }
 
+    /// <summary>Gets the lock of the transaction that may change the key, or null if the key is not locked.</summary>
+    public TransactionLock? Lock
+    {
+        get => _optional?.Lock;
+        init
+        {
+            if (value is not null)
+                (_optional ??= new OptionalFields()).Lock = value;
+        }
+    }
+
     /// <summary>Gets a value indicating whether the key has a stored record, which may be a tombstone.</summary>
     public bool Exists => !Version.IsNone;
 
-    /// <summary>Gets a value indicating whether the record marks the key as deleted.</summary>
-    public bool IsTombstone => Exists && Value is null;
+    /// <summary>Gets a value indicating whether the record marks the key as deleted and is not locked.</summary>
+    public bool IsTombstone => Exists && Value is null && Lock is null;
 
     /// <summary>
     /// Gets a value indicating whether the record is a tombstone that an expiration created. Every other change comes from a
@@ -207,6 +221,12 @@ internal sealed class Record
 
     /// <summary>Gets the expiration time in Unix milliseconds, or 0 if there is no value or the value never expires.</summary>
     public long EffectiveExpiresAt => Value is null ? 0 : ExpiresAt;
+
+    /// <summary>
+    /// Gets the time at which the owner must expire the value or resolve the lock, in Unix milliseconds, or 0 if neither is
+    /// needed.
+    /// </summary>
+    public long DueAt => Lock?.OverdueAt ?? EffectiveExpiresAt;
 
     /// <summary>Gets the version that clients see, which is <see cref="RecordVersion.None"/> if the key has no value.</summary>
     public RecordVersion VisibleVersion => Value is null ? RecordVersion.None : Modified;
@@ -248,7 +268,26 @@ internal sealed class Record
             KeepsPrevious = KeepsPrevious,
             Previous = Previous,
             PreviousKind = PreviousKind,
+            Lock = Lock,
         };
+
+    /// <summary>Creates the record that results from removing this record's lock.</summary>
+    /// <param name="version">The version of the new record.</param>
+    /// <param name="finish">The Finish operation, which may replace the value.</param>
+    public Record Unlock(RecordVersion version, Operation finish)
+    {
+        var writes = finish.Step!.Writes;
+        return new Record
+        {
+            Version = version,
+            Modified = writes ? Lock!.Version : Modified,
+            Value = writes ? finish.Value : Value,
+            ValueKind = writes ? finish.ValueKind : ValueKind,
+            ExpiresAt = writes ? finish.ExpiresAt : ExpiresAt,
+            LeaseMs = writes ? finish.Step.LeaseMs : LeaseMs,
+            PackedDedupList = RepackDedupList(version.Ballot),
+        };
+    }
 
     /// <summary>
     /// Gets a copy of this record that has no value but keeps the deduplication list. A write to an expired key is evaluated
@@ -301,7 +340,8 @@ internal sealed class Record
     /// <param name="version">The version of the new record.</param>
     /// <param name="request">The ID of the request.</param>
     /// <param name="decision">The result of evaluating the request's operation.</param>
-    public Record Apply(RecordVersion version, RequestId request, in Decision decision)
+    /// <param name="addedLock">The lock that a Lock operation adds, or null.</param>
+    public Record Apply(RecordVersion version, RequestId request, in Decision decision, TransactionLock? addedLock = null)
     {
         Span<DedupEntry> entries = stackalloc DedupEntry[MaxRecentRequests + 1];
         entries = entries[..(PackedDedupList.Unpack(Version.Ballot, entries).Length + 1)];
@@ -324,6 +364,7 @@ internal sealed class Record
             KeepsPrevious = decision.KeepsPrevious,
             Previous = decision.KeepsPrevious ? Value : null,
             PreviousKind = decision.KeepsPrevious ? ValueKind : ValueKind.String,
+            Lock = addedLock,
         };
     }
 
@@ -387,8 +428,9 @@ internal sealed class Record
         public byte[]? Previous { get; set; }
         public ValueKind ValueKind { get; set; }
         public ValueKind PreviousKind { get; set; }
+        public TransactionLock? Lock { get; set; }
 
-        public long SizeInBytes => 90 + (Previous?.Length ?? 0);
+        public long SizeInBytes => 90 + (Previous?.Length ?? 0) + (Lock is null ? 0 : 140);
     }
 }
 

@@ -40,6 +40,21 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
         return ValidateValue(valueLength);
     }
 
+    /// <summary>
+    /// Validates a request like <see cref="ValidateKeyOrLock"/>, but also accepts the keys that transactions use.
+    /// </summary>
+    internal string? ValidateRequest(Key key, Operation operation, bool allowReservedKeys = false) =>
+        !TransactionKeys.Contains(key) ? ValidateKeyOrLock(key.Span, operation.Value?.Length ?? 0, allowReservedKeys)
+        : operation is { Kind: OperationKind.Get or OperationKind.Put or OperationKind.CompareVersionAndSet, ReturnsOld: false }
+            ? ValidateCommit(operation.Value?.Length ?? 0)
+        : ReservedKeys.Error;
+
+    /// <summary>Checks the encoded size of a transaction's writes. A record can already hold two values.</summary>
+    internal string? ValidateCommit(int bytes) =>
+        Math.Max(2 * (long)MaxValueBytes, 64 << 10) is var limit && bytes > limit
+            ? $"The transaction writes {bytes} bytes, including its keys and about 30 bytes for each key, but the limit is {limit} (twice firecloud.limits.value). Split it into smaller ones."
+            : null;
+
     private string? ValidateValue(int valueLength) =>
         valueLength > MaxValueBytes
             ? $"The value has {valueLength} bytes, but the limit is {MaxValueBytes} (firecloud.limits.value). Split the value, or raise the limit on every node."

@@ -84,7 +84,7 @@ internal sealed class Admission(Proposer proposer)
         // because the owner then takes a new ballot anyway.
         var isFirstWrite =
             request.Attempt == 1
-            && !request.Operation.IsGet
+            && !request.Operation.IsRead
             && owner.IsOwner
             && request.FirstAttemptBallot == owner.Ballot
             && request.Floor.Ballot <= owner.Ballot;

@@ -8,6 +8,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -63,6 +64,7 @@ internal sealed class Coordinator
     private readonly HashSet<GatewayPeer> _gatewaysWithReplies = [];
     private readonly ForwardedRequests _forwardedRequests;
     private readonly ClientRequestQueue _clientRequests;
+    private readonly LockResolver _resolver;
     private Configuration _configuration;
     private ProposerContext _context;
     private Admission _admission;
@@ -99,6 +101,7 @@ internal sealed class Coordinator
         _admission = new Admission(Proposer);
         Gateway = new Gateway(configuration, self, _gatewayId, limits.Gateway, jitter, _rules);
         _clientRequests = new ClientRequestQueue(limits.Gateway, _rules, Start, r => _admission.RefuseAsBusy(r));
+        _resolver = new LockResolver(Gateway, limits.Proposer.MaxValueBytes, _context.TransactionCounters, _rules);
         _gateways = new GatewayTable(limits.MaxGateways);
         _forwardedRequests = new ForwardedRequests(
             limits.Proposer.MaxInFlightCalls,
@@ -309,6 +312,7 @@ internal sealed class Coordinator
     {
         var output = new CoordinatorOutput();
         _admission.CompleteVerifications();
+        _resolver.Resolve(_context.LockWaits.Overdue);
         _clientRequests.StartWaiting(_context.NowMs);
         Gateway.StartWaiting(); // A pause between large requests may have ended.
         _clientRequests.StartWaiting(_context.NowMs);
@@ -389,14 +393,15 @@ internal sealed class Coordinator
         if (owner < 0 || !responsive.Contains(owner))
         {
             _clientRequests.Release(remote);
-            RemoteRequestEnded?.Invoke(remote, reply);
+            if (reply.Status != ReplyStatus.Waiting)
+                RemoteRequestEnded?.Invoke(remote, reply);
             QueueReply(remote.Gateway, reply);
             return;
         }
         var request = remote.Request with { Mode = (remote.Request.Mode | RequestMode.AsOwner) & ~RequestMode.Forward };
         // Clear the ballot and the minimum version before forwarding a get, which needs neither. This node has not validated
         // these fields, and the shard owner would trust them.
-        if (request.Operation.IsGet)
+        if (request.Operation.IsRead)
             request = request with { FirstAttemptBallot = Ballot.None, Floor = RecordVersion.None };
         if (owner == _self)
         {

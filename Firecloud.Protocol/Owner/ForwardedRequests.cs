@@ -48,8 +48,17 @@ internal sealed class ForwardedRequests(int limit, int maxChargeMs, Action<Remot
         return true;
     }
 
-    /// <summary>Removes and returns the request to which a reply belongs, or returns null if it is not tracked.</summary>
-    public RemoteRequest? Take(Reply reply) => Take((reply.Id, reply.Attempt));
+    /// <summary>
+    /// Returns the request to which a reply belongs, or null if it is not tracked. The request stays tracked only if another
+    /// reply follows.
+    /// </summary>
+    public RemoteRequest? Take(Reply reply)
+    {
+        if (reply.Status != ReplyStatus.Waiting || !_requests.TryGetValue((reply.Id, reply.Attempt), out var found))
+            return Take((reply.Id, reply.Attempt));
+        release(found.Remote);
+        return found.Remote;
+    }
 
     /// <summary>
     /// Removes and returns the requests that were forwarded to a shard owner that is now unreachable. That owner may have

@@ -39,6 +39,9 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// <summary>Gets the requests that are waiting for the Prepare call, in arrival order.</summary>
     public List<PendingOperation> Waiting => _waiting ??= [];
 
+    /// <summary>Gets or sets the requests that are waiting for a transaction's lock, or null if there are none.</summary>
+    public LockQueue? LockQueue { get; set; }
+
     /// <summary>The key's writes (Accept calls) whose outcome is not known yet, in version order.</summary>
     public SmallList<AcceptCall> InFlight;
 
@@ -73,7 +76,8 @@ internal sealed class KeyState(Key key, KeyCache cache)
     public bool IsIdle => !HasWaitingRequests && !HasUnfinishedWrites;
 
     /// <summary>Gets a value indicating whether a Prepare call, a request or a reply is pending for the key.</summary>
-    public bool HasWaitingRequests => PendingPrepare is not null || _waiting is { Count: > 0 } || DeferredReplies.Count > 0;
+    public bool HasWaitingRequests =>
+        PendingPrepare is not null || _waiting is { Count: > 0 } || DeferredReplies.Count > 0 || LockQueue is not null;
 
     /// <summary>Gets a value indicating whether a write is in flight or a tombstone is awaiting its purge.</summary>
     public bool HasUnfinishedWrites => InFlight.Count > 0 || LastAccept is { Record.IsTombstone: true };

@@ -18,7 +18,35 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             VotesReachable = context.Reachability.Votes,
         };
 
-    public Reply ForRead(Request request, Record record) => FromCurrentRecord(request, record, Outcome.Applied);
+    /// <summary>Creates the reply for a get or a Peek.</summary>
+    public Reply ForRead(Request request, Record record) =>
+        request.Operation.IsGet
+            ? FromCurrentRecord(request, record, Outcome.Applied)
+            : WithReadVersion(request, record, context.Rules.Transactions.GetReadVersion(owner.NextVersion()), context.WallMs);
+
+    /// <summary>Creates the reply for a step of a transaction that returns only its outcome.</summary>
+    public Reply WithoutValue(Request request, RecordVersion chosen, Outcome outcome = Outcome.Applied) =>
+        CreateDoneReply(request, chosen, outcome, isOutcomeRecorded: false, default, default, valueKnown: false, 0, default);
+
+    /// <summary>Returns the requests of a key to their gateways, because the owner has lost the shard.</summary>
+    /// <param name="state">The state of the key.</param>
+    /// <param name="unsentStatus">The status for the requests that have written nothing.</param>
+    public void Abandon(KeyState state, ReplyStatus unsentStatus)
+    {
+        state.Latest = null;
+        if (state.IsIdle)
+            return; // Fast path: the cache can be large, and most of its keys are idle.
+        state.LockQueue?.Executor.Abandon(state.LockQueue, unsentStatus);
+        foreach (var unsent in state.Waiting.Concat(state.DeferredReplies.ToArray().Select(a => a.PendingOperation)))
+            context.Outbox.Reply(unsent.Origin, NotExecuted(unsent.Request, unsentStatus));
+        foreach (var call in state.InFlight.ToArray())
+        {
+            if (call.PendingOperation is not { } sent)
+                continue;
+            var undecided = NotExecuted(sent.Request, ReplyStatus.Deposed) with { AssignedVersion = call.Record.Version };
+            context.Outbox.Reply(sent.Origin, undecided);
+        }
+    }
 
     /// <summary>
     /// Creates the reply for a failed condition. The reply includes the current value, so that the client can retry a
@@ -31,6 +59,10 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     public Reply ForWrite(Request request, AcceptCall call)
     {
         var (record, decision) = (call.Record, call.Decision);
+        if (request.Operation.Kind == OperationKind.Finish)
+            return WithoutValue(request, record.Version);
+        if (request.Operation.Kind == OperationKind.Lock)
+            return WithReadVersion(request, record, record.Version, record.Lock?.WallMs ?? context.WallMs);
         var returnsCurrentValue = !decision.Writes || ReturnsNew(request);
         return CreateDoneReply(
             request,
@@ -51,6 +83,12 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     /// </summary>
     public Reply ForDuplicate(Request request, Record record, DedupEntry entry)
     {
+        if (request.Operation.Kind == OperationKind.Lock)
+        {
+            return record.Lock is { } held && held.Version == entry.Version
+                ? WithReadVersion(request, record, held.Version, held.WallMs)
+                : WithoutValue(request, record.Version, Outcome.Conflict); // The lock has been removed since.
+        }
         // Determine whether this request was the last change to the record. Checking the last deduplication entry is not enough,
         // because an expiration changes the record without adding an entry.
         var isLatest = record.RecentRequests[^1].Id == entry.Id && context.Rules.Expiration.IsUnchangedSince(record, entry);
@@ -72,6 +110,13 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             expiry: isLatest ? ExpiryFor(request, record) : default
         );
     }
+
+    private Reply WithReadVersion(Request request, Record record, RecordVersion readVersion, long wallMs) =>
+        FromCurrentRecord(request, record, Outcome.Applied) with
+        {
+            AssignedVersion = readVersion,
+            Number = wallMs,
+        };
 
     private Reply FromCurrentRecord(Request request, Record record, Outcome outcome) =>
         CreateDoneReply(

@@ -10,6 +10,7 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -160,6 +161,7 @@ internal sealed class Proposer
         Calls.HedgedReads.Window.OnTick(nowMs);
         Calls.HedgedReads.HedgeOverdue(nowMs);
         _purger.OnTick();
+        Context.LockWaits.OnTick(nowMs);
         Calls.Retransmit(Reachability.Members, sentUntilMs: nowMs - Context.Limits.RetransmitAfterMs);
         foreach (var read in Calls.PendingReads)
         {
@@ -299,8 +301,11 @@ internal sealed class Proposer
             owner.ObserveBallot(newest.Version.Ballot);
         if (isKnown && (!Rules.Reads.ReadNeedsAgreement || call.IsAcceptedByQuorum(Configuration.Votes, newest.Version, Rules)))
         {
-            // Redirect the get if the value may have expired, because only the shard owner decides expirations.
-            if (Rules.Expiration.GetQuorumReadResult(newest, Context.WallMs) is not { } result)
+            // Redirect the get if the value may have expired or is locked, because only the shard owner decides its state.
+            if (
+                Rules.Transactions.IsBlocked(newest, Operation.Get)
+                || Rules.Expiration.GetQuorumReadResult(newest, Context.WallMs) is not { } result
+            )
             {
                 RedirectToOwner(call);
                 return;
@@ -339,8 +344,13 @@ internal sealed class Proposer
     private ReplyStatus? GetRejectionReason(Request request) =>
         !Reachability.HasQuorum ? ReplyStatus.NoQuorum
         : Calls.IsFull ? ReplyStatus.Busy
-        : request is { Attempt: 1, Operation.RequiresDiskSpace: true } && !Reachability.HasDiskSpace ? ReplyStatus.DiskFull
+        : !Reachability.HasDiskSpace && request.Attempt == 1 && RequiresDiskSpace(request) ? ReplyStatus.DiskFull
         : null;
+
+    private static bool RequiresDiskSpace(Request request) =>
+        TransactionKeys.IsSlot(request.Key.Span)
+            ? CommitRecord.StoresValues(request.Operation.Value)
+            : request.Operation.RequiresDiskSpace && request.Key != TransactionKeys.RunningBackups;
 
     private void OnQuorumLost()
     {

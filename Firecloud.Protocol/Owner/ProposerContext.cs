@@ -24,6 +24,10 @@ internal sealed class ProposerContext
         Reachability = new Reachability(configuration, self);
         (LastSequence, WallMs) = (previous?.LastSequence ?? 0, previous?.WallMs ?? 0);
         Leases = previous?.Leases ?? new LeaseClock();
+        (LockWaits, TransactionCounters) = (
+            new LockWaitTable(limits),
+            previous?.TransactionCounters ?? new TransactionCounters()
+        );
     }
 
     public Configuration Configuration { get; }
@@ -56,6 +60,10 @@ internal sealed class ProposerContext
     public long WallMs { get; set; }
 
     public LeaseClock Leases { get; }
+
+    public LockWaitTable LockWaits { get; }
+
+    public TransactionCounters TransactionCounters { get; }
 
     /// <summary>
     /// Gets the highest sequence number that this coordinator has assigned to a version in any shard. Every version that it

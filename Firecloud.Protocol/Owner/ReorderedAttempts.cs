@@ -47,7 +47,7 @@ internal sealed class ReorderedAttempts
             && request.FirstAttemptBallot == currentBallot;
         if (!needsHigher || currentBallot.IsNone)
             return request;
-        if (!request.Operation.IsGet && !_requests.Contains(request.Id)) // Gets are idempotent and need no tracking.
+        if (!request.Operation.IsRead && !_requests.Contains(request.Id)) // Gets are idempotent and need no tracking.
         {
             if (_requests.Count >= MaxCount)
                 return request;

@@ -5,6 +5,7 @@
 // retrying them.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -14,13 +15,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private readonly ShardKeys _keys = new(context.Cache, context.Rules);
     private readonly ReorderedAttempts _reorderedAttempts = new();
     private readonly ShardBallot _ballot = new(context);
-
-    // The time at which a quorum first promised the current ballot. After that, no write under a lower ballot can be chosen.
-    private long? _confirmedMs;
-
-    // The last time at which this shard owner took over a leased value whose write, by a previous owner, may not have reached a
-    // quorum. The time is used to compute when inherited leases start.
-    private long _adoptedMs;
+    private readonly LeaseStarts _leaseStarts = new(context);
     private int _consecutiveReads; // The number of consecutive quorum reads. At a threshold, this node retakes the shard.
 
     // The request that asks a quorum to confirm this node's ballot. It is set only if the node retook the shard to serve reads.
@@ -52,9 +47,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// </summary>
     public QuorumCall? LastCall { get; set; }
 
-    private OwnerReplies Replies => field ??= new OwnerReplies(context, this);
+    public OwnerReplies Replies => field ??= new OwnerReplies(context, this);
 
-    private DeferredReplyQueue DeferredReplies => field ??= new DeferredReplyQueue(context, this);
+    public DeferredReplyQueue DeferredReplies => field ??= new DeferredReplyQueue(context, this);
+
+    private TransactionExecutor Transactions => field ??= new TransactionExecutor(context, this);
 
     /// <summary>
     /// Executes a request if this node has a ballot under which the request cannot be applied twice. Otherwise, rejects the
@@ -77,7 +74,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         BecomeOwner();
         var isReordered = _reorderedAttempts.Contains(request.Id);
         var isFirstAttempt = context.Rules.AtMostOnce.IsFirstAttempt(request, Ballot, isReordered);
-        if (request.Attempt == 1 && !isFirstAttempt && !isReordered && !request.Operation.IsGet)
+        if (request.Attempt == 1 && !isFirstAttempt && !isReordered && !request.Operation.IsRead)
         {
             context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.BallotMismatch));
             return;
@@ -107,7 +104,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         DeferredReplies.Clear();
         context.Calls.RemoveAll(this);
         foreach (var state in _keys.States)
-            Abandon(state, unsentStatus);
+            Replies.Abandon(state, unsentStatus);
         _keys.Clear();
         _reorderedAttempts.Clear();
     }
@@ -123,7 +120,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         call.IsDone = true;
         context.Calls.Remove(call); // The memory of the waiting requests must not count against them below.
-        _confirmedMs ??= context.NowMs;
+        _leaseStarts.OnBallotPromised();
         if (_keys.Find(call.Key) is not { } state || state.PendingPrepare != call)
             return;
         state.PendingPrepare = null;
@@ -206,8 +203,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>
-    /// Handles a replica's report that a value has expired. The owner writes a tombstone only if the value has also expired
-    /// according to the owner's clock.
+    /// Handles a replica's report that a value has expired or a lock is overdue. The owner writes a tombstone only if the value
+    /// has also expired according to the owner's clock.
     /// </summary>
     public void Expire(Key key)
     {
@@ -245,7 +242,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (!_ballot.TryAcquire())
             return;
         Invariant.That(_keys.Count == 0);
-        (_confirmedMs, _consecutiveReads, _reclaimCall) = (null, 0, null);
+        (_consecutiveReads, _reclaimCall) = (0, null);
+        _leaseStarts.OnBallotAcquired();
     }
 
     /// <summary>
@@ -317,9 +315,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         var (votes, rules) = (context.Configuration.Votes, context.Rules);
         state.Latest = newest.Exists ? newest : rules.Purging.CreateAbsentRecord(call.PurgeWatermark(votes, rules));
         var isDecided = !rules.Reads.PrepareNeedsAgreement || call.IsAcceptedByQuorum(votes, newest.Version, rules);
-        if (!isDecided && newest.LeaseMs > 0 && newest.Version.Ballot != Ballot && rules.Expiration.TracksAdoptedLeases)
-            _adoptedMs = context.NowMs;
-        state.KnownSinceMs = GetLeaseStartMs(newest, isDecided);
+        state.KnownSinceMs = _leaseStarts.OnRecordRead(newest, Ballot, isDecided);
         if (isDecided)
         {
             state.ChosenUpTo = newest.Version;
@@ -333,33 +329,35 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         }
     }
 
-    // Returns an upper bound on the time at which the value was written. The value's lease is measured from this bound, so that
-    // it never expires early.
-    private long GetLeaseStartMs(Record record, bool isDecided)
+    /// <summary>Executes a request against the cached record of its key.</summary>
+    /// <param name="state">The state of the key, whose record must be known.</param>
+    /// <param name="pendingOperation">The request.</param>
+    /// <param name="confirmed">True if a quorum has confirmed the ballot since the request arrived.</param>
+    public void ExecuteCached(KeyState state, PendingOperation pendingOperation, bool confirmed = false)
     {
-        if (record.Modified.Ballot == Ballot)
-            return context.Leases.GetAssignedByMs(record.Modified.Sequence, context.NowMs);
-        // A previous owner wrote the record, so its lease is measured from the latest time at which the write can have happened.
-        // A chosen record already existed when a quorum promised the current ballot.
-        // Any other record may have been written just now.
-        if (record.Version.Ballot != Ballot)
-            return isDecided ? _confirmedMs!.Value : context.NowMs;
-        // A previous owner wrote the value, and this owner rewrote it and later evicted it from the cache. A rewrite must not
-        // restart the lease, so use the earlier of two upper bounds for the original write: the time of the rewrite, and the
-        // last time at which this owner took over any lease from a previous owner.
-        var inheritedMs = Math.Max(_confirmedMs!.Value, _adoptedMs);
-        return Math.Min(inheritedMs, context.Leases.GetAssignedByMs(record.Version.Sequence, context.NowMs));
+        var (request, operation) = (pendingOperation.Request, pendingOperation.Request.Operation);
+        if (operation.Kind == OperationKind.Check)
+            Transactions.Check(state, pendingOperation, confirmed);
+        else if (operation.Kind == OperationKind.Finish)
+            Transactions.Finish(state, pendingOperation, confirmed);
+        else if (!operation.IsRead && TryReplyToRetry(state, pendingOperation, confirmed))
+            return;
+        else if (state.Latest!.Lock is not null && Transactions.TryBlock(state, pendingOperation))
+            return;
+        else if (operation.IsRead)
+            DeferredReplies.Add(state, pendingOperation, Replies.ForRead(request, ExpireIfDue(state)), confirmed);
+        else if (operation.Kind == OperationKind.Lock)
+            Transactions.Lock(state, pendingOperation);
+        else
+            ExecuteWrite(state, pendingOperation, confirmed);
     }
 
-    private void ExecuteCached(KeyState state, PendingOperation pendingOperation, bool confirmed = false)
+    // Returns true if an earlier attempt of a write has been or may have been applied, so that the write must not run again.
+    private bool TryReplyToRetry(KeyState state, PendingOperation pendingOperation, bool confirmed)
     {
-        var request = pendingOperation.Request;
-        var latest = state.Latest!;
-        if (request.Operation.IsGet)
-        {
-            DeferredReplies.Add(state, pendingOperation, Replies.ForRead(request, ExpireIfDue(state)), confirmed);
-            return;
-        }
+        var (request, latest) = (pendingOperation.Request, state.Latest!);
+        if (!context.Rules.Transactions.DetectsDuplicates(request.Operation))
+            return false;
         if (!pendingOperation.IsFirstAttempt && state.FindInFlight(request.Id) is { } inFlight)
         {
             // An earlier attempt of this request is still in flight. Reply with the result of that attempt as soon as its record
@@ -368,20 +366,23 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             state.DeferredReplies.Add(
                 new DeferredReply(pendingOperation, state, inFlight.Record, written) { IsConfirmed = true }
             );
-            return;
+            return true;
         }
         if (latest.TryFindRequest(request.Id, out var entry))
         {
             DeferredReplies.Add(state, pendingOperation, Replies.ForDuplicate(request, latest, entry), confirmed);
-            return;
+            return true;
         }
-        if (!pendingOperation.IsFirstAttempt && context.Rules.AtMostOnce.MayHaveBeenEvicted(latest, request))
-        {
-            // The outcome is unknown, because an earlier attempt may have been applied and then evicted from the deduplication
-            // list.
-            context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(request, ReplyStatus.Unknown));
-            return;
-        }
+        if (pendingOperation.IsFirstAttempt || !context.Rules.AtMostOnce.MayHaveBeenEvicted(latest, request))
+            return false;
+        // The outcome is unknown, because an earlier attempt may have been applied and then evicted from the deduplication list.
+        context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(request, ReplyStatus.Unknown));
+        return true;
+    }
+
+    private void ExecuteWrite(KeyState state, PendingOperation pendingOperation, bool confirmed)
+    {
+        var (request, latest) = (pendingOperation.Request, state.Latest!);
         // Evaluate the operation as if an expired value were absent. If the operation writes nothing, the expired value is
         // replaced with a tombstone below.
         var effective = context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state))
@@ -402,12 +403,16 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         else
         {
             Accept(state, effective.Apply(NextVersion(), request.Id, decision), pendingOperation, decision);
+            if (TransactionKeys.IsSlot(request.Key.Span) && CommitRecord.IsCommit(decision.Value))
+                context.TransactionCounters.Commits++;
         }
     }
 
-    // Returns the key's latest record, first replacing an expired value with a tombstone. Replies wait until that tombstone is
-    // chosen, so a value that was reported as expired can never reappear.
-    private Record ExpireIfDue(KeyState state)
+    /// <summary>
+    /// Returns the key's latest record, first replacing an expired value with a tombstone. Replies wait until that tombstone is
+    /// chosen, so a value that was reported as expired can never reappear.
+    /// </summary>
+    public Record ExpireIfDue(KeyState state)
     {
         var latest = state.Latest!;
         if (!context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state)))
@@ -423,7 +428,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         state.NeedsExpiryCheck = false;
         var (rules, latest) = (context.Rules, state.Latest!);
-        if (rules.Expiration.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))
+        if (latest.Lock is { } held && rules.Transactions.SuspendsExpiration)
+            context.LockWaits.Overdue.Add((state.Key, held));
+        else if (rules.Expiration.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))
             Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
         else if (latest.LeaseMs > 0 && latest.EffectiveExpiresAt <= context.WallMs)
         {
@@ -451,9 +458,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         );
     }
 
-    private void Rewrite(KeyState state, Record record) => Accept(state, record.WithVersion(NextVersion()), null, default);
+    private void Rewrite(KeyState state, Record record) =>
+        Accept(state, context.Rules.Transactions.Rewrite(record, NextVersion()), null, default);
 
-    private void Accept(KeyState state, Record record, PendingOperation? pendingOperation, Decision decision)
+    /// <summary>Starts the write of a key's next record.</summary>
+    public void Accept(KeyState state, Record record, PendingOperation? pendingOperation, Decision decision)
     {
         state.Latest = record;
         if (record.Modified == record.Version)
@@ -461,27 +470,6 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         var call = context.Calls.StartAccept(this, state, record, pendingOperation, decision);
         state.InFlight.Add(call);
         state.LastAccept = call;
-    }
-
-    private void Abandon(KeyState state, ReplyStatus unsentStatus)
-    {
-        state.Latest = null;
-        if (state.IsIdle)
-            return; // Fast path: the cache can be large, and most of its keys are idle.
-        foreach (var pendingOperation in state.Waiting.Concat(state.DeferredReplies.ToArray().Select(a => a.PendingOperation)))
-        {
-            context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(pendingOperation.Request, unsentStatus));
-        }
-        foreach (var call in state.InFlight.ToArray())
-        {
-            if (call.PendingOperation is not { } pendingOperation)
-                continue;
-            var undecided = Replies.NotExecuted(pendingOperation.Request, ReplyStatus.Deposed) with
-            {
-                AssignedVersion = call.Record.Version,
-            };
-            context.Outbox.Reply(pendingOperation.Origin, undecided);
-        }
     }
 
     /// <inheritdoc cref="ProposerContext.NextVersion"/>

@@ -9,7 +9,7 @@ namespace Firecloud.Protocol.Replicas;
 /// <param name="Digest">The record's contribution to the hash of its Merkle tree leaf.</param>
 internal readonly record struct RecordMetadata(RecordVersion Version, ulong Digest)
 {
-    /// <summary>Gets the expiration time in milliseconds since the Unix epoch, or 0 if the value never expires.</summary>
+    /// <inheritdoc cref="Record.DueAt"/>
     public long Expires { get; init; }
 
     /// <summary>
@@ -31,7 +31,7 @@ internal readonly record struct RecordMetadata(RecordVersion Version, ulong Dige
         stored.Record is { Exists: true } record
             ? new RecordMetadata(record.Version, record.ComputeDigest(key))
             {
-                Expires = record.EffectiveExpiresAt,
+                Expires = record.DueAt,
                 ValueBytes = (record.Value?.Length ?? 0) + (record.Previous?.Length ?? 0),
                 IsUnaccepted = stored.IsUnaccepted,
                 IsTombstone = record.IsTombstone,

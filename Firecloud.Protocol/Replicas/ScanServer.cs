@@ -152,7 +152,8 @@ internal static class ScanServer
             key,
             record.Version,
             record.Modified,
-            stored.IsUnaccepted,
+            // The value of a locked record may be outdated. Marking the record as unaccepted makes the reader use a get.
+            stored.IsUnaccepted || record.Lock is not null,
             record.IsTombstone,
             record.ExpiresAt,
             withValue ? record.Value : null

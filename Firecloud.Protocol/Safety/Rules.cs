@@ -39,5 +39,7 @@ internal sealed class Rules
 
     public RangeRules Ranges { get; init; } = new();
 
+    public TransactionRules Transactions { get; init; } = new();
+
     public WatchRules Watches { get; init; } = new();
 }

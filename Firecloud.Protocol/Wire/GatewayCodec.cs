@@ -12,6 +12,9 @@ internal static class GatewayCodec
     private const byte HasExpiry = 8;
     private const byte HasExpired = 16;
 
+    // The flag in a reply's outcome byte that marks a read version.
+    private const byte HasReadVersion = 128;
+
     // The bits of an operation's flags byte.
     private const byte ReturnsOld = 1;
     private const byte ReturnsExpiry = 2;
@@ -197,6 +200,9 @@ internal static class GatewayCodec
             case OperationKind.Update:
                 Write(writer, operation, operation.Update!);
                 break;
+            case >= OperationKind.Lock:
+                TransactionCodec.Write(writer, operation);
+                break;
         }
     }
 
@@ -262,15 +268,15 @@ internal static class GatewayCodec
     {
         var kinds = reader.ReadByte();
         var (kind, valueKind) = ((OperationKind)(kinds & ~ValueKindBits.Mask), ValueKindBits.FromFlagsUnchecked(kinds));
-        if (kind is < OperationKind.Get or > OperationKind.Update)
+        if (kind is < OperationKind.Get or > OperationKind.Finish)
             throw new MalformedBytesException(
-                $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Update}."
+                $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Finish}."
             );
         var (flags, value) = (reader.ReadByte(), reader.ReadOptionalBytes());
         var operation =
-            kind == OperationKind.Update
-                ? ReadUpdate(ref reader, flags, value, out validationError)
-                : ReadOperation(ref reader, kind, flags, value, out validationError);
+            kind == OperationKind.Update ? ReadUpdate(ref reader, flags, value, out validationError)
+            : kind >= OperationKind.Lock ? TransactionCodec.Read(ref reader, kind, value, out validationError)
+            : ReadOperation(ref reader, kind, flags, value, out validationError);
         if (valueKind != ValueKind.String)
         {
             operation = operation with { ValueKind = valueKind };
@@ -324,7 +330,9 @@ internal static class GatewayCodec
             writer.WriteString(reply.Reason);
         if (reply.Status != ReplyStatus.Done)
             return;
-        writer.WriteByte((byte)reply.Outcome);
+        writer.WriteByte((byte)((byte)reply.Outcome | (reply.AssignedVersion.IsNone ? 0 : HasReadVersion)));
+        if (!reply.AssignedVersion.IsNone)
+            writer.WriteVersion(reply.AssignedVersion);
         writer.WriteByte(
             (byte)(
                 (reply.Value is null ? 0 : HasValue)
@@ -343,14 +351,22 @@ internal static class GatewayCodec
             writer.WriteExpiry(reply.ExpiresAt, reply.LeaseMs);
     }
 
+    private static (Outcome Outcome, RecordVersion ReadVersion) ReadOutcome(ref ByteReader reader)
+    {
+        var bits = reader.ReadByte();
+        return (Outcome)(bits & ~HasReadVersion) is >= Outcome.Applied and <= Outcome.Conflict and var outcome
+            ? (outcome, (bits & HasReadVersion) != 0 ? reader.ReadVersion() : RecordVersion.None)
+            : throw new MalformedBytesException($"A reply has the unknown outcome {bits & ~HasReadVersion}.");
+    }
+
     private static Reply ReadReply(ref ByteReader reader)
     {
-        var status = (ReplyStatus)reader.ReadEnum((byte)ReplyStatus.Denied);
+        var status = (ReplyStatus)reader.ReadEnum((byte)ReplyStatus.Waiting);
         var id = reader.ReadRequestId();
         var attempt = (int)Math.Min(reader.ReadVarint(), int.MaxValue);
         var (shard, ballot, chosen) = (reader.ReadShard(), reader.ReadBallot(), reader.ReadVersion());
         var isDone = status == ReplyStatus.Done;
-        var outcome = isDone ? (Outcome)reader.ReadEnum((byte)Outcome.TooLarge) : default;
+        var (outcome, readVersion) = isDone ? ReadOutcome(ref reader) : default;
         var flags = isDone ? reader.ReadByte() : 0;
         var leaseMs = 0L;
         return new Reply
@@ -364,7 +380,7 @@ internal static class GatewayCodec
             VotesReachable = status is ReplyStatus.NoQuorum or ReplyStatus.DiskFull
                 ? (int)Math.Min(reader.ReadVarint(), int.MaxValue)
                 : 0,
-            AssignedVersion = status == ReplyStatus.Deposed ? reader.ReadVersion() : RecordVersion.None,
+            AssignedVersion = status == ReplyStatus.Deposed ? reader.ReadVersion() : readVersion,
             Reason = status is ReplyStatus.Invalid or ReplyStatus.Denied ? reader.ReadString() : "",
             Outcome = outcome,
             ValueKnown = (flags & ValueKnown) != 0,

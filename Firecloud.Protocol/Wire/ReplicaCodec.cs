@@ -146,6 +146,7 @@ internal static class ReplicaCodec
             Previous = (flags & RecordFlags.Previous) != 0 ? reader.ReadBytes() : null,
             ValueKind = extension.ValueKind,
             PreviousKind = extension.PreviousKind,
+            Lock = extension.Lock,
             PackedDedupList = PackedDedupList.Read(ref reader),
         };
         return new StoredRecord(record, (flags & RecordFlags.Unaccepted) != 0);

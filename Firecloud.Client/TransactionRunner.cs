@@ -1,0 +1,126 @@
+using System.Buffers.Binary;
+using System.Security.Cryptography;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Client;
+
+/// <summary>Hosts the transaction state machines of a client. The Redis and HTTP servers use it too. It is thread-safe.</summary>
+/// <param name="calls">The dispatcher that sends the operations.</param>
+/// <param name="connection">The connection, which knows the size limits.</param>
+/// <param name="getTime">Returns the clock of the client.</param>
+internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection connection, Func<TimeProvider> getTime)
+{
+    private readonly TransactionContext _context = new(
+        () => getTime().MonotonicMs(),
+        CreateSlotName,
+        () => connection.Membership.Limits!
+    );
+
+    /// <summary>Gets the size limits of the cluster. They are known during an evaluation that has at least one key.</summary>
+    public SizeLimits Limits => _context.Limits;
+
+    /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>
+    public long CreatePriority() => _context.CreatePriority(getTime().UnixMs());
+
+    /// <summary>Runs a transaction. The locks are removed in the background after the task has completed.</summary>
+    /// <param name="keys">The distinct keys, which the caller has validated and authorized.</param>
+    /// <param name="evaluate">
+    /// Runs operations on the keys, or calls <see cref="Transaction.Abort"/>. It sees a consistent state, and can be called again
+    /// with a newer one. If it throws, nothing is written and the task faults with the exception.
+    /// </param>
+    /// <param name="timeout">The time in which the transaction must produce its result.</param>
+    /// <param name="flow">The flow to which an embedded node charges the operations, or null for the local application.</param>
+    /// <param name="cancellationToken">A token that refuses the transaction unless its commit has been sent.</param>
+    /// <param name="priority">The priority of an earlier transaction that this one repeats, or null.</param>
+    /// <returns>A result that is done, refused or unknown for the transaction as a whole.</returns>
+    public Task<OperationResult> RunAsync(
+        TransactionKey[] keys,
+        Func<Transaction, ValueTask> evaluate,
+        TimeSpan timeout,
+        Flow? flow,
+        CancellationToken cancellationToken,
+        long? priority = null
+    )
+    {
+        var transaction = new Transaction(_context, keys, (int)timeout.TotalMilliseconds, priority ?? CreatePriority());
+        var result = new TaskCompletionSource<OperationResult>(TaskCreationOptions.RunContinuationsAsynchronously);
+        _ = RunAsync(transaction, evaluate, flow, result, cancellationToken);
+        return result.Task;
+    }
+
+    /// <summary>Runs the phases of a state machine that has no evaluation.</summary>
+    public async Task RunAsync(IEnumerable<Phase> phases, Flow? flow, CancellationToken cancellationToken)
+    {
+        foreach (var phase in phases)
+            phase.Results = await SendAsync(phase, flow, cancellationToken).ConfigureAwait(false);
+    }
+
+    private static UInt128 CreateSlotName()
+    {
+        Span<byte> bytes = stackalloc byte[16];
+        RandomNumberGenerator.Fill(bytes);
+        return BinaryPrimitives.ReadUInt128LittleEndian(bytes);
+    }
+
+    private async Task RunAsync(
+        Transaction transaction,
+        Func<Transaction, ValueTask> evaluate,
+        Flow? flow,
+        TaskCompletionSource<OperationResult> result,
+        CancellationToken cancellationToken
+    )
+    {
+        try
+        {
+            foreach (var phase in transaction.Run())
+            {
+                if (phase == Phase.Evaluation)
+                {
+                    await EvaluateAsync().ConfigureAwait(false);
+                    continue;
+                }
+                // The locks of a closed flow must still be removed, so the last phase is charged to a new flow of its principal.
+                var phaseFlow = transaction.Result is not null && flow is not null ? new Flow(flow.Principal) : flow;
+                var sending = SendAsync(phase, phaseFlow, phase.IsCancellable ? cancellationToken : default);
+                // The caller continues only now, so that its next request follows the removal of the locks.
+                if (transaction.Result is { } early)
+                    result.TrySetResult(early);
+                phase.Results = await sending.ConfigureAwait(false);
+            }
+            result.TrySetResult(transaction.Result!.Value);
+        }
+        catch (Exception e)
+        {
+            result.TrySetException(e);
+        }
+
+        async ValueTask EvaluateAsync()
+        {
+            try
+            {
+                await evaluate(transaction).ConfigureAwait(false);
+                if (cancellationToken.IsCancellationRequested)
+                    transaction.Abort(FailureResults.Cancelled);
+            }
+            catch (Exception e)
+            {
+                transaction.Abort(FailureResults.Cancelled);
+                result.TrySetException(e);
+            }
+        }
+    }
+
+    private Task<OperationResult[]> SendAsync(Phase phase, Flow? flow, CancellationToken cancellationToken) =>
+        calls.RunBatchAsync(
+            [.. phase.Requests.Select(request => (new StoreKey(request.Key.Bytes) { AllowsLock = true }, request.Operation))],
+            TimeSpan.FromMilliseconds(phase.TimeoutMs),
+            flow ?? Flow.Local,
+            isInternal: true,
+            cancellationToken,
+            phase.IsUrgent
+        );
+}

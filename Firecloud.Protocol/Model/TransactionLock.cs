@@ -1,0 +1,63 @@
+namespace Firecloud.Protocol.Model;
+
+/// <summary>Identifies one attempt of a transaction.</summary>
+/// <param name="Slot">
+/// The random name of the commit slot that records the outcome. The name is never sent to other clients, because a client that
+/// knows it could forge the outcome.
+/// </param>
+/// <param name="Attempt">The number of the attempt among all attempts that have used the slot.</param>
+internal readonly record struct TransactionId(UInt128 Slot, ulong Attempt)
+{
+    public static TransactionId Read(ref ByteReader reader) =>
+        new(new UInt128(reader.ReadFixed64(), reader.ReadFixed64()), reader.ReadVarint());
+
+    public void Write(ByteWriter writer)
+    {
+        writer.WriteFixed64((ulong)(Slot >> 64));
+        writer.WriteFixed64((ulong)Slot);
+        writer.WriteVarint(Attempt);
+    }
+}
+
+/// <summary>The part of a record that reserves the key for a transaction. See docs/internals/transactions.md.</summary>
+/// <param name="Id">The attempt that holds the lock.</param>
+/// <param name="SlotVersion">The version that the commit slot must still have for the attempt to commit.</param>
+/// <param name="Priority">The positive rank of the transaction. A lower number means an older transaction.</param>
+/// <param name="TimeoutMs">How long other requests wait before the owner resolves the lock, in milliseconds.</param>
+internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersion, long Priority, int TimeoutMs)
+{
+    /// <summary>The highest <see cref="TimeoutMs"/>. It leaves time to resolve a lock within one second.</summary>
+    public const int MaxTimeoutMs = 750;
+
+    /// <summary>The time after which an owner refuses a waiting request as busy, so that its gateway sends it again.</summary>
+    public const int MaxWaitMs = 1000;
+
+    /// <summary>Gets the version of the record that added the lock. The transaction's write receives this version.</summary>
+    public RecordVersion Version { get; init; }
+
+    /// <summary>Gets the owner's wall-clock time when it added the lock, in Unix milliseconds.</summary>
+    public long WallMs { get; init; }
+
+    /// <summary>Gets the time from which replicas report the lock to the owner, in Unix milliseconds.</summary>
+    public long OverdueAt => WallMs + TimeoutMs;
+
+    /// <summary>Reads a lock. A client may have supplied the bytes, so the values are moved into their ranges.</summary>
+    public static TransactionLock Read(ref ByteReader reader)
+    {
+        var id = TransactionId.Read(ref reader);
+        reader.TryReadVersion(out var slotVersion);
+        var (priority, timeoutMs) = (Math.Max(1, reader.ReadSigned()), (int)Math.Clamp(reader.ReadVarint(), 1, MaxTimeoutMs));
+        reader.TryReadVersion(out var version);
+        return new TransactionLock(id, slotVersion, priority, timeoutMs) { Version = version, WallMs = reader.ReadSigned() };
+    }
+
+    public void Write(ByteWriter writer)
+    {
+        Id.Write(writer);
+        writer.WriteVersion(SlotVersion);
+        writer.WriteSigned(Priority);
+        writer.WriteInt32(TimeoutMs);
+        writer.WriteVersion(Version);
+        writer.WriteSigned(WallMs);
+    }
+}

@@ -1,0 +1,91 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
+
+/// <summary>The counts of the transaction events that a coordinator has seen as a shard owner since it started.</summary>
+internal sealed class TransactionCounters
+{
+    /// <summary>Gets or sets the number of commits that were written to a slot.</summary>
+    public long Commits { get; set; }
+
+    /// <summary>Gets or sets the number of steps that met an older transaction's lock or found that a key had changed.</summary>
+    public long Conflicts { get; set; }
+
+    /// <summary>Gets or sets the number of requests that had to wait for a lock.</summary>
+    public long LockWaits { get; set; }
+
+    /// <summary>Gets or sets the number of transactions whose overdue locks were resolved.</summary>
+    public long Resolved { get; set; }
+}
+
+/// <summary>The requests that wait for the lock of one key.</summary>
+internal sealed class LockQueue(TransactionExecutor executor, KeyState state)
+{
+    public TransactionExecutor Executor => executor;
+
+    public KeyState State => state;
+
+    /// <summary>
+    /// Gets the requests in execution order. Lock operations come last, oldest transaction first, so that no request starves.
+    /// Requests of equal rank keep their arrival order, on which at-most-once execution depends.
+    /// </summary>
+    public List<(PendingOperation Pending, long Rank, long ArrivedMs)> Waiters { get; } = [];
+
+    /// <summary>Gets or sets the time at which the current lock is resolved, on the monotonic clock in milliseconds.</summary>
+    public long ResolveAtMs { get; set; }
+}
+
+/// <summary>Bounds the number, the memory and the waiting time of the requests that wait for locks at one coordinator.</summary>
+internal sealed class LockWaitTable(ProposerLimits limits)
+{
+    private readonly HashSet<LockQueue> _queues = [];
+    private int _count;
+    private long _bytes;
+
+    public bool IsFull => _count >= limits.MaxInFlightCalls || _bytes >= limits.MaxMemoryBytes / 8;
+
+    /// <summary>Gets the locks that must be resolved. The coordinator removes them.</summary>
+    public List<(Key Key, TransactionLock Lock)> Overdue { get; } = [];
+
+    public void Add(LockQueue queue, PendingOperation pending, long nowMs)
+    {
+        var rank = pending.Request.Operation.Step?.Lock?.Priority ?? 0;
+        queue.Waiters.Insert(queue.Waiters.FindLastIndex(waiter => waiter.Rank <= rank) + 1, (pending, rank, nowMs));
+        _queues.Add(queue);
+        Count(pending, 1);
+    }
+
+    /// <summary>Offers each request of a queue to a handler in order, and removes the requests that the handler takes.</summary>
+    /// <param name="queue">The queue.</param>
+    /// <param name="tryTake">Receives a request and its arrival time. It must not add requests to the queue.</param>
+    public void Take(LockQueue queue, Func<PendingOperation, long, bool> tryTake)
+    {
+        var (waiters, kept) = (queue.Waiters, 0);
+        for (var i = 0; i < waiters.Count; i++)
+        {
+            if (tryTake(waiters[i].Pending, waiters[i].ArrivedMs))
+                Count(waiters[i].Pending, -1);
+            else
+                waiters[kept++] = waiters[i];
+        }
+        waiters.RemoveRange(kept, waiters.Count - kept);
+        if (kept > 0)
+            return;
+        _queues.Remove(queue);
+        queue.State.LockQueue = null;
+    }
+
+    public void OnTick(long nowMs)
+    {
+        if (_queues.Count == 0)
+            return;
+        foreach (var queue in _queues.ToArray())
+            queue.Executor.OnTick(queue, nowMs);
+    }
+
+    private void Count(PendingOperation pending, int sign) =>
+        (_count, _bytes) = (
+            _count + sign,
+            _bytes + (sign * (pending.Request.Operation.SizeInBytes + pending.Request.Key.Length))
+        );
+}

@@ -1,0 +1,133 @@
+// The shard owner's part of the transaction protocol (see docs/internals/transactions.md). Each step is an operation on one key,
+// so the replicas treat a locked record like any other.
+//
+// A request that waits for a lock has not been executed. Waiting is therefore equivalent to network delay.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
+
+/// <summary>Executes the Lock, Check and Finish operations of one shard, and makes other requests wait for locks.</summary>
+internal sealed class TransactionExecutor(ProposerContext context, ShardOwner owner)
+{
+    private static readonly Decision Unchanged = Decision.NoChange(Outcome.Applied);
+
+    /// <summary>Adds a lock to a key that has none.</summary>
+    public void Lock(KeyState state, PendingOperation pending)
+    {
+        var latest = owner.ExpireIfDue(state);
+        var version = owner.NextVersion();
+        var requested = pending.Request.Operation.Step!.Lock! with { Version = version, WallMs = context.WallMs };
+        var stored = context.Rules.Transactions.GetStoredLock(latest, requested);
+        owner.Accept(state, latest.Apply(version, pending.Request.Id, Unchanged, stored), pending, Unchanged);
+    }
+
+    /// <summary>Reports whether a key has been written since a read version. The check does not wait for a lock.</summary>
+    public void Check(KeyState state, PendingOperation pending, bool confirmed)
+    {
+        var passes = context.Rules.Transactions.PassesCheck(state.Latest!, pending.Request.Operation.ExpectedVersion);
+        if (!passes)
+            context.TransactionCounters.Conflicts++;
+        var reply = owner.Replies.WithoutValue(
+            pending.Request,
+            state.Latest!.Version,
+            passes ? Outcome.Applied : Outcome.NotMatched
+        );
+        owner.DeferredReplies.Add(state, pending, reply, confirmed);
+    }
+
+    /// <summary>Removes an attempt's lock and applies its write. The operation is idempotent.</summary>
+    public void Finish(KeyState state, PendingOperation pending, bool confirmed)
+    {
+        var (latest, operation) = (state.Latest!, pending.Request.Operation);
+        if (latest.Lock is not { } held || !context.Rules.Transactions.IsLockOf(held, operation.Step!.Id))
+        {
+            // The reply permits the reuse of the slot, so it must wait until the record without the lock is known to be chosen.
+            owner.DeferredReplies.Add(state, pending, owner.Replies.WithoutValue(pending.Request, latest.Version), confirmed);
+            return;
+        }
+        owner.Accept(state, latest.Unlock(owner.NextVersion(), operation), pending, Unchanged);
+        if (operation.Step.Writes)
+            state.KnownSinceMs = context.NowMs;
+        if (state.LockQueue is { } queue)
+            Resume(queue);
+    }
+
+    /// <summary>Queues or rejects a request if another transaction has locked its key.</summary>
+    /// <returns>False if the request may execute now.</returns>
+    public bool TryBlock(KeyState state, PendingOperation pending)
+    {
+        if (!context.Rules.Transactions.IsBlocked(state.Latest!, pending.Request.Operation))
+            return false;
+        var held = state.Latest!.Lock!;
+        if (TryRejectAsConflict(pending, held))
+            return true;
+        if (context.LockWaits.IsFull)
+        {
+            context.LockWaits.Overdue.Add((state.Key, held)); // No waiting request will ever trigger the resolution.
+            Reply(pending, ReplyStatus.Busy);
+            return true;
+        }
+        state.LockQueue ??= new LockQueue(this, state) { ResolveAtMs = context.NowMs + held.TimeoutMs };
+        context.LockWaits.Add(state.LockQueue, pending, context.NowMs);
+        context.TransactionCounters.LockWaits++;
+        Reply(pending, ReplyStatus.Waiting);
+        return true;
+    }
+
+    /// <summary>Reports an overdue lock, and refuses the requests that have waited too long.</summary>
+    public void OnTick(LockQueue queue, long nowMs)
+    {
+        if (queue.State.Latest!.Lock is not { } held)
+        {
+            Resume(queue);
+            return;
+        }
+        if (nowMs >= queue.ResolveAtMs)
+        {
+            context.LockWaits.Overdue.Add((queue.State.Key, held));
+            queue.ResolveAtMs = nowMs + held.TimeoutMs;
+        }
+        context.LockWaits.Take(queue, (pending, arrivedMs) =>
+            nowMs - arrivedMs >= TransactionLock.MaxWaitMs && Reply(pending, ReplyStatus.Busy)
+        );
+    }
+
+    /// <summary>Returns all waiting requests of a key to their gateways, because the shard is lost.</summary>
+    public void Abandon(LockQueue queue, ReplyStatus status) =>
+        context.LockWaits.Take(queue, (pending, _) => Reply(pending, status));
+
+    // Executes the waiting requests until one of them locks the key again. The others must be older than the new holder to go on
+    // waiting, unless they hold no locks.
+    private void Resume(LockQueue queue)
+    {
+        var state = queue.State;
+        context.LockWaits.Take(queue, (pending, _) =>
+        {
+            if (state.Latest!.Lock is { } held)
+                return TryRejectAsConflict(pending, held);
+            if (context.Calls.IsFull)
+                return Reply(pending, ReplyStatus.Busy);
+            owner.ExecuteCached(state, pending);
+            return true;
+        });
+        queue.ResolveAtMs = context.NowMs + (state.Latest!.Lock?.TimeoutMs ?? 0);
+    }
+
+    // A conflict only makes the transaction start again, so the reply needs no confirmation by a quorum.
+    private bool TryRejectAsConflict(PendingOperation pending, TransactionLock held)
+    {
+        var priority = pending.Request.Operation.Step?.WaitPriority ?? TransactionStep.AlwaysWaits;
+        if (context.Rules.Transactions.MayWait(priority, held))
+            return false;
+        context.TransactionCounters.Conflicts++;
+        context.Outbox.Reply(pending.Origin, owner.Replies.WithoutValue(pending.Request, owner.NewestChosen, Outcome.Conflict));
+        return true;
+    }
+
+    private bool Reply(PendingOperation pending, ReplyStatus status)
+    {
+        context.Outbox.Reply(pending.Origin, owner.Replies.NotExecuted(pending.Request, status));
+        return true;
+    }
+}

@@ -1,0 +1,123 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Safety;
+
+/// <summary>The safety rules for transactions over several keys. See docs/internals/transactions.md.</summary>
+internal class TransactionRules
+{
+    /// <summary>
+    /// Returns the groups of keys that are acquired and then checked together. All keys form one group, because a check proves
+    /// nothing unless every key was acquired before it. Mutation tests cover this rule with the mutant EarlyCheck.
+    /// </summary>
+    public virtual IEnumerable<T[]> GroupKeys<T>(T[] keys) => [keys];
+
+    /// <summary>
+    /// Returns true if a key must be checked. A locked key must be too, because a blind write can overwrite its lock. Mutation
+    /// tests cover this rule with the mutants UncheckedLocks, UncheckedReads and UncheckedReadOnly.
+    /// </summary>
+    public virtual bool MustCheck(bool isLocked, bool isReadOnlyTransaction) => true;
+
+    /// <summary>
+    /// Returns true if a key has not been written since a read version. An absent key may have been written and purged. Mutation
+    /// tests cover this rule with the mutants AbsentIsAbsent, CheckIgnoresPurgeWatermark and CheckModified.
+    /// </summary>
+    public virtual bool PassesCheck(Record latest, RecordVersion readVersion) =>
+        (latest.Exists ? latest.Version : latest.DedupWatermark) <= readVersion || latest.Lock?.Version == readVersion;
+
+    /// <summary>
+    /// Creates the operation that reads a key that is not locked. Only the owner can assign a version that all later writes
+    /// exceed. Mutation tests cover this rule with the mutant ReaderAssignsReadVersion.
+    /// </summary>
+    public virtual Operation CreatePeek(long waitPriority) => TransactionStep.CreatePeek(waitPriority);
+
+    /// <summary>
+    /// Returns the read version of a Peek, which must be assigned in the step that reads the record. Mutation tests cover this
+    /// rule with the mutant LateReadVersion.
+    /// </summary>
+    public virtual RecordVersion GetReadVersion(RecordVersion assigned) => assigned;
+
+    /// <summary>
+    /// Returns true if an operation may not use a record, because the holder of its lock may already have committed. Mutation
+    /// tests cover this rule with the mutants ReadLocked and PeekLocked.
+    /// </summary>
+    public virtual bool IsBlocked(Record record, Operation operation) => record.Lock is not null;
+
+    /// <summary>
+    /// Returns true if a request may wait for a lock. Only an older transaction waits, so no deadlock can form (wait-die,
+    /// Rosenkrantz et al. 1978). Mutation tests cover this rule with the mutant AlwaysWait.
+    /// </summary>
+    public virtual bool MayWait(long waitPriority, TransactionLock holder) => waitPriority < holder.Priority;
+
+    /// <summary>
+    /// Returns true if an owner must look for an earlier attempt of an operation. A Lock that ran again after its Finish would
+    /// repeat the commit. Mutation tests cover this rule with the mutant LockTwice.
+    /// </summary>
+    public virtual bool DetectsDuplicates(Operation operation) => true;
+
+    /// <summary>
+    /// Returns the lock that a new record stores. A key without a value keeps it too, so that the record is not purged. Mutation
+    /// tests cover this rule with the mutant PurgeLocked.
+    /// </summary>
+    public virtual TransactionLock? GetStoredLock(Record latest, TransactionLock requested) => requested;
+
+    /// <summary>
+    /// Returns a copy of a record under a new version, including its lock. Mutation tests cover this rule with the mutant
+    /// RewriteUnlocks.
+    /// </summary>
+    public virtual Record Rewrite(Record record, RecordVersion version) => record.WithVersion(version);
+
+    /// <summary>
+    /// Gets a value indicating whether a locked value is kept after its expiration time. Mutation tests cover this rule with the
+    /// mutant ExpireLocked.
+    /// </summary>
+    public virtual bool SuspendsExpiration => true;
+
+    /// <summary>Returns true if a Finish applies to a lock. Mutation tests cover this rule with the mutant FinishAny.</summary>
+    public virtual bool IsLockOf(TransactionLock held, TransactionId id) => held.Id == id;
+
+    /// <summary>
+    /// Returns the number of a slot's next attempt, which must be new. Mutation tests cover this rule with the mutant SameId.
+    /// </summary>
+    public virtual ulong GetNextAttempt(ulong lastAttempt) => lastAttempt + 1;
+
+    /// <summary>
+    /// Returns true if a slot's commit belongs to an attempt. Mutation tests cover this rule with the mutant AnyDecision.
+    /// </summary>
+    public virtual bool IsCommitOf(ulong committedAttempt, TransactionId id) => committedAttempt == id.Attempt;
+
+    /// <summary>
+    /// Gets a value indicating whether an owner must write a slot before it removes a lock, so that the commit cannot succeed
+    /// afterwards. Mutation tests cover this rule with the mutant UnfencedResolve.
+    /// </summary>
+    public virtual bool FencesOverdueLock => true;
+
+    /// <summary>
+    /// Gets a value indicating whether a transaction must write its slot after a commit with an unknown outcome, so that the
+    /// commit cannot succeed afterwards. Mutation tests cover this rule with the mutant UnfencedAbort.
+    /// </summary>
+    public virtual bool FencesUnknownCommit => true;
+
+    /// <summary>
+    /// Returns true if a slot shows the outcome of an unknown commit. A deleted slot may have held the commit. Mutation tests
+    /// cover this rule with the mutant DeletedSlotIsAborted.
+    /// </summary>
+    public virtual bool ShowsOutcome(byte[]? slotValue) => slotValue is not null;
+
+    /// <summary>
+    /// Gets a value indicating whether a slot is reused only after all writes of its commit have been applied. Mutation tests
+    /// cover this rule with the mutant EarlySlotReuse.
+    /// </summary>
+    public virtual bool FinishesBeforeReuse => true;
+
+    /// <summary>
+    /// Gets a value indicating whether a slot is deleted only after all writes of its commit have been applied. Mutation tests
+    /// cover this rule with the mutant EarlySlotDeletion.
+    /// </summary>
+    public virtual bool FinishesBeforeDeletion => true;
+
+    /// <summary>
+    /// Creates the operation that deletes an idle slot, unless it has received another commit. Mutation tests cover this rule
+    /// with the mutant BlindSlotDeletion.
+    /// </summary>
+    public virtual Operation CreateSlotDeletion(RecordVersion version) => Operation.CompareAndSet(version, null);
+}

@@ -1,0 +1,104 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>The value of a commit slot after a commit. It holds all writes, so that any node can apply them.</summary>
+/// <param name="Attempt">The <see cref="TransactionId.Attempt"/> that has committed.</param>
+/// <param name="Writes">The new states of the written keys.</param>
+/// <param name="Backups">
+/// The value that the transaction read from <see cref="TransactionKeys.RunningBackups"/>, or null if no backup was running.
+/// </param>
+internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrite> Writes, byte[]? Backups)
+{
+    // The first byte of a slot's value.
+    private const byte NoCommit = 0;
+    private const byte OnlyDeletes = 1;
+    private const byte WithValues = 2;
+
+    private const int MinWriteBytes = 6;
+    private const int MaxKeyBytes = 128 << 10; // Higher than any configured limit.
+
+    /// <summary>The value of a slot that is new or whose attempt was aborted.</summary>
+    public static readonly byte[] Empty = [NoCommit];
+
+    /// <summary>Returns true if the value of a slot is a commit.</summary>
+    public static bool IsCommit(byte[]? slotValue) => slotValue is [OnlyDeletes or WithValues, ..];
+
+    /// <summary>Returns true if the value of a slot is a commit that stores values, and so requires free disk space.</summary>
+    public static bool StoresValues(byte[]? slotValue) => slotValue is not (null or [NoCommit] or [OnlyDeletes, ..]);
+
+    /// <summary>Decodes the value of a slot. Clients write slots, so an invalid value counts as an abort.</summary>
+    /// <param name="slotValue">The value of the slot, or null if the slot does not exist.</param>
+    /// <param name="maxValueBytes">The maximum length of a written value, in bytes.</param>
+    /// <returns>The commit, or null if the slot holds none.</returns>
+    public static CommitRecord? Decode(byte[]? slotValue, int maxValueBytes)
+    {
+        if (!IsCommit(slotValue))
+            return null;
+        try
+        {
+            var reader = new ByteReader(slotValue.AsSpan(1), Votes.MaxMembers, 0);
+            var (attempt, backups, count) = (reader.ReadVarint(), reader.ReadOptionalBytes(), reader.ReadCount(MinWriteBytes));
+            if (count > Transaction.MaxKeys)
+                return null;
+            var writes = new TransactionWrite[count];
+            for (var i = 0; i < writes.Length; i++)
+            {
+                var (key, version, value) = (reader.ReadKey(), reader.ReadVersion(), reader.ReadOptionalBytes());
+                var (kind, expiresAt) = (ValueKindBits.FromNumber(reader.ReadByte()), reader.ReadExpiry(out var leaseMs));
+                writes[i] = new TransactionWrite(key, version, value, kind, expiresAt, leaseMs);
+            }
+            return Array.TrueForAll(writes, IsValid) ? new CommitRecord(attempt, writes, backups) : null;
+        }
+        catch (MalformedBytesException)
+        {
+            return null;
+        }
+
+        bool IsValid(TransactionWrite write) =>
+            write.Key.Length <= MaxKeyBytes
+            && (write.Value?.Length ?? 0) <= maxValueBytes
+            && TransactionStep.CreateFinish(default, write).ValidationError is null;
+    }
+
+    /// <summary>Returns the value of the slot.</summary>
+    public byte[] Encode()
+    {
+        var writer = new ByteWriter(Votes.MaxMembers, 0);
+        writer.WriteByte(Writes.Any(write => write.Value is not null) ? WithValues : OnlyDeletes);
+        writer.WriteVarint(Attempt);
+        writer.WriteOptionalBytes(Backups);
+        writer.WriteInt32(Writes.Count);
+        foreach (var write in Writes)
+        {
+            writer.WriteKey(write.Key);
+            writer.WriteVersion(write.Version);
+            writer.WriteOptionalBytes(write.Value);
+            writer.WriteByte((byte)write.ValueKind);
+            writer.WriteExpiry(write.ExpiresAt, write.LeaseMs);
+        }
+        return writer.ToArray();
+    }
+
+    /// <summary>Creates the phase that removes an attempt's locks and applies its writes.</summary>
+    /// <param name="id">The attempt.</param>
+    /// <param name="lockedKeys">The keys to unlock, in addition to the written keys.</param>
+    /// <param name="commit">The attempt's commit, or null if the attempt can no longer commit.</param>
+    /// <param name="timeoutMs">The timeout of the phase, in milliseconds.</param>
+    public static Phase CreateFinish(TransactionId id, IEnumerable<Key> lockedKeys, CommitRecord? commit, long timeoutMs)
+    {
+        var writes = commit?.Writes ?? [];
+        return new Phase(
+            [
+                .. writes.Select(write => (write.Key, TransactionStep.CreateFinish(id, write))),
+                .. lockedKeys
+                    .Except(writes.Select(write => write.Key))
+                    .Select(key => (key, TransactionStep.CreateFinish(id, null))),
+            ],
+            timeoutMs
+        )
+        {
+            IsUrgent = true,
+        };
+    }
+}

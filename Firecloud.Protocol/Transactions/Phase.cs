@@ -1,0 +1,68 @@
+// The transaction state machines are iterators over phases. They perform no I/O: the host sends the requests of each phase,
+// stores their results in it, and then advances the iterator. The simulator therefore runs the same code as the client.
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>Independent operations that run in parallel. The state machine continues when all of them have a result.</summary>
+/// <param name="requests">The operations and their keys.</param>
+/// <param name="timeoutMs">The timeout of each operation, in milliseconds. A value below 1 counts as 1.</param>
+internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> requests, long timeoutMs)
+{
+    /// <summary>The phase in which the host must compute a transaction's writes instead of sending requests.</summary>
+    public static readonly Phase Evaluation = new([], 0);
+
+    public IReadOnlyList<(Key Key, Operation Operation)> Requests => requests;
+
+    public int TimeoutMs { get; } = (int)Math.Clamp(timeoutMs, 1, int.MaxValue);
+
+    /// <inheritdoc cref="PendingRequest.IsUrgent"/>
+    public bool IsUrgent { get; init; }
+
+    /// <summary>Gets a value indicating whether the host may cancel the requests when the caller cancels.</summary>
+    public bool IsCancellable { get; init; }
+
+    /// <summary>Gets or sets the results, in the order of <see cref="Requests"/>.</summary>
+    public OperationResult[] Results { get; set; } = [];
+
+    /// <summary>Gets a value indicating whether every operation was executed.</summary>
+    public bool IsDone => Array.TrueForAll(Results, result => result.Kind == ResultKind.Done);
+
+    /// <summary>Submits the requests to a gateway, for a host that runs on the gateway's thread.</summary>
+    /// <param name="submit">Passes a request to the gateway.</param>
+    /// <param name="flow">The flow to which the requests are charged.</param>
+    /// <param name="completed">Runs when all requests have a result.</param>
+    public void Start(Action<PendingRequest> submit, Flow flow, Action completed)
+    {
+        var remaining = requests.Count + 1;
+        Results = new OperationResult[requests.Count];
+        for (var i = 0; i < requests.Count; i++)
+            submit(
+                new PhaseRequest(this, i, OnResult)
+                {
+                    Flow = flow,
+                    IsInternal = true,
+                    IsUrgent = IsUrgent,
+                }
+            );
+        OnResult();
+
+        void OnResult()
+        {
+            if (--remaining == 0)
+                completed();
+        }
+    }
+
+    private sealed class PhaseRequest(Phase phase, int index, Action completed)
+        : PendingRequest(phase.Requests[index].Key, phase.Requests[index].Operation, phase.TimeoutMs)
+    {
+        public override void Complete(in OperationResult result)
+        {
+            phase.Results[index] = result;
+            completed();
+        }
+    }
+}

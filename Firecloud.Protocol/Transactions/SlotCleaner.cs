@@ -1,0 +1,41 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>Deletes commit slots that are no longer used. Deleting a slot that is in use only aborts one attempt.</summary>
+internal static class SlotCleaner
+{
+    private const int TimeoutMs = 5000;
+
+    /// <summary>
+    /// Applies the writes of a slot's commit and then deletes the slot, unless it has changed or a backup needs it.
+    /// </summary>
+    /// <param name="slot">The key of the slot.</param>
+    /// <param name="idleVersion">The version that the slot has had for some time.</param>
+    /// <param name="maxValueBytes">The maximum length of a value, in bytes.</param>
+    /// <param name="rules">The protocol's safety rules.</param>
+    public static IEnumerable<Phase> Delete(Key slot, RecordVersion idleVersion, int maxValueBytes, Rules rules)
+    {
+        var read = new Phase([(slot, Operation.Get)], TimeoutMs);
+        yield return read;
+        if (!read.IsDone || read.Results[0].Version != idleVersion)
+            yield break;
+        if (CommitRecord.Decode(read.Results[0].Value, maxValueBytes) is { } commit && rules.Transactions.FinishesBeforeDeletion)
+        {
+            var id = new TransactionId(TransactionKeys.GetSlotName(slot), commit.Attempt);
+            var finish = CommitRecord.CreateFinish(id, [], commit, TimeoutMs);
+            yield return finish;
+            if (!finish.IsDone)
+                yield break;
+            if (commit.Backups is not null)
+            {
+                var backups = new Phase([(TransactionKeys.RunningBackups, Operation.Get)], TimeoutMs);
+                yield return backups;
+                if (!backups.IsDone || backups.Results[0].Value is not null)
+                    yield break;
+            }
+        }
+        yield return new Phase([(slot, rules.Transactions.CreateSlotDeletion(idleVersion))], TimeoutMs);
+    }
+}

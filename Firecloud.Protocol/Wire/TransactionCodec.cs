@@ -1,0 +1,50 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Wire;
+
+/// <summary>Encodes and decodes the fields of a transaction's operations that follow the kind, the flags and the value.</summary>
+internal static class TransactionCodec
+{
+    public static void Write(ByteWriter writer, Operation operation)
+    {
+        switch (operation.Kind, operation.Step)
+        {
+            case (OperationKind.Check, _):
+                writer.WriteVersion(operation.ExpectedVersion);
+                break;
+            case (OperationKind.Finish, { } finish):
+                finish.Id.Write(writer);
+                writer.WriteByte(finish.Writes ? (byte)1 : (byte)0);
+                writer.WriteExpiry(operation.ExpiresAt, finish.LeaseMs);
+                break;
+            case (_, var read):
+                writer.WriteSigned(read!.WaitPriority);
+                read.Lock?.Write(writer);
+                break;
+        }
+    }
+
+    public static Operation Read(ref ByteReader reader, OperationKind kind, byte[]? value, out string? validationError)
+    {
+        var operation = kind switch
+        {
+            OperationKind.Check => TransactionStep.CreateCheck(reader.TryReadVersion(out var version) ? version : default),
+            OperationKind.Finish => ReadFinish(ref reader, value),
+            OperationKind.Peek => TransactionStep.CreatePeek(reader.ReadSigned()),
+            _ => TransactionStep.CreateLock(waitPriority: reader.ReadSigned(), transactionLock: TransactionLock.Read(ref reader)),
+        };
+        validationError = operation.ValidationError;
+        return operation;
+    }
+
+    private static Operation ReadFinish(ref ByteReader reader, byte[]? value)
+    {
+        var (id, writes, expiresAt) = (
+            TransactionId.Read(ref reader),
+            reader.ReadFlags(1) != 0,
+            reader.ReadExpiry(out var leaseMs)
+        );
+        var write = writes ? new TransactionWrite(default, default, value, ValueKind.String, expiresAt, leaseMs) : null;
+        return TransactionStep.CreateFinish(id, write);
+    }
+}
