@@ -27,7 +27,6 @@ public sealed class FirecloudClient : IFirecloudClient
     private readonly FirecloudClientOptions _options;
     private readonly CallDispatcher _calls;
     private readonly bool _isView; // True if this instance shares the connection of another client and does not own it.
-    private readonly Flow? _flow; // The flow to which an embedded node charges the operations on keys.
 
     private FirecloudClient(IClusterConnection connection, FirecloudClientOptions options)
     {
@@ -43,7 +42,7 @@ public sealed class FirecloudClient : IFirecloudClient
     {
         (_connection, _options, _calls, _isView) = (owner._connection, owner._options, owner._calls, true);
         (Log, Nodes, Watches, Ranges, Transactions) = (owner.Log, owner.Nodes, owner.Watches, owner.Ranges, owner.Transactions);
-        (Time, OperationTimeout, _flow) = (owner.Time, timeout, flow);
+        (Time, OperationTimeout, Flow) = (owner.Time, timeout, flow);
     }
 
     /// <summary>
@@ -67,6 +66,9 @@ public sealed class FirecloudClient : IFirecloudClient
     internal RangeCalls Ranges { get; }
 
     internal TransactionRunner Transactions { get; }
+
+    /// <summary>Gets the flow to which an embedded node charges the operations on keys.</summary>
+    internal Flow? Flow { get; }
 
     internal ClientLog Log { get; }
 
@@ -205,7 +207,7 @@ public sealed class FirecloudClient : IFirecloudClient
 
     /// <inheritdoc cref="IFirecloudClient.WithTimeout"/>
     public FirecloudClient WithTimeout(TimeSpan timeout) =>
-        new(this, FirecloudClientOptions.ValidateTimeout(timeout, nameof(timeout)), _flow);
+        new(this, FirecloudClientOptions.ValidateTimeout(timeout, nameof(timeout)), Flow);
 
     IFirecloudClient IFirecloudClient.WithTimeout(TimeSpan timeout) => WithTimeout(timeout);
 
@@ -307,6 +309,18 @@ public sealed class FirecloudClient : IFirecloudClient
         Expiry initialExpiry = default,
         CancellationToken cancellationToken = default
     ) => CallAsync(key, initialExpiry.ApplyTo(Operation.Increment(delta)), result => result.Number, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<TxnResult> ExecuteAsync(Txn txn, CancellationToken cancellationToken = default) =>
+        ConditionalTransactions.ExecuteAsync(this, txn, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<T> TransactAsync<T>(Func<ITransaction, Task<T>> body, CancellationToken cancellationToken = default) =>
+        FunctionTransaction.RunAsync(this, body, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<IReadOnlyList<Entry?>> SnapshotAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default) =>
+        ConditionalTransactions.SnapshotAsync(this, keys, cancellationToken);
 
     /// <inheritdoc/>
     public Task<IReadOnlyList<Entry?>> GetManyAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default) =>
@@ -458,7 +472,7 @@ public sealed class FirecloudClient : IFirecloudClient
         Operation operation,
         TimeSpan? timeout,
         CancellationToken cancellationToken
-    ) => _calls.RunAsync(key, operation, GetTimeout(timeout), _flow, cancellationToken);
+    ) => _calls.RunAsync(key, operation, GetTimeout(timeout), Flow, cancellationToken);
 
     /// <summary>
     /// Submits several independent operations as one batch, and returns their results in the order of the input.
@@ -468,7 +482,7 @@ public sealed class FirecloudClient : IFirecloudClient
         TimeSpan? timeout,
         CancellationToken cancellationToken,
         bool isInternal = false
-    ) => _calls.RunBatchAsync(operations, GetTimeout(timeout), _flow, isInternal, cancellationToken);
+    ) => _calls.RunBatchAsync(operations, GetTimeout(timeout), Flow, isInternal, cancellationToken);
 
     private TimeSpan GetTimeout(TimeSpan? timeout) =>
         timeout is { } value ? FirecloudClientOptions.ValidateTimeout(value, nameof(timeout)) : OperationTimeout;
@@ -478,7 +492,7 @@ public sealed class FirecloudClient : IFirecloudClient
         Operation operation,
         Func<OperationResult, T> convert,
         CancellationToken cancellationToken
-    ) => _calls.CallAsync(CheckCall(key), operation, convert, OperationTimeout, _flow, cancellationToken);
+    ) => _calls.CallAsync(CheckCall(key), operation, convert, OperationTimeout, Flow, cancellationToken);
 
     /// <summary>Throws if the client is closed or the key is empty, and otherwise returns the key.</summary>
     internal StoreKey CheckCall(StoreKey key)

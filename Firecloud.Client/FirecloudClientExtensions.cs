@@ -33,6 +33,28 @@ public static class FirecloudClientExtensions
     ) =>
         (await client.CompareAndSetAsync(key, EntryVersion.None, value, expiry, cancellationToken).ConfigureAwait(false)).Swapped;
 
+    /// <summary>Runs a function without a result as a transaction. See <see cref="IFirecloudClient.TransactAsync"/>.</summary>
+    /// <param name="client">The client that executes the transaction.</param>
+    /// <param name="body">The function, which must have no side effects because it can run several times.</param>
+    /// <param name="cancellationToken">A token that cancels the transaction, unless its commit has been sent.</param>
+    /// <inheritdoc cref="IFirecloudClient.ExecuteAsync" path="/exception"/>
+    public static Task TransactAsync(
+        this IFirecloudClient client,
+        Func<ITransaction, Task> body,
+        CancellationToken cancellationToken = default
+    )
+    {
+        ArgumentNullException.ThrowIfNull(body);
+        return client.TransactAsync(
+            async transaction =>
+            {
+                await body(transaction).ConfigureAwait(false);
+                return true;
+            },
+            cancellationToken
+        );
+    }
+
     /// <summary>Lists the keys that start with a prefix, in byte order.</summary>
     /// <param name="client">The client that executes the operation.</param>
     /// <param name="prefix">The key prefix, or an empty string to list all keys.</param>

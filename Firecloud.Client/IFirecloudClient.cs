@@ -205,7 +205,37 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
         CancellationToken cancellationToken = default
     );
 
-    /// <summary>Reads several keys. Each key is read independently, so the results are not a snapshot.</summary>
+    /// <summary>Executes a conditional transaction. Its conditions and operations take effect at one instant.</summary>
+    /// <param name="txn">The transaction, with at most 1,024 keys. It may write twice the value size limit in total.</param>
+    /// <param name="cancellationToken">A token that cancels the transaction, unless its commit has been sent.</param>
+    /// <returns>The branch that ran, and the results of its operations.</returns>
+    /// <exception cref="ArgumentNullException">The transaction is null.</exception>
+    /// <exception cref="FirecloudRefusedException">Nothing was written, for example because a limit was exceeded.</exception>
+    /// <exception cref="FirecloudOutcomeUnknownException">Either all writes were applied or none was.</exception>
+    /// <exception cref="OperationCanceledException">The transaction was cancelled, and nothing was written.</exception>
+    Task<TxnResult> ExecuteAsync(Txn txn, CancellationToken cancellationToken = default);
+
+    /// <summary>
+    /// Runs a function as a strictly serializable transaction, and runs it again if its reads have become outdated.
+    /// </summary>
+    /// <remarks>
+    /// The function must be short and have no side effects. A run that is repeated may have seen an inconsistent state, so an
+    /// exception is rethrown only after the reads have been validated. Nothing is written if the function throws. The operation
+    /// timeout covers all runs.
+    /// </remarks>
+    /// <typeparam name="T">The type of the function's result.</typeparam>
+    /// <param name="body">The function. It must access the store only through its argument, and use at most 1,024 keys.</param>
+    /// <param name="cancellationToken">A token that cancels the transaction, unless its commit has been sent.</param>
+    /// <returns>The result of the run that has committed.</returns>
+    /// <inheritdoc cref="ExecuteAsync" path="/exception"/>
+    Task<T> TransactAsync<T>(Func<ITransaction, Task<T>> body, CancellationToken cancellationToken = default);
+
+    /// <summary>Reads up to 1,024 keys at one instant, so that the results never show a part of a transaction.</summary>
+    /// <inheritdoc cref="GetManyAsync" path="/param|/returns"/>
+    /// <inheritdoc cref="GetAsync" path="/exception"/>
+    Task<IReadOnlyList<Entry?>> SnapshotAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default);
+
+    /// <summary>Reads several keys independently of each other. Use <see cref="SnapshotAsync"/> for a consistent state.</summary>
     /// <param name="keys">The keys to read. Duplicate keys are allowed.</param>
     /// <param name="cancellationToken">A token that cancels the operation.</param>
     /// <returns>One entry per key, in the order of the input. An entry is null if its key does not exist.</returns>

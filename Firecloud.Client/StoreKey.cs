@@ -58,6 +58,16 @@ public readonly record struct StoreKey(byte[] Bytes)
     /// <summary>Returns the key decoded as UTF-8 text.</summary>
     public override string ToString() => Text;
 
+    /// <summary>Returns the bytes, or throws if the key is empty.</summary>
+    internal byte[] RequireBytes(string parameterName = "key") =>
+        Bytes is { Length: > 0 } ? Bytes : throw new ArgumentException(SizeLimits.EmptyKeyError, parameterName);
+
+    /// <summary>Returns a copy of a data key, or throws if the key is empty or reserved.</summary>
+    internal Key CopyToKey(string parameterName = "key") =>
+        ReservedKeys.Contains(RequireBytes())
+            ? throw new ArgumentException(ReservedKeys.Error, parameterName)
+            : new Key([.. Bytes]);
+
     /// <summary>Returns the key that stores the lock with the given name.</summary>
     internal static StoreKey ForLock(StoreKey name) => new(LockNames.ToKey(name.Bytes)) { AllowsLock = true };
 }

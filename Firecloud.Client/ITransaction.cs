@@ -1,0 +1,34 @@
+namespace Firecloud.Client;
+
+/// <summary>
+/// The view of the store that the function passed to <see cref="IFirecloudClient.TransactAsync"/> uses. Writes are buffered until
+/// the function returns. The members are thread-safe, and throw <see cref="InvalidOperationException"/> after that.
+/// </summary>
+public interface ITransaction
+{
+    /// <summary>Reads a key, including the transaction's own writes. An entry that it has written has no version yet.</summary>
+    /// <param name="key">The key.</param>
+    /// <returns>The entry, or null if the key does not exist.</returns>
+    /// <exception cref="ArgumentException">The key is empty or reserved.</exception>
+    /// <exception cref="FirecloudRefusedException">The key could not be read, or the transaction has too many keys.</exception>
+    Task<Entry?> GetAsync(StoreKey key);
+
+    /// <summary>Returns true if a lock is held with a fencing token. The transaction commits only if that is still so.</summary>
+    /// <param name="name">The name of the lock.</param>
+    /// <param name="fencingToken">The holder's <see cref="IFirecloudLock.FencingToken"/>.</param>
+    /// <inheritdoc cref="GetAsync" path="/exception"/>
+    Task<bool> IsLockHeldAsync(StoreKey name, string fencingToken);
+
+    /// <summary>Sets the value of a key when the transaction commits.</summary>
+    /// <param name="key">The key.</param>
+    /// <param name="value">The value, which is copied.</param>
+    /// <param name="expiry">The expiration of the value. By default, the value never expires.</param>
+    /// <exception cref="ArgumentException">The key is empty or reserved, or the value is null.</exception>
+    /// <exception cref="FirecloudRefusedException">The transaction has too many keys.</exception>
+    void Put(StoreKey key, StoreValue value, Expiry expiry = default);
+
+    /// <summary>Deletes a key when the transaction commits.</summary>
+    /// <param name="key">The key.</param>
+    /// <inheritdoc cref="Put" path="/exception"/>
+    void Delete(StoreKey key);
+}
