@@ -168,12 +168,20 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             if (_hasFailed)
                 yield break;
             var toCheck = Array.FindAll(group, key => Rules.MustCheck(key.MayBeLocked, _isReadOnly));
-            var check = CreateCheck(toCheck);
+            var check = CreateCheck(toCheck, readsBackups: !_isReadOnly);
             if (check.Requests.Count == 0)
                 continue;
             yield return check;
             OnChecked(toCheck, check);
         }
+        // A backup prefers this commit to the values that it scans. A blind write must therefore not have replaced a lock before
+        // the backup started, which the first check cannot show because it ran concurrently with the read of the backups.
+        if (_hasFailed || _backups is null)
+            yield break;
+        var writable = Array.FindAll(keys, key => key.MayWrite);
+        var recheck = CreateCheck(writable, readsBackups: false);
+        yield return recheck;
+        OnChecked(writable, recheck);
     }
 
     private Phase CreateRead(TransactionKey[] toRead, long waitPriority, bool isUrgent)
@@ -204,11 +212,11 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     }
 
     // The list of backups is read while the locks are held, so a backup that starts later finds the locks or the writes.
-    private Phase CreateCheck(TransactionKey[] toCheck) =>
+    private Phase CreateCheck(TransactionKey[] toCheck, bool readsBackups) =>
         new(
             [
                 .. toCheck.Select(key => (key.Key, TransactionStep.CreateCheck(key.Read.Chosen))),
-                .. _isReadOnly ? [] : new[] { (TransactionKeys.RunningBackups, Operation.Get) },
+                .. readsBackups ? new[] { (TransactionKeys.RunningBackups, Operation.Get) } : [],
             ],
             RemainingUntilCommitMs
         )
@@ -227,7 +235,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             hasLostLock |= checkedKeys[i].MayBeLocked && phase.Results[i].Kind == ResultKind.Done;
             checkedKeys[i].IsContended = _mayLockReads;
         }
-        if (!_isReadOnly && HasSucceeded(phase.Results[^1]))
+        if (phase.Results.Length > checkedKeys.Length && HasSucceeded(phase.Results[^1]))
             _backups = phase.Results[^1].Value;
         if (hasLostLock)
             OnAbortedByOwner();
