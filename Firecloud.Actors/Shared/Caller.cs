@@ -5,6 +5,7 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
@@ -65,7 +66,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
 
     /// <summary>
     /// Returns the reason why the caller may not send a request, or null if it may. A lock counts as its name. A commit slot is
-    /// protected by its secret name, and its commit can change only keys that the caller was allowed to lock.
+    /// protected by its secret name, and its commit may name only keys that the caller may write.
     /// </summary>
     public string? GetDenial(Request request) =>
         GetDenial(
@@ -73,7 +74,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
                 : request.Key == TransactionKeys.RunningBackups ? AccessLevel.Admin
                 : AccessLevel.Write,
             Principal.Prefixes.Count == 0 || TransactionKeys.Contains(request.Key) ? null : GetKeyOrLockName(request.Key.Bytes)
-        );
+        ) ?? GetCommitDenial(request);
 
     /// <summary>Returns the reason why the caller may not read any key of an interval, or null if it may read some.</summary>
     public string? GetDenial(KeyInterval interval) =>
@@ -107,6 +108,19 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     public NodeStatus Restrict(NodeStatus status) => Principal.Level == AccessLevel.Admin ? status : status with { Clients = [] };
 
     private static byte[] GetKeyOrLockName(byte[] key) => LockNames.IsLockKey(key) ? LockNames.TrimPrefix(key).ToArray() : key;
+
+    // A backup copies the writes of a commit without seeing their locks, so a forged commit must not name other users' keys.
+    private string? GetCommitDenial(Request request)
+    {
+        if (Principal.Prefixes.Count == 0 || !TransactionKeys.IsSlot(request.Key.Span))
+            return null;
+        foreach (var write in CommitRecord.Decode(request.Operation.Value, int.MaxValue)?.Writes ?? [])
+        {
+            if (GetDenial(AccessLevel.Write, GetKeyOrLockName(write.Key.Bytes)) is { } denial)
+                return denial;
+        }
+        return null;
+    }
 
     private string DescribeKeyDenial(byte[]? key) =>
         $"Permission denied: {AuditWriter.FormatArgument(key ?? [])} is outside the key prefixes of user {Principal.Name}. "
