@@ -30,6 +30,14 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
             ValueKind = result.ValueKind,
         };
 
+    /// <summary>Creates the record from a transaction's write that has a value.</summary>
+    internal static BackupRecord From(TransactionWrite write) =>
+        new(write.Key.Bytes, write.Value!, write.Version, write.ExpiresAt)
+        {
+            LeaseMs = write.LeaseMs,
+            ValueKind = write.ValueKind,
+        };
+
     /// <summary>Determines the type of a record that was saved without one, and removes the marker from a hash.</summary>
     internal BackupRecord WithInferredType() =>
         LegacyHash.Matches(Value) ? this with { Value = Value[LegacyHash.Marker.Length..], ValueKind = ValueKind.Hash } : this;

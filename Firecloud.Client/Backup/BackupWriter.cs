@@ -60,6 +60,24 @@ internal sealed class BackupWriter : IDisposable
     public BackupSummary Complete(DateTimeOffset completedAt, Firecloud.Protocol.Model.Ballot highestBallot)
     {
         var path = _isDirectory ? Path.Combine(_target, GetFileName(_header!)) : _target;
+        var summary = WriteEnd(path, completedAt, highestBallot);
+        _file.Complete(path);
+        return summary;
+    }
+
+    /// <summary>Ends the file without giving it the final name, and opens it for reading.</summary>
+    /// <exception cref="BackupFileException">The disk is full.</exception>
+    public BackupReader ReadBack()
+    {
+        WriteEnd(_target, _header!.Begun, default);
+        return new BackupReader(_file.Close());
+    }
+
+    /// <summary>Closes the file, and deletes it if the backup was not completed.</summary>
+    public void Dispose() => _file.Dispose();
+
+    private BackupSummary WriteEnd(string path, DateTimeOffset completedAt, Ballot highestBallot)
+    {
         var summary = new BackupSummary(
             path,
             _header!,
@@ -74,12 +92,8 @@ internal sealed class BackupWriter : IDisposable
         if (_records.Length > 0)
             WriteRecords();
         WriteBlock(BlockKind.End, BackupFormat.Write(summary));
-        _file.Complete(path);
         return summary;
     }
-
-    /// <summary>Closes the file, and deletes it if the backup was not completed.</summary>
-    public void Dispose() => _file.Dispose();
 
     private static string GetFileName(BackupHeader header) =>
         string.Create(

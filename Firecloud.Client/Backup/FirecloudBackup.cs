@@ -13,7 +13,8 @@ public static class FirecloudBackup
     /// <summary>
     /// Saves all keys to a backup file. For each key, the file contains the value that a read would have returned at some point
     /// during the call. The backup therefore reflects every write and delete that completed before the call, but it is not a
-    /// point-in-time snapshot across keys. A backup does not contain locks.
+    /// point-in-time snapshot across keys. It never contains a part of a transaction, and it does not pause transactions. A
+    /// backup does not contain locks.
     /// </summary>
     /// <param name="client">A client that is connected to the cluster to back up.</param>
     /// <param name="target">
@@ -23,7 +24,10 @@ public static class FirecloudBackup
     /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
     /// <param name="cancellationToken">A token that cancels the backup. A cancelled backup leaves no file behind.</param>
     /// <exception cref="BackupFileException">The backup file already exists or cannot be written.</exception>
-    /// <exception cref="FirecloudException">No quorum of members responded. No file is left behind.</exception>
+    /// <exception cref="FirecloudException">
+    /// No quorum of members responded, the client lacks the members' secret, or the backup was suspended for two minutes. No file
+    /// is left behind.
+    /// </exception>
     /// <exception cref="OperationCanceledException">The backup was cancelled.</exception>
     public static async Task<BackupSummary> BackupAsync(
         FirecloudClient client,
@@ -38,17 +42,30 @@ public static class FirecloudBackup
         var scan = new ScanReader(client, cluster, withValues: true);
         var reporter = new ProgressThrottle(progress);
         var isHeaderWritten = false;
-        await foreach (var record in scan.ReadAsync(cancellationToken).ConfigureAwait(false))
+        BackupJournal journal;
+        var registration = new BackupRegistration(client);
+        await using (registration.ConfigureAwait(false))
         {
-            if (!isHeaderWritten)
-                WriteHeader();
-            writer.Add(record);
-            reporter.Report("backup", scan.Fraction, writer.Records, writer.Bytes);
+            await registration.StartRecordingAsync(cancellationToken).ConfigureAwait(false);
+            await foreach (var record in scan.ReadAsync(cancellationToken).ConfigureAwait(false))
+            {
+                if (!isHeaderWritten)
+                    WriteHeader();
+                writer.Add(record);
+                reporter.Report("backup", scan.Fraction, writer.Records, writer.Bytes);
+            }
+            await registration.StopRecordingAsync(cancellationToken).ConfigureAwait(false);
+            journal = new BackupJournal(registration.Id, cluster.Limits);
+            await foreach (var slot in scan.ReadSlotsAsync(cancellationToken).ConfigureAwait(false))
+                journal.Add(slot.Value);
+            // If the registration had expired in the meantime, the cluster could have deleted slots before they were read.
+            await registration.RenewAsync(cancellationToken).ConfigureAwait(false);
         }
         if (!isHeaderWritten)
             WriteHeader();
-        var summary = writer.Complete(Now(client), scan.HighestBallot);
-        reporter.ReportCompleted("backup", writer.Records, writer.Bytes);
+        using var merged = journal.IsEmpty ? null : Merge(writer, journal, target, cancellationToken);
+        var summary = (merged ?? writer).Complete(Now(client), scan.HighestBallot);
+        reporter.ReportCompleted("backup", summary.Records, summary.Bytes);
         return summary;
 
         // The header is written lazily, because the cluster ID is known only after a member has returned the first page.
@@ -145,6 +162,33 @@ public static class FirecloudBackup
         catch (Exception e) when (e is FirecloudException { IsOutcomeUnknown: false } or BackupFileException or IOException)
         {
             throw new FirecloudOutcomeUnknownException(e.Message);
+        }
+    }
+
+    // Copies the scanned records to a second temporary file and applies the journal, so that each key occurs once in a backup.
+    private static BackupWriter Merge(
+        BackupWriter scanned,
+        BackupJournal journal,
+        string target,
+        CancellationToken cancellationToken
+    )
+    {
+        using var reader = scanned.ReadBack();
+        var merged = new BackupWriter(target);
+        try
+        {
+            merged.WriteHeader(reader.Header);
+            foreach (var record in journal.ApplyTo(reader.ReadRecords()))
+            {
+                cancellationToken.ThrowIfCancellationRequested();
+                merged.Add(record);
+            }
+            return merged;
+        }
+        catch
+        {
+            merged.Dispose();
+            throw;
         }
     }
 

@@ -20,7 +20,8 @@ public static class FirecloudLines
     /// that a read would have returned at some point during the call. Keys and values that are not valid UTF-8 are written as
     /// "keyBase64" and "valueBase64". A value that expires also has "expiresAtMs", in milliseconds since the Unix epoch. A key
     /// with a sliding expiration or a lease also has "leaseMs", which is the duration in milliseconds. A hash has
-    /// "type":"hash" and the object "fields" or "fieldsBase64" instead of a value.
+    /// "type":"hash" and the object "fields" or "fieldsBase64" instead of a value. Unlike a backup, an export can contain a part
+    /// of a transaction that commits during the call.
     /// </summary>
     /// <param name="client">
     /// A client that is connected to the cluster. If the cluster uses secrets, the client must be configured with the members'

@@ -63,6 +63,21 @@ internal sealed class PartialFile : IDisposable
         }
     }
 
+    /// <summary>Closes the file so that it can be read, and returns its temporary path.</summary>
+    /// <exception cref="BackupFileException">The disk is full.</exception>
+    public string Close()
+    {
+        try
+        {
+            Stream.Dispose();
+            return _path;
+        }
+        catch (IOException e)
+        {
+            throw new BackupFileException($"{_path} cannot be written: {e.Message}", e);
+        }
+    }
+
     /// <summary>Closes the temporary file, and deletes it if it was not completed.</summary>
     public void Dispose()
     {

@@ -35,6 +35,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     private readonly string?[] _memberErrors = new string?[Votes.MaxMembers];
     private Configuration _configuration = cluster.Configuration;
     private Scan _scan = new(cluster.Configuration);
+    private bool _readsSlots;
     private ulong _nonce;
     private int _valueSource = -1;
     private Ballot _highestReadBallot;
@@ -62,14 +63,43 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
 
     /// <summary>Enumerates all existing keys in key order. Call this method only once.</summary>
     /// <exception cref="FirecloudException">No quorum of members responded in time.</exception>
-    public async IAsyncEnumerable<BackupRecord> ReadAsync([EnumeratorCancellation] CancellationToken cancellationToken)
+    public IAsyncEnumerable<BackupRecord> ReadAsync(CancellationToken cancellationToken)
+    {
+        AddAllMembers();
+        return ReadUntilAsync(end: null, cancellationToken);
+    }
+
+    /// <summary>
+    /// Enumerates all commit slots in a new scan, after <see cref="ReadAsync"/> has completed. The scan starts with the members
+    /// that responded to the first one, so that it does not wait for the others again.
+    /// </summary>
+    /// <exception cref="FirecloudException">No quorum of members responded in time.</exception>
+    public IAsyncEnumerable<BackupRecord> ReadSlotsAsync(CancellationToken cancellationToken)
+    {
+        var members = _scan.Members;
+        (_highestReadBallot, _readsSlots) = (HighestBallot, true);
+        _scan = new Scan(_configuration, from: GetPosition(TransactionKeys.Slots.Start));
+        Array.Clear(_pageRequests);
+        for (var member = 0; member < _configuration.Members.Count; member++)
+        {
+            if (members.Contains(member))
+                _scan.AddMember(member);
+        }
+        return ReadUntilAsync(GetPosition(TransactionKeys.Slots.End!), cancellationToken);
+
+        ScanPosition GetPosition(byte[] key) => ScanPosition.ForKey(new Key(key), ScanOrder.Key, _configuration.Shards);
+    }
+
+    private async IAsyncEnumerable<BackupRecord> ReadUntilAsync(
+        ScanPosition? end,
+        [EnumeratorCancellation] CancellationToken cancellationToken
+    )
     {
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         var sinceLastPage = Stopwatch.StartNew();
-        AddAllMembers();
         try
         {
-            while (!_scan.IsDone)
+            while (!_scan.IsDone && !(_scan.Position >= end))
             {
                 cancellationToken.ThrowIfCancellationRequested();
                 var keys = _scan.TakeKeys(BatchSize);
@@ -114,8 +144,8 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         var nowMs = client.Time.UnixMs();
         foreach (var key in keys)
         {
-            // Skip reserved keys, because they hold cluster metadata and locks rather than user data.
-            if (ReservedKeys.Contains(key.Key))
+            // Skip reserved keys, because they hold cluster metadata, locks and commit slots rather than user data.
+            if (_readsSlots ? !TransactionKeys.IsSlot(key.Key.Span) : ReservedKeys.Contains(key.Key))
                 continue;
             // Do not trust the local clock to decide that a lease has expired. Read the key again, so that the shard owner
             // decides. An expired key must not be backed up, because a restore would restart its lease.
@@ -266,11 +296,11 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
 
     private async Task<BackupRecord?> GetAsync(ScannedKey key, CancellationToken stop)
     {
-        var clock = Stopwatch.StartNew();
+        var (clock, storeKey) = (Stopwatch.StartNew(), new StoreKey(key.Key.Bytes) { AllowsLock = _readsSlots });
         while (true)
         {
             var result = await client
-                .RunAsync(key.Key.Bytes, Operation.Get with { ReturnsExpiry = true }, RequestTimeout, stop)
+                .RunAsync(storeKey, Operation.Get with { ReturnsExpiry = true }, RequestTimeout, stop)
                 .ConfigureAwait(false);
             if (result.Kind == ResultKind.Done)
             {

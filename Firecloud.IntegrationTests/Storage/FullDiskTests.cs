@@ -1,3 +1,5 @@
+using Firecloud.Client;
+using Firecloud.Client.Backup;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -45,6 +47,12 @@ public class FullDiskTests
             var refused = await cluster.PutAsync(node, $"new-{node}", "value");
             Assert.Equal((ResultKind.Refused, RefusalCode.DiskFull), (refused.Kind, refused.Reason));
             Assert.Contains("Disks are full", refused.Message, StringComparison.Ordinal);
+        }
+        await using (var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1)))
+        {
+            var backup = await FirecloudBackup.BackupAsync(client, Path.Combine(Path.GetTempPath(), Path.GetRandomFileName()));
+            File.Delete(backup.File);
+            Assert.Equal(100, backup.Records);
         }
         for (var i = 0; i < 100; i++)
         {

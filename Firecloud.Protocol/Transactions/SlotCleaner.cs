@@ -32,7 +32,7 @@ internal static class SlotCleaner
             {
                 var backups = new Phase([(TransactionKeys.RunningBackups, Operation.Get)], TimeoutMs);
                 yield return backups;
-                if (!backups.IsDone || backups.Results[0].Value is not null)
+                if (!backups.IsDone || RunningBackup.AnyNeeds(backups.Results[0].Value, commit))
                     yield break;
             }
         }

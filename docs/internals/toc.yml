@@ -1,5 +1,7 @@
 - name: Protocol
   href: protocol.md
+- name: Backups and transactions
+  href: backups.md
 - name: Transport
   href: transport.md
 - name: Source layout
