@@ -18,7 +18,22 @@ internal static class ConditionalTransactions
         ).Entries;
     }
 
-    public static async Task<TxnResult> ExecuteAsync(FirecloudClient client, Txn txn, CancellationToken cancellationToken)
+    public static Task<TxnResult> ExecuteAsync(FirecloudClient client, Txn txn, CancellationToken cancellationToken) =>
+        ExecuteAsync(client, txn, beforeCommit: null, cancellationToken);
+
+    /// <summary>Executes a transaction whose result a server must approve.</summary>
+    /// <param name="client">The client that executes the transaction.</param>
+    /// <param name="txn">The transaction.</param>
+    /// <param name="beforeCommit">
+    /// Receives the size of the values that an attempt has read, in bytes, and its result. If it throws, nothing is written.
+    /// </param>
+    /// <param name="cancellationToken">A token that cancels the transaction, unless its commit has been sent.</param>
+    public static async Task<TxnResult> ExecuteAsync(
+        FirecloudClient client,
+        Txn txn,
+        Action<long, TxnResult>? beforeCommit,
+        CancellationToken cancellationToken
+    )
     {
         ArgumentNullException.ThrowIfNull(txn);
         ObjectDisposedException.ThrowIf(!client.IsOpen, client);
@@ -39,7 +54,7 @@ internal static class ConditionalTransactions
         ValueTask Evaluate(Transaction transaction)
         {
             (succeeded, entries) = (txn.Conditions.All(condition => condition.Holds(keys[condition.Key].Read)), []);
-            foreach (var step in succeeded ? txn.ThenOperations : txn.ElseOperations)
+            foreach (var step in txn.GetBranch(succeeded))
             {
                 var (key, maxValueBytes) = (keys[step.Key], client.Transactions.Limits.MaxValueBytes);
                 var before = GetEntry(key, maxValueBytes);
@@ -50,6 +65,7 @@ internal static class ConditionalTransactions
                 }
                 entries.Add(step.Operation.IsGet || step.Operation.DeletesKey ? before : GetEntry(key, maxValueBytes));
             }
+            beforeCommit?.Invoke(keys.Values.Sum(key => (long)(key.Read.Value?.Length ?? 0)), new TxnResult(succeeded, entries));
             return ValueTask.CompletedTask;
         }
     }

@@ -9,6 +9,9 @@ namespace Firecloud.Client;
 /// </remarks>
 public readonly record struct Expiry
 {
+    /// <summary>The longest duration that an "expiresMs" parameter or property accepts, which is about 100 years.</summary>
+    internal const long MaxExpiresMs = 3_153_600_000_000;
+
     private readonly Kind _kind;
     private readonly long _ms; // A duration, or the time since the Unix epoch for an absolute expiration.
 

@@ -38,6 +38,9 @@ public sealed class Txn
     /// <inheritdoc cref="Then" path="/param|/exception"/>
     public Txn Else(params IEnumerable<TxnOperation> operations) => With([], [], operations);
 
+    /// <summary>Returns the operations that run if all conditions hold, or those that run otherwise.</summary>
+    internal IReadOnlyList<TxnOperation> GetBranch(bool succeeded) => succeeded ? ThenOperations : ElseOperations;
+
     private Txn With(
         IEnumerable<TxnCondition> conditions,
         IEnumerable<TxnOperation> onSuccess,

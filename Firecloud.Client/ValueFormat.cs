@@ -11,6 +11,8 @@ namespace Firecloud.Client;
 /// <summary>Formats a value of any type for the command line, the HTTP API and exports.</summary>
 internal static class ValueFormat
 {
+    private const int TextSegmentBytes = 4 << 10;
+
     private static readonly JsonWriterOptions WriterOptions = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
     /// <summary>
@@ -54,6 +56,21 @@ internal static class ValueFormat
             json.WritePropertyName(name);
             node!.WriteTo(json);
         }
+    }
+
+    /// <summary>
+    /// Writes a property whose value is UTF-8 text. The text is escaped in segments, because the writer would otherwise leave a
+    /// buffer of six times its size in each thread's pool.
+    /// </summary>
+    public static void WriteText(Utf8JsonWriter json, string name, ReadOnlySpan<byte> text)
+    {
+        json.WritePropertyName(name);
+        for (; text.Length > TextSegmentBytes; text = text[TextSegmentBytes..])
+        {
+            json.WriteStringValueSegment(text[..TextSegmentBytes], isFinalSegment: false);
+            json.Flush();
+        }
+        json.WriteStringValueSegment(text, isFinalSegment: true);
     }
 
     // If any name or value is not valid UTF-8, all names and values are encoded as Base64.

@@ -40,6 +40,7 @@ internal static class ClientCommands
             StatusCommand.Create(NodesOption, JsonOption, TimeoutOption),
             CreateCompareAndSetCommand(),
             CreateIncrementCommand(),
+            TxnCommand.Create(JsonOption),
             CreateTimeToLiveCommand(),
             ScanCommand.Create(JsonOption),
             DeletePrefixCommand.Create(JsonOption),

@@ -6,6 +6,7 @@ using System.Text.Json.Nodes;
 using System.Text.Unicode;
 using Firecloud.Client;
 using Firecloud.Host.Shared;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport.Logs;
 
 namespace Firecloud.Host.Commands;
@@ -82,6 +83,33 @@ internal static class Printer
                 (byte[])[.. "not swapped; current value: "u8, .. EscapeValue(swap.Current?.DisplayBytes, NoValue)],
                 [("swapped", false), .. CreateValueFields(swap.Current), ("version", swap.Current?.Version.ToString())]
             );
+
+    /// <summary>Prints whether the conditions of a transaction held, and then one line for each operation that ran.</summary>
+    public static int PrintTxnResult(Txn txn, TxnResult result, bool json)
+    {
+        using var output = new MemoryStream();
+        if (json)
+        {
+            using var writer = new Utf8JsonWriter(output, new JsonWriterOptions { Encoder = RelaxedJsonOptions.Encoder });
+            writer.WriteStartObject();
+            writer.WriteString("status", "done");
+            TxnJson.WriteResult(writer, txn, result);
+            writer.WriteEndObject();
+        }
+        else
+        {
+            output.Write(result.Succeeded ? "succeeded"u8 : "condition failed"u8);
+            foreach (var (step, entry) in txn.GetBranch(result.Succeeded).Zip(result.Entries))
+            {
+                var printsValue = entry is null || step.Operation.Kind is OperationKind.Get or OperationKind.Increment;
+                output.WriteByte((byte)'\n');
+                output.Write(printsValue ? EscapeValue(entry?.DisplayBytes, Absent) : "done"u8);
+            }
+        }
+        output.WriteByte((byte)'\n');
+        StandardOutput.Write(output.GetBuffer().AsSpan(0, (int)output.Length));
+        return result.Succeeded ? ExitCodes.Success : ExitCodes.NegativeResult;
+    }
 
     public static int PrintNumber(long number, bool json) =>
         PrintResult(json, ExitCodes.Success, $"{number}", ("number", number));

@@ -35,6 +35,27 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
     }
 
     [Fact]
+    public async Task Txn_command_reports_the_branch_and_the_results_in_its_output_and_exit_code()
+    {
+        const string Txn = """
+            '{"if":[{"check":"absent","key":"t:a"}],
+              "then":[{"op":"put","key":"t:a","value":"x\ny"},{"op":"increment","key":"t:n","delta":5},{"op":"get","key":"t:a"}],
+              "else":[{"op":"delete","key":"t:b"}]}'
+            """;
+        var done = await RunInShellAsync($"txn <<< {Txn}");
+        Assert.Equal((0, "succeeded\ndone\n5\nx\\ny\n"), (done.ExitCode, done.Output));
+        var runs = await Task.WhenAll(
+            RunInShellAsync($"txn --json <(printf %s {Txn})"),
+            RunInShellAsync("""txn - <<< '{"iff":[]}'"""),
+            RunInShellAsync("txn missing.json"),
+            RunInShellAsync("""txn <<< '{"then":[{"op":"increment","key":"t:a"}]}'""")
+        );
+        Assert.Equal([1, 2, 2, 3], runs.Select(run => run.ExitCode));
+        Assert.Equal("""{"status":"done","succeeded":false,"results":[{"found":false}]}""" + "\n", runs[0].Output);
+        Assert.Contains("$.iff", runs[1].Errors, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Put_command_accepts_binary_data_only_from_stdin_or_as_base64()
     {
         const string Bytes = "printf '\\xff\\x00\\n\\xfe'";

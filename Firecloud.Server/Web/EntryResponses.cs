@@ -5,7 +5,7 @@ using Microsoft.Extensions.DependencyInjection;
 
 namespace Firecloud.Server.Web;
 
-/// <summary>Makes the responses that are expensive to encode wait for their user's turn in the work queue.</summary>
+/// <summary>Makes expensive encoding and parsing wait for the user's turn in the work queue.</summary>
 internal static class EntryResponses
 {
     private const int MaxInlineHashBytes = 2048;
@@ -26,16 +26,27 @@ internal static class EntryResponses
     /// <param name="hashBytes">The total size of the hashes in the response, in bytes.</param>
     /// <param name="send">A function that encodes the entries before it first waits.</param>
     /// <exception cref="OperationCanceledException">The request was aborted while it was waiting.</exception>
-    public static async Task SendAsync(HttpContext context, long hashBytes, Func<Task> send)
+    public static Task SendAsync(HttpContext context, long hashBytes, Func<Task> send) =>
+        RunAsync(context, GetHashCost(hashBytes), send);
+
+    /// <summary>Returns the approximate processor time for encoding hashes of the given total size, in bytes.</summary>
+    public static TimeSpan GetHashCost(long hashBytes) => TimeSpan.FromTicks(hashBytes * TicksPerHashByte);
+
+    /// <summary>Runs a computation at once if it is cheap, and otherwise in the turn of the request's user.</summary>
+    /// <param name="context">The request, whose user is charged.</param>
+    /// <param name="cost">The approximate processor time of the computation.</param>
+    /// <param name="run">A function that performs the computation before it first waits.</param>
+    /// <exception cref="OperationCanceledException">The request was aborted while it was waiting.</exception>
+    public static async Task RunAsync(HttpContext context, TimeSpan cost, Func<Task> run)
     {
-        if (hashBytes <= MaxInlineHashBytes)
+        if (cost <= GetHashCost(MaxInlineHashBytes))
         {
-            await send();
+            await run();
             return;
         }
         var work = context.RequestServices.GetRequiredService<FairWorkQueue>();
-        if (!await work.TakeTurn(RequestAccount.Of(context).Flow, TimeSpan.FromTicks(hashBytes * TicksPerHashByte)))
+        if (!await work.TakeTurn(RequestAccount.Of(context).Flow, cost))
             throw new OperationCanceledException();
-        await send().ConfigureAwait(ConfigureAwaitOptions.ForceYielding); // Leaves the thread of the queue.
+        await run().ConfigureAwait(ConfigureAwaitOptions.ForceYielding); // Leaves the thread of the queue.
     }
 }

@@ -1,5 +1,6 @@
 using System.Text.Encodings.Web;
 using System.Text.Json;
+using Firecloud.Client;
 using Microsoft.AspNetCore.Http;
 
 namespace Firecloud.Server.Web;
@@ -8,7 +9,6 @@ namespace Firecloud.Server.Web;
 internal static class JsonResponses
 {
     private const int ChunkBytes = 32 << 10;
-    private const int TextSegmentBytes = 4 << 10;
 
     // Relaxed escaping is safe here, because the JSON is never embedded directly in HTML.
     private static readonly JsonWriterOptions Options = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
@@ -49,23 +49,25 @@ internal static class JsonResponses
             json.WriteString("outcome", outcome);
         });
 
+    /// <summary>Writes the error response for an operation that was refused or whose outcome is unknown.</summary>
+    public static Task WriteFailureAsync(HttpContext context, FirecloudException failure)
+    {
+        var statusCode = (failure as FirecloudRefusedException)?.Reason switch
+        {
+            null => StatusCodes.Status504GatewayTimeout,
+            RefusalReason.InvalidRequest => StatusCodes.Status400BadRequest,
+            RefusalReason.WrongType => StatusCodes.Status409Conflict,
+            _ => StatusCodes.Status503ServiceUnavailable,
+        };
+        return WriteErrorAsync(context, statusCode, failure.Message, failure.IsOutcomeUnknown ? "unknown" : "refused");
+    }
+
+    /// <summary>Writes the error response for an operation that was not submitted because the node's client has closed.</summary>
+    public static Task WriteShutdownAsync(HttpContext context) =>
+        WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, "The node is shutting down. Retry at another node.");
+
     /// <summary>Serializes a JSON object to a single line of UTF-8.</summary>
     public static byte[] Serialize(Action<Utf8JsonWriter> write) => SerializeWithoutCopy(write).ToArray();
-
-    /// <summary>
-    /// Writes a property whose value is UTF-8 text. The text is escaped in segments, because the writer would otherwise leave a
-    /// buffer of six times its size in each thread's pool.
-    /// </summary>
-    public static void WriteText(Utf8JsonWriter json, string name, ReadOnlySpan<byte> text)
-    {
-        json.WritePropertyName(name);
-        for (; text.Length > TextSegmentBytes; text = text[TextSegmentBytes..])
-        {
-            json.WriteStringValueSegment(text[..TextSegmentBytes], isFinalSegment: false);
-            json.Flush();
-        }
-        json.WriteStringValueSegment(text, isFinalSegment: true);
-    }
 
     private static ReadOnlyMemory<byte> SerializeWithoutCopy(Action<Utf8JsonWriter> write)
     {

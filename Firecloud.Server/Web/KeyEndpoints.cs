@@ -76,11 +76,11 @@ internal sealed class KeyEndpoints
         }
         catch (FirecloudException e)
         {
-            await WriteFailureAsync(context, e);
+            await JsonResponses.WriteFailureAsync(context, e);
         }
         catch (ObjectDisposedException) when (!_client.IsOpen)
         {
-            await WriteFailureAsync(context, new FirecloudRefusedException("The node is shutting down. Retry at another node."));
+            await JsonResponses.WriteShutdownAsync(context);
         }
     }
 
@@ -129,7 +129,7 @@ internal sealed class KeyEndpoints
         {
             json.WriteString("type", "string");
             if (Utf8.IsValid(entry.Value.Span))
-                JsonResponses.WriteText(json, "text", entry.Value.Span);
+                ValueFormat.WriteText(json, "text", entry.Value.Span);
             else
                 json.WriteNull("text");
             json.WriteBase64String("base64", entry.Value.Span);
@@ -156,12 +156,12 @@ internal sealed class KeyEndpoints
         }
         else if (text.Length > 0)
         {
-            if (!long.TryParse(text, CultureInfo.InvariantCulture, out var ms) || ms is < 1 or > 3_153_600_000_000)
+            if (!long.TryParse(text, CultureInfo.InvariantCulture, out var ms) || ms is < 1 or > Expiry.MaxExpiresMs)
             {
                 await JsonResponses.WriteErrorAsync(
                     context,
                     StatusCodes.Status400BadRequest,
-                    $"Invalid expiresMs value '{text}'. Specify 1 to 3153600000000 milliseconds, or 'keep'."
+                    $"Invalid expiresMs value '{text}'. Specify 1 to {Expiry.MaxExpiresMs} milliseconds, or 'keep'."
                 );
                 return;
             }
@@ -244,22 +244,6 @@ internal sealed class KeyEndpoints
 
     private static Task WriteVersionAsync(HttpContext context, EntryVersion version) =>
         JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json => json.WriteString("version", version.ToString()));
-
-    private static Task WriteFailureAsync(HttpContext context, FirecloudException failure) =>
-        failure switch
-        {
-            FirecloudRefusedException { Reason: RefusalReason.InvalidRequest } => JsonResponses.WriteErrorAsync(
-                context,
-                StatusCodes.Status400BadRequest,
-                failure.Message
-            ),
-            FirecloudRefusedException => JsonResponses.WriteErrorAsync(
-                context,
-                StatusCodes.Status503ServiceUnavailable,
-                failure.Message
-            ),
-            _ => JsonResponses.WriteErrorAsync(context, StatusCodes.Status504GatewayTimeout, failure.Message, "unknown"),
-        };
 
     /// <summary>Returns the undecoded request path, or null if the path does not refer to a key.</summary>
     public static string? GetRawPath(HttpContext context) =>

@@ -9,8 +9,8 @@ namespace Firecloud.Server.Web;
 /// <summary>Charges the memory and the store requests of one authorized HTTP request to its user.</summary>
 internal sealed class RequestAccount
 {
-    // A stored byte is held once as it is, up to six times as escaped JSON text, and 4/3 times as Base64.
-    private const int ResponseBytesPerStoredByte = 9;
+    /// <summary>A stored byte is held once as it is, up to six times as escaped JSON text, and 4/3 times as Base64.</summary>
+    public const int ResponseBytesPerStoredByte = 9;
 
     // A body is held in the receive buffer, as the value, and as the node's copy of the value.
     private const int BodyCopies = 3;
@@ -113,6 +113,25 @@ internal sealed class RequestAccount
     /// <exception cref="FirecloudRefusedException">The user's other requests did not release enough memory in time.</exception>
     public Task ReserveResponseAsync(long storedBytes) => ReserveAsync(storedBytes * ResponseBytesPerStoredByte);
 
+    /// <summary>Extends the reservation to a total number of bytes without waiting.</summary>
+    /// <exception cref="FirecloudRefusedException">The memory does not fit now. The request must drop its data.</exception>
+    public void GrowTo(long bytes)
+    {
+        if (!TryGrowTo(bytes))
+            throw CreateRefusal(bytes);
+    }
+
+    /// <summary>Extends the reservation of a request that still needs its body to a total number of bytes.</summary>
+    /// <remarks>
+    /// A waiting request must not hold a reservation, because such requests could block each other. Only a request whose body is
+    /// small enough to remain uncharged therefore waits.
+    /// </remarks>
+    /// <exception cref="FirecloudRefusedException">The memory does not fit. The request must drop its data.</exception>
+    public Task GrowToAsync(long bytes, long bodyBytes) =>
+        TryGrowTo(bytes) ? Task.CompletedTask
+        : bodyBytes <= LargeValueSizes.MinBytes ? ReserveAsync(bytes)
+        : throw CreateRefusal(bytes);
+
     /// <summary>Releases the reserved memory that exceeds the given number of bytes.</summary>
     public void ReduceTo(long bytes)
     {
@@ -121,19 +140,34 @@ internal sealed class RequestAccount
         _memory.Release(Flow.Principal, excessBytes);
     }
 
+    // If the addition does not fit, the total is requested anew, because a user who holds nothing can always run one request.
+    // After a failure, the request holds nothing.
+    private bool TryGrowTo(long bytes)
+    {
+        if (!_memory.TryAcquire(Flow.Principal, Math.Max(0, bytes - _bytes)))
+        {
+            ReduceTo(0);
+            if (!_memory.TryAcquire(Flow.Principal, bytes))
+                return false;
+        }
+        _bytes = Math.Max(_bytes, bytes);
+        return true;
+    }
+
     private async Task ReserveAsync(long bytes)
     {
         if (!await _memory.TryAcquireAsync(Flow, bytes, _timeout, _aborted))
-        {
-            throw new FirecloudRefusedException(
-                RefusalReason.Busy,
-                $"The request needs {bytes} bytes, but the other requests of user {Flow.Principal} exhaust that user's share of "
-                    + $"{_memory.Capacity} bytes (firecloud.http.memory). Nothing was written. Send fewer requests at a time, or "
-                    + "transfer them faster."
-            );
-        }
+            throw CreateRefusal(bytes);
         _bytes += bytes;
     }
+
+    private FirecloudRefusedException CreateRefusal(long bytes) =>
+        new(
+            RefusalReason.Busy,
+            $"The request needs {bytes} bytes, but the other requests of user {Flow.Principal} exhaust that user's share of "
+                + $"{_memory.Capacity} bytes (firecloud.http.memory). Nothing was written. Send fewer requests at a time, or "
+                + "transfer them faster."
+        );
 
     // Reserves the memory for the request body. If the body is too large, sends an error response and returns false.
     private async Task<bool> TryReserveBodyAsync(HttpContext context)

@@ -182,7 +182,7 @@ internal sealed class WatchEndpoint
                 if (entry.Type != EntryType.String)
                     ValueFormat.WriteJsonProperties(json, entry.Value.Span, entry.ValueKind);
                 else if (Utf8.IsValid(entry.Value.Span))
-                    JsonResponses.WriteText(json, "value", entry.Value.Span);
+                    ValueFormat.WriteText(json, "value", entry.Value.Span);
                 else
                     json.WriteBase64String("base64", entry.Value.Span);
                 json.WriteString("version", $"{entry.Version}");

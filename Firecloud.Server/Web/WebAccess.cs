@@ -81,6 +81,8 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
         if (await AuthenticateAsync(context) is not { } user)
             return;
         context.Items[typeof(Principal)] = user;
+        // A transaction may be read-only, so its endpoint authorizes and audits the writes after it has parsed the body.
+        changesState &= !TxnEndpoint.Matches(request);
         var required = GetRequiredLevel(request.Path, changesState);
         // The deletion of a range is audited like an admin command, because it can delete as much as FLUSHALL.
         var deletedRange = changesState ? RangeEndpoints.GetDeletedRange(context) : null;
@@ -93,18 +95,8 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
         var status = StatusCodes.Status504GatewayTimeout;
         try
         {
-            await (
-                AccessPolicy.Authorize(user, required) switch
-                {
-                    AccessDecision.Allowed => next(context),
-                    AccessDecision.Unauthenticated => ChallengeAsync(context, LoginRequired),
-                    _ => JsonResponses.WriteErrorAsync(
-                        context,
-                        StatusCodes.Status403Forbidden,
-                        $"User {user.Name} does not have permission to {(required == AccessLevel.Admin ? "administer the cluster" : "write")}. See firecloud.resp.users."
-                    ),
-                }
-            );
+            var isAllowed = AccessPolicy.Authorize(user, required) == AccessDecision.Allowed;
+            await (isAllowed ? next(context) : DenyAsync(context, required));
             status = context.Response.StatusCode;
         }
         catch (BadHttpRequestException e)
@@ -128,6 +120,16 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             }
         }
     }
+
+    /// <summary>Sends the error response for a request whose user lacks the required access level.</summary>
+    public Task DenyAsync(HttpContext context, AccessLevel required) =>
+        GetUser(context) is { IsAnonymous: false } user
+            ? JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status403Forbidden,
+                $"User {user.Name} does not have permission to {(required == AccessLevel.Admin ? "administer the cluster" : "write")}. See firecloud.resp.users."
+            )
+            : ChallengeAsync(context, LoginRequired);
 
     // Returns the access level that a request requires. The path comparisons ignore case and a trailing slash, as routing does.
     // An API path that is not listed here requires Read, or Write if the request changes state.

@@ -1,4 +1,4 @@
-// The HTTP server provides the web UI, metrics, health probes, and the status, key and membership APIs. It shares its users and
+// The HTTP server provides the web UI, metrics, health probes, and the status, key, transaction and membership APIs. It shares its users and
 // TLS certificates with the Redis listener.
 using System.Collections;
 using System.Diagnostics.Metrics;
@@ -102,6 +102,7 @@ internal sealed class WebServer : IAsyncDisposable
         HealthEndpoints.Map(_app, node, system.Time());
         StatusEndpoints.Map(_app, _statusPoller);
         KeyEndpoints.Map(_app, node, client);
+        _app.MapPost(TxnEndpoint.Path, (RequestDelegate)new TxnEndpoint(node, client, access, Audit).HandleAsync);
         WatchEndpoint.Map(
             _app,
             client,
@@ -128,7 +129,7 @@ internal sealed class WebServer : IAsyncDisposable
     /// <summary>Gets the memory for request bodies and responses, in bytes.</summary>
     public FairSemaphore Memory { get; }
 
-    /// <summary>Gets the queue in which large hashes are encoded.</summary>
+    /// <summary>Gets the queue in which large hashes are encoded and large transactions are parsed.</summary>
     public FairWorkQueue Work { get; } = new();
 
     /// <summary>Gets all routes of the server.</summary>

@@ -74,6 +74,25 @@ public sealed partial class AuditCoverageTests
     }
 
     [Fact]
+    public async Task Audit_log_records_the_written_keys_of_an_HTTP_transaction()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings);
+        var web = await cluster.StartWebServerAsync(0);
+        using var inbox = Subscribe(cluster);
+        using var http = new HttpClient { BaseAddress = new Uri($"http://{web.Address}") };
+        http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
+        const string Branches = """
+            {"if":[{"check":"absent","key":"a b"}],
+             "then":[{"op":"put","key":"a b","value":"x"},{"op":"get","key":"r"},{"op":"delete","key":"c"}],
+             "else":[{"op":"increment","key":"a b"},{"op":"delete","key":"d"}]}
+            """;
+        foreach (var body in new[] { """{"then":[{"op":"get","key":"r"}]}""", Branches, Branches })
+            (await http.PostAsync(TxnEndpoint.Path, new StringContent(body))).Dispose();
+        Assert.Equal(@"ran POST /api/v1/txn a\x20b c", ReadNextAuditEntry(inbox));
+        Assert.Equal(@"was refused POST /api/v1/txn a\x20b c d", ReadNextAuditEntry(inbox));
+    }
+
+    [Fact]
     public async Task Audit_log_records_a_deletion_by_prefix_when_only_admin_commands_are_audited()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], Settings + "\nfirecloud.resp.audit = admin");

@@ -54,6 +54,8 @@ public sealed class AuthorizationMatrixTests
         ("read", "GET", "/API/v1/Keys/"),
         ("read", "GET", "/api/v1/keys/k"),
         ("read", "GET", "/api/v1/watch?prefix=other"),
+        ("read", "POST", "/api/v1/txn"),
+        ("write", "POST", "/API/v1/Txn/"),
         ("write", "PUT", "/api/v1/keys/k"),
         ("write", "DELETE", "/api/v1/keys/k"),
         ("write", "DELETE", "/api/v1/keys?prefix=k"),
@@ -189,7 +191,14 @@ public sealed class AuthorizationMatrixTests
         using var request = new HttpRequestMessage(new HttpMethod(method), path);
         request.Headers.Add(WebAccess.CsrfHeader, "1");
         if (method is "PUT" or "POST")
-            request.Content = new StringContent("{\"action\":\"abort\"}");
+            request.Content = new StringContent(
+                path switch
+                {
+                    "/api/v1/txn" => """{"then":[{"op":"get","key":"k"}]}""",
+                    "/API/v1/Txn/" => """{"else":[{"op":"delete","key":"k"}]}""",
+                    _ => """{"action":"abort"}""",
+                }
+            );
         if (user is not null)
         {
             var encoded = Convert.ToBase64String(Encoding.UTF8.GetBytes($"{user}:{Password}"));

@@ -44,6 +44,9 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
             SendsBody: true
         ),
         new("pipelined reads of large values", (line, target) => Repeat($"{line($"{target}?prefix=large&values")}\r\n", 20)),
+        CreateTxnAttack("transactions with the largest response", Gets(2)),
+        CreateTxnAttack("transactions with too large a response", Gets(1024)),
+        CreateTxnAttack("transactions with a large invalid element", $$"""{"key":[{{Repeat("0,", 400_000)}}0]}""", count: 1),
     ];
 
     [Fact]
@@ -71,6 +74,7 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
         var targets = server.Routes.SelectMany(GetTargets).Distinct().ToArray();
         Assert.Contains(("PUT", "/api/v1/keys/large"), targets);
         Assert.Contains(("GET", "/metrics"), targets);
+        Assert.Contains(("POST", TxnEndpoint.Path), targets);
         var baseline = GC.GetTotalMemory(forceFullCollection: true);
 
         foreach (var user in new[] { null, "reader", "writer" })
@@ -82,7 +86,7 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
                 var sockets = new List<Socket>();
                 try
                 {
-                    var requests = Array.ConvertAll(targets, target => attack.Format(target.Method, target.Path, user));
+                    var requests = Array.ConvertAll(attack.Targets ?? targets, target => attack.Format(target.Method, target.Path, user));
                     for (var i = 0; i < WebServer.MaxConnections + 16; i++)
                         sockets.Add(await SendAsync(server.Address, requests[i % requests.Length], attack.SendsBody));
                     await AssertServedAsync(victim);
@@ -127,6 +131,8 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
         (await victim.PutAsync("/api/v1/keys/own", new StringContent("v"))).EnsureSuccessStatusCode();
         (await victim.GetAsync("/api/v1/keys/own")).EnsureSuccessStatusCode();
         (await victim.GetAsync("/api/v1/keys?prefix=own&values")).EnsureSuccessStatusCode();
+        var txn = new StringContent("""{"then":[{"op":"put","key":"own","value":"w"},{"op":"get","key":"other"}]}""");
+        (await victim.PostAsync(TxnEndpoint.Path, txn)).EnsureSuccessStatusCode();
         (await victim.DeleteAsync("/api/v1/keys/own")).EnsureSuccessStatusCode();
     }
 
@@ -160,6 +166,17 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
     private static AuthenticationHeaderValue GetAuthorization(string user) =>
         new("Basic", Convert.ToBase64String(Encoding.UTF8.GetBytes($"{user}:sesame")));
 
+    private static Attack CreateTxnAttack(string name, string operations, int count = 3)
+    {
+        var body = $$"""{"then":[{{operations}}]}""";
+        return new(name, (line, target) => Repeat($"{line(target)}Content-Length: {body.Length}\r\n\r\n{body}", count))
+        {
+            Targets = [("POST", TxnEndpoint.Path)],
+        };
+    }
+
+    private static string Gets(int count) => string.Join(',', Enumerable.Repeat("""{"op":"get","key":"large"}""", count));
+
     private static string Repeat(string text, int count) => string.Concat(Enumerable.Repeat(text, count));
 
     [GeneratedRegex(@"\{[^}]*\}")]
@@ -167,6 +184,9 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
 
     private sealed record Attack(string Name, Func<Func<string, string>, string, string> Complete, bool SendsBody = false)
     {
+        // The routes that the attack is limited to, or null for all routes.
+        public (string Method, string Path)[]? Targets { get; init; }
+
         public byte[] Format(string method, string path, string? user)
         {
             var login = user is null ? "" : $"Authorization: {GetAuthorization(user)}\r\n";

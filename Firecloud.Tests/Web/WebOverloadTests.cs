@@ -109,6 +109,39 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
         Assert.Contains(new string('v', 1 << 20), await listing, StringComparison.Ordinal);
     }
 
+    [Fact]
+    public async Task Transaction_writes_nothing_when_its_client_disconnects_before_the_commit()
+    {
+        using var ann = CreateClient("ann");
+        using var abort = new CancellationTokenSource();
+        await WhilePartitionedAsync(async () =>
+        {
+            var body = new StringContent("""{"then":[{"op":"increment","key":"t1"},{"op":"increment","key":"t2"}]}""");
+            var post = ann.PostAsync(TxnEndpoint.Path, body, abort.Token);
+            await WaitUntilAsync(() => Server.Connections.WriteCount == 1);
+            await abort.CancelAsync();
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => post);
+        });
+        await WaitUntilAsync(() => Server.Connections.WriteCount == 0 && Server.Memory.Used == 0);
+        Assert.Equal(HttpStatusCode.NotFound, (await ann.GetAsync("t1")).StatusCode);
+    }
+
+    [Fact]
+    public async Task Transaction_writes_nothing_when_its_response_does_not_fit_in_the_share_of_its_user()
+    {
+        using var bob = CreateClient("bob");
+        var gets = string.Concat(Enumerable.Repeat(""",{"op":"get","key":"t3"}""", 200));
+        var body = $$"""{"then":[{"op":"put","key":"t3","value":"{{new string('v', 8000)}}"}{{gets}}]}""";
+        const int HeldBytes = 30 << 20;
+        await WaitUntilAsync(() => Server.Memory.Used == 0);
+        Assert.True(Server.Memory.TryAcquire("bob", HeldBytes));
+        var refused = await bob.PostAsync(TxnEndpoint.Path, new StringContent(body));
+        Server.Memory.Release("bob", HeldBytes);
+        Assert.Equal(HttpStatusCode.ServiceUnavailable, refused.StatusCode);
+        Assert.Equal(HttpStatusCode.NotFound, (await bob.GetAsync("t3")).StatusCode);
+        (await bob.PostAsync(TxnEndpoint.Path, new StringContent(body))).EnsureSuccessStatusCode();
+    }
+
     private async Task WhilePartitionedAsync(Func<Task> run)
     {
         await WaitUntilAsync(() => Server.Connections.WriteCount == 0);

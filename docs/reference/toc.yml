@@ -10,6 +10,8 @@
   href: redis-commands.md
 - name: HTTP API
   href: http-api.md
+- name: Transaction format
+  href: transaction-format.md
 - name: Status
   href: status.md
 - name: Metrics

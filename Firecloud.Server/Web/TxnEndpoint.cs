@@ -1,0 +1,192 @@
+using System.Net;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
+using Firecloud.Client;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Server.Access;
+using Microsoft.AspNetCore.Http;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>
+/// Executes the transactions that clients post as JSON. Only the body shows whether a transaction writes, so this class checks
+/// the write permission and writes the audit entry, which <see cref="WebAccess"/> does for other requests.
+/// </summary>
+/// <param name="node">The local node.</param>
+/// <param name="client">The node's client.</param>
+/// <param name="access">The middleware that formats a denial.</param>
+/// <param name="audit">The audit log.</param>
+internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, WebAccess access, AuditLog audit)
+{
+    public const string Path = "/api/v1/txn";
+
+    // A value is held in the body, in the operation, in the commit, and in the node's copies of the commit and of the write.
+    private const int BodyCopies = 6;
+
+    // The approximate memory for the objects and the result of one condition or operation.
+    private const int BytesPerElement = 1024;
+
+    // The approximate processor time for parsing and evaluating one byte of the body, and for encoding one result.
+    private const int NanosecondsPerBodyByte = 25;
+    private const int TicksPerResult = 10;
+
+    /// <summary>Returns true if a request is addressed to this endpoint. The comparison ignores case, as routing does.</summary>
+    public static bool Matches(HttpRequest request) =>
+        HttpMethods.IsPost(request.Method) && (request.Path == Path || request.Path == Path + "/");
+
+    public async Task HandleAsync(HttpContext context)
+    {
+        var (txn, error, bodyBytes) = await ParseAsync(context);
+        if (txn is null)
+        {
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, error!);
+            return;
+        }
+        var user = WebAccess.GetUser(context);
+        var written = GetWrittenKeys(txn.ThenOperations.Concat(txn.ElseOperations));
+        var (mayWrite, outcome) = (written.Length > 0, AuditWriter.WasRefused);
+        var isAudited = mayWrite && audit.Includes(isAdmin: false);
+        if (isAudited)
+            await audit.Output.WaitForAuditBacklogAsync(context.RequestAborted);
+        try
+        {
+            if (!await AuthorizeAsync(context, txn, mayWrite))
+                return;
+            var cover = await ReserveAsync(RequestAccount.Of(context), txn, bodyBytes);
+            if (mayWrite)
+                RequestAccount.Of(context).BeginWrite();
+            var result = await ExecuteAsync(cover);
+            await RespondAsync(context, txn, result);
+        }
+        catch (FirecloudException e)
+        {
+            await JsonResponses.WriteFailureAsync(context, e);
+        }
+        catch (ObjectDisposedException) when (outcome == AuditWriter.WasRefused && !client.IsOpen)
+        {
+            await JsonResponses.WriteShutdownAsync(context);
+        }
+        finally
+        {
+            if (isAudited && outcome == AuditWriter.WasRefused)
+                Audit();
+        }
+
+        // The entry is written before the response, whose transfer the client can delay.
+        async Task<TxnResult> ExecuteAsync(Action<long, TxnResult> cover)
+        {
+            var view = RequestAccount.Of(context).CreateView(client);
+            try
+            {
+                var result = await ConditionalTransactions.ExecuteAsync(view, txn, cover, context.RequestAborted);
+                (outcome, written) = (AuditWriter.Ran, GetWrittenKeys(txn.GetBranch(result.Succeeded)));
+                return result;
+            }
+            catch (Exception e) when (e is not (FirecloudRefusedException or OperationCanceledException or ObjectDisposedException))
+            {
+                outcome = AuditWriter.MayHaveRun;
+                throw;
+            }
+            finally
+            {
+                if (isAudited && outcome != AuditWriter.WasRefused)
+                    Audit();
+            }
+        }
+
+        void Audit()
+        {
+            var connection = context.Connection;
+            var address = connection.RemoteIpAddress is { } ip ? new IPEndPoint(ip, connection.RemotePort) : null;
+            audit.LogCommand(user, address, $"POST {Path}", written, outcome);
+        }
+    }
+
+    private static async Task<(Txn? Txn, string? Error, long BodyBytes)> ParseAsync(HttpContext context)
+    {
+        if (context.Request.QueryString.Value is { Length: > 1 })
+            return (null, "A transaction has no query parameters. Specify everything in the request body.", 0);
+        using var body = new MemoryStream((int)(context.Request.ContentLength ?? 0));
+        await context.Request.Body.CopyToAsync(body, context.RequestAborted);
+        var (txn, error) = (default(Txn), default(string));
+        var cost = TimeSpan.FromTicks(body.Length * NanosecondsPerBodyByte / TimeSpan.NanosecondsPerTick);
+        await EntryResponses.RunAsync(context, cost, () =>
+        {
+            try
+            {
+                txn = TxnJson.Parse(body.GetBuffer().AsSpan(0, (int)body.Length));
+            }
+            catch (FormatException e)
+            {
+                error = e.Message;
+            }
+            return Task.CompletedTask;
+        });
+        return (txn, error, body.Length);
+    }
+
+    // Checks both branches, because a denial that depended on the conditions would come after the keys have been locked.
+    private async Task<bool> AuthorizeAsync(HttpContext context, Txn txn, bool mayWrite)
+    {
+        var (user, required) = (WebAccess.GetUser(context), mayWrite ? AccessLevel.Write : AccessLevel.Read);
+        if (AccessPolicy.Authorize(user, required) != AccessDecision.Allowed)
+        {
+            await access.DenyAsync(context, required);
+            return false;
+        }
+        foreach (var (list, index, key) in GetKeys(txn))
+        {
+            if (AccessPolicy.Authorize(user, required, LockNames.TrimPrefix(key.Span).ToArray()) == AccessDecision.Allowed)
+                continue;
+            await JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status403Forbidden,
+                $"User {user.Name} does not have permission to access the key or lock at $.{list}[{index}]. Nothing was written. "
+                    + "See firecloud.resp.users."
+            );
+            return false;
+        }
+        return true;
+    }
+
+    // Reserves the expected memory. The returned function covers the actual size before the commit, so that a transaction never
+    // commits without the memory for its response.
+    private async Task<Action<long, TxnResult>> ReserveAsync(RequestAccount account, Txn txn, long bodyBytes)
+    {
+        var (limits, keys) = (node.Settings.Limits, GetKeys(txn).Select(element => element.Key).ToList());
+        var (requestBytes, distinctKeys) = (BodyCopies * bodyBytes + BytesPerElement * keys.Count, keys.ToHashSet());
+        if (Transaction.ValidateKeyCount(distinctKeys.Count) is { } refusal)
+            throw ResultConverter.GetException(refusal, CancellationToken.None)!;
+        var expected = TxnSize.Estimate(txn, distinctKeys, node.LargeValues);
+        expected.Validate(limits);
+        var smallValueBytes = distinctKeys.Count * LargeValueSizes.MinBytes;
+        await account.GrowToAsync(requestBytes + expected.MemoryBytes + smallValueBytes, bodyBytes);
+        return (readBytes, result) =>
+        {
+            var actual = new TxnSize(readBytes, TxnSize.GetReturned(txn, result).Sum(entry => (long)entry.Value.Length));
+            actual.Validate(limits);
+            account.GrowTo(requestBytes + actual.MemoryBytes);
+        };
+    }
+
+    private static Task RespondAsync(HttpContext context, Txn txn, TxnResult result)
+    {
+        var hashBytes = TxnSize.GetReturned(txn, result).Sum(entry => entry.Type == EntryType.Hash ? entry.Value.Length : 0);
+        var cost = EntryResponses.GetHashCost(hashBytes) + TimeSpan.FromTicks(result.Entries.Count * TicksPerResult);
+        return EntryResponses.RunAsync(context, cost, () =>
+            JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json => TxnJson.WriteResult(json, txn, result))
+        );
+    }
+
+    private static IEnumerable<(string List, int Index, Key Key)> GetKeys(Txn txn) =>
+        txn
+            .Conditions.Select((condition, i) => ("if", i, condition.Key))
+            .Concat(txn.ThenOperations.Select((step, i) => ("then", i, step.Key)))
+            .Concat(txn.ElseOperations.Select((step, i) => ("else", i, step.Key)));
+
+    private static byte[][] GetWrittenKeys(IEnumerable<TxnOperation> steps) =>
+        [.. steps.Where(step => !step.Operation.IsGet).Select(step => step.Key).Distinct().Select(key => key.Bytes)];
+}

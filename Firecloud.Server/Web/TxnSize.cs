@@ -1,0 +1,60 @@
+using Firecloud.Client;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>The amount of stored data that a transaction holds in memory.</summary>
+/// <param name="ReadBytes">The size of the values of all distinct keys. A transaction also reads the keys that it writes.</param>
+/// <param name="ReturnedBytes">The size of the values that the gets return, including repeated gets.</param>
+internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
+{
+    private const int MinReturnedLimitBytes = 2 << 20;
+    private const int ReadLimitFactor = 4;
+
+    /// <summary>Gets the memory for the values and for their JSON form, in bytes.</summary>
+    public long MemoryBytes => ReadBytes + ReturnedBytes * RequestAccount.ResponseBytesPerStoredByte;
+
+    /// <summary>Returns the size of the large values that a transaction is expected to read. The size is only a hint.</summary>
+    /// <remarks>The branch is not known yet, so the smaller response is assumed.</remarks>
+    public static TxnSize Estimate(Txn txn, IEnumerable<Key> distinctKeys, LargeValueSizes sizes)
+    {
+        return new(
+            distinctKeys.Sum(key => (long)sizes.Get(key)),
+            txn.Conditions.Count == 0 ? SumGets(true) : Math.Min(SumGets(true), SumGets(false))
+        );
+
+        // A get that follows a write does not return the stored value.
+        long SumGets(bool succeeded) =>
+            txn.GetBranch(succeeded)
+                .GroupBy(step => step.Key)
+                .Sum(steps => (long)sizes.Get(steps.Key) * steps.TakeWhile(step => step.Operation.IsGet).Count());
+    }
+
+    /// <summary>Returns the entries that the response contains in full.</summary>
+    public static IEnumerable<Entry> GetReturned(Txn txn, TxnResult result) =>
+        result.Entries.Where((_, i) => txn.GetBranch(result.Succeeded)[i].Operation.IsGet).OfType<Entry>();
+
+    /// <summary>
+    /// Throws if the size exceeds the limits. They are needed because a user may always run one request, regardless of its size.
+    /// </summary>
+    /// <exception cref="FirecloudRefusedException">A limit is exceeded.</exception>
+    public void Validate(SizeLimits limits)
+    {
+        var returnedLimit = Math.Max(2L * limits.MaxValueBytes, MinReturnedLimitBytes);
+        Check(ReturnedBytes, returnedLimit, "The gets of the transaction return");
+        Check(ReadBytes, ReadLimitFactor * returnedLimit, "The current values of the transaction's keys have");
+
+        static void Check(long bytes, long limit, string subject)
+        {
+            if (bytes > limit)
+            {
+                throw new FirecloudRefusedException(
+                    RefusalReason.InvalidRequest,
+                    $"{subject} {bytes} bytes, but the limit over HTTP is {limit}. Nothing was written. Split the transaction, "
+                        + "or raise firecloud.limits.value on every node."
+                );
+            }
+        }
+    }
+}
