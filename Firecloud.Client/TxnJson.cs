@@ -97,7 +97,10 @@ internal static class TxnJson
     {
         path = $"$.{name}";
         if (!reader.Read() || reader.TokenType != JsonTokenType.StartArray)
-            throw TxnJsonObject.CreateError(path, "The value is not an array. Specify an array of objects, or omit the property.");
+            throw TxnJsonObject.CreateError(
+                path,
+                "The value is not an array. Specify an array of objects, or omit the property."
+            );
         var list = new List<T>();
         while (reader.Read() && reader.TokenType != JsonTokenType.EndArray)
         {

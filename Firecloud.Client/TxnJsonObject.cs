@@ -64,7 +64,10 @@ internal sealed class TxnJsonObject
         var name = Abbreviate(ReadUtf8(ref reader) ?? reader.ValueSpan);
         var baseName = Array.Find(BinaryNames, binary => name == binary + Base64Suffix) ?? name;
         if (!names.Contains(baseName))
-            throw CreateError($"{path}.{name}", $"The property is unknown. Use only these properties: {string.Join(", ", names)}.");
+            throw CreateError(
+                $"{path}.{name}",
+                $"The property is unknown. Use only these properties: {string.Join(", ", names)}."
+            );
         return wasSeen(name) ? throw CreateError($"{path}.{name}", "The property is repeated. Specify it only once.") : name;
     }
 

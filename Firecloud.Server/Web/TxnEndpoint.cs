@@ -85,7 +85,8 @@ internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, We
                 (outcome, written) = (AuditWriter.Ran, GetWrittenKeys(txn.GetBranch(result.Succeeded)));
                 return result;
             }
-            catch (Exception e) when (e is not (FirecloudRefusedException or OperationCanceledException or ObjectDisposedException))
+            catch (Exception e)
+                when (e is not (FirecloudRefusedException or OperationCanceledException or ObjectDisposedException))
             {
                 outcome = AuditWriter.MayHaveRun;
                 throw;

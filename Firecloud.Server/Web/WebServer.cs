@@ -1,5 +1,5 @@
-// The HTTP server provides the web UI, metrics, health probes, and the status, key, transaction and membership APIs. It shares its users and
-// TLS certificates with the Redis listener.
+// The HTTP server provides the web UI, metrics, health probes, and the status, key, transaction and membership APIs. It shares
+// its users and TLS certificates with the Redis listener.
 using System.Collections;
 using System.Diagnostics.Metrics;
 using System.Net;

@@ -86,7 +86,9 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
                 var sockets = new List<Socket>();
                 try
                 {
-                    var requests = Array.ConvertAll(attack.Targets ?? targets, target => attack.Format(target.Method, target.Path, user));
+                    var requests = Array.ConvertAll(attack.Targets ?? targets, target =>
+                        attack.Format(target.Method, target.Path, user)
+                    );
                     for (var i = 0; i < WebServer.MaxConnections + 16; i++)
                         sockets.Add(await SendAsync(server.Address, requests[i % requests.Length], attack.SendsBody));
                     await AssertServedAsync(victim);
