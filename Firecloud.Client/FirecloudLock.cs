@@ -85,7 +85,7 @@ public interface IFirecloudLock : IAsyncDisposable
 
     /// <summary>
     /// Gets the fencing token. In ordinal string order, the token is greater than the token of every earlier holder. Pass the
-    /// token to the protected resource, which should reject lower tokens.
+    /// token to the protected resource, which should reject lower tokens. Renewals do not change it.
     /// </summary>
     string FencingToken { get; }
 }

@@ -77,6 +77,7 @@ internal static class RecordCodec
             ValueKind = extension.ValueKind,
             PreviousKind = extension.PreviousKind,
             Lock = extension.Lock,
+            Acquired = extension.Acquired,
             PackedDedupList = PackedDedupList.Read(ref reader),
         };
         return new StoredRecord(record, Has(RecordFlags.Unaccepted));
@@ -89,7 +90,7 @@ internal static class RecordCodec
     {
         var flags = (RecordFlags)reader.ReadByte();
         var version = reader.ReadVersion();
-        var (kind, _, transactionLock) = (flags & RecordFlags.Extended) != 0 ? RecordExtension.Read(ref reader) : default;
+        var (kind, _, transactionLock, _) = (flags & RecordFlags.Extended) != 0 ? RecordExtension.Read(ref reader) : default;
         if ((flags & RecordFlags.ModifiedDiffers) != 0)
             reader.ReadVersion();
         var isAbsent = (flags & RecordFlags.Value) == 0;

@@ -27,6 +27,10 @@ internal static class LockOperations
     /// </summary>
     public static Operation Renew(byte[] holder) => Operation.FromUpdate(RenewUpdate) with { Expected = holder, IsLease = true };
 
+    /// <summary>Returns true if an operation changes only the expiration of a lock, and so keeps its fencing token.</summary>
+    public static bool IsRenewal(Key key, Operation operation) =>
+        operation.Update is { Change: UpdateChange.Keep } && LockNames.IsLockKey(key.Span);
+
     /// <summary>Creates an operation that releases the lock if the given holder has it.</summary>
     public static Operation Release(byte[] holder) => Operation.CompareAndSet(holder, null);
 }

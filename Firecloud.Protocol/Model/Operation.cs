@@ -352,6 +352,9 @@ internal readonly record struct Decision(
     /// <summary>Gets the lease duration of the new value in milliseconds, or 0 if it has no lease.</summary>
     public long LeaseMs { get; init; }
 
+    /// <summary>Gets a value indicating whether the write renews a distributed lock. See <see cref="Record.Acquired"/>.</summary>
+    public bool RenewsLock { get; init; }
+
     /// <summary>Creates the decision for an operation that succeeds and stores the given value.</summary>
     public static Decision Write(byte[]? value, long expiresAt, bool keepsPrevious) =>
         new(true, value, expiresAt, Outcome.Applied, 0, keepsPrevious);

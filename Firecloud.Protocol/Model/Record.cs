@@ -81,6 +81,20 @@ internal sealed class Record
         }
     }
 
+    /// <summary>
+    /// Gets the version at which the holder acquired a distributed lock that it has renewed since, or
+    /// <see cref="RecordVersion.None"/> for any other record. It keeps the holder's fencing token stable.
+    /// </summary>
+    public RecordVersion Acquired
+    {
+        get => _optional?.Acquired ?? RecordVersion.None;
+        init
+        {
+            if (!value.IsNone)
+                (_optional ??= new OptionalFields()).Acquired = value;
+        }
+    }
+
     /// <summary>Gets the value, or null if the record is a tombstone or the key is not stored.</summary>
     public byte[]? Value { get; init; }
 
@@ -229,7 +243,7 @@ internal sealed class Record
     public long DueAt => Lock?.OverdueAt ?? EffectiveExpiresAt;
 
     /// <summary>Gets the version that clients see, which is <see cref="RecordVersion.None"/> if the key has no value.</summary>
-    public RecordVersion VisibleVersion => Value is null ? RecordVersion.None : Modified;
+    public RecordVersion VisibleVersion => Value is null ? RecordVersion.None : Acquired.IsNone ? Modified : Acquired;
 
     /// <summary>Gets the approximate memory usage of the record, in bytes.</summary>
     internal long SizeInBytes => 130 + PackedDedupList.Length + (_optional?.SizeInBytes ?? 0) + (Value?.Length ?? 0);
@@ -260,6 +274,7 @@ internal sealed class Record
         {
             Version = version,
             Modified = Modified,
+            Acquired = Acquired,
             Value = Value,
             ValueKind = ValueKind,
             ExpiresAt = expiresAt ?? ExpiresAt,
@@ -281,6 +296,7 @@ internal sealed class Record
         {
             Version = version,
             Modified = writes ? Lock!.Version : Modified,
+            Acquired = writes ? RecordVersion.None : Acquired,
             Value = writes ? finish.Value : Value,
             ValueKind = writes ? finish.ValueKind : ValueKind,
             ExpiresAt = writes ? finish.ExpiresAt : ExpiresAt,
@@ -356,6 +372,7 @@ internal sealed class Record
         {
             Version = version,
             Modified = decision.Writes ? version : Modified,
+            Acquired = !decision.Writes ? Acquired : decision.RenewsLock ? VisibleVersion : RecordVersion.None,
             Value = decision.Writes ? decision.Value : Value,
             ValueKind = decision.Writes ? decision.ValueKind : ValueKind,
             ExpiresAt = decision.Writes ? decision.ExpiresAt : ExpiresAt,
@@ -422,6 +439,7 @@ internal sealed class Record
     private sealed class OptionalFields
     {
         public RecordVersion? Modified { get; set; }
+        public RecordVersion Acquired { get; set; }
         public long ExpiresAt { get; set; }
         public long LeaseMs { get; set; }
         public bool KeepsPrevious { get; set; }
@@ -430,7 +448,7 @@ internal sealed class Record
         public ValueKind PreviousKind { get; set; }
         public TransactionLock? Lock { get; set; }
 
-        public long SizeInBytes => 90 + (Previous?.Length ?? 0) + (Lock is null ? 0 : 140);
+        public long SizeInBytes => 120 + (Previous?.Length ?? 0) + (Lock is null ? 0 : 140);
     }
 }
 

@@ -1,44 +1,51 @@
 namespace Firecloud.Protocol.Model;
 
 /// <summary>
-/// The optional second flags byte of a stored or transmitted record. An unlocked record with only strings omits it.
+/// The optional second flags byte of a stored or transmitted record. Most records omit it.
 /// </summary>
 /// <remarks>
 /// Bits 0 to 2 hold the type of the value, and bits 3 to 5 hold the type of the previous value. Bit 6 is set if a
-/// transaction lock follows the byte, and bit 7 is unused.
+/// transaction lock follows the byte, and bit 7 is set if the version of an acquisition comes last.
 /// </remarks>
 /// <param name="ValueKind">The type of <see cref="Record.Value"/>.</param>
 /// <param name="PreviousKind">The type of <see cref="Record.Previous"/>.</param>
 /// <param name="Lock">The value of <see cref="Record.Lock"/>.</param>
-internal readonly record struct RecordExtension(ValueKind ValueKind, ValueKind PreviousKind, TransactionLock? Lock)
+/// <param name="Acquired">The value of <see cref="Record.Acquired"/>.</param>
+internal readonly record struct RecordExtension(ValueKind ValueKind, ValueKind PreviousKind, TransactionLock? Lock, RecordVersion Acquired)
 {
     private const int KindBits = 3;
     private const int KindMask = (1 << KindBits) - 1;
     private const int HasLock = 1 << (2 * KindBits);
+    private const int HasAcquired = HasLock << 1;
 
     /// <summary>Gets a value indicating whether the byte must be written.</summary>
-    public bool IsNeeded => ValueKind != ValueKind.String || PreviousKind != ValueKind.String || Lock is not null;
+    public bool IsNeeded => ValueKind != ValueKind.String || PreviousKind != ValueKind.String || Lock is not null || !Acquired.IsNone;
 
     /// <summary>Returns the extension of a record.</summary>
-    public static RecordExtension From(Record record) => new(record.ValueKind, record.PreviousKind, record.Lock);
+    public static RecordExtension From(Record record) => new(record.ValueKind, record.PreviousKind, record.Lock, record.Acquired);
 
-    /// <summary>Reads the byte and the lock.</summary>
-    /// <exception cref="MalformedBytesException">A type is not known, or a reserved bit is set.</exception>
+    /// <summary>Reads the byte and the fields that it announces.</summary>
+    /// <exception cref="MalformedBytesException">A type is not known, or a field is invalid.</exception>
     public static RecordExtension Read(ref ByteReader reader)
     {
-        var bits = reader.ReadFlags(KindMask | (KindMask << KindBits) | HasLock);
+        var bits = reader.ReadByte();
         return new RecordExtension(
             ValueKindBits.FromNumber(bits & KindMask),
             ValueKindBits.FromNumber((bits >> KindBits) & KindMask),
-            (bits & HasLock) != 0 ? TransactionLock.Read(ref reader) : null
+            (bits & HasLock) != 0 ? TransactionLock.Read(ref reader) : null,
+            (bits & HasAcquired) != 0 ? reader.ReadVersion() : RecordVersion.None
         );
     }
 
-    /// <summary>Writes the byte and the lock if <see cref="IsNeeded"/> is true.</summary>
+    /// <summary>Writes the byte and the fields that it announces if <see cref="IsNeeded"/> is true.</summary>
     public void WriteIfNeeded(ByteWriter writer)
     {
-        if (IsNeeded)
-            writer.WriteByte((byte)((int)ValueKind | ((int)PreviousKind << KindBits) | (Lock is null ? 0 : HasLock)));
+        if (!IsNeeded)
+            return;
+        var fields = (Lock is null ? 0 : HasLock) | (Acquired.IsNone ? 0 : HasAcquired);
+        writer.WriteByte((byte)((int)ValueKind | ((int)PreviousKind << KindBits) | fields));
         Lock?.Write(writer);
+        if (!Acquired.IsNone)
+            writer.WriteVersion(Acquired);
     }
 }

@@ -103,6 +103,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             // record has changed since then.
             visibleVersion: isConditionFailed ? (isLatest ? record.VisibleVersion : RecordVersion.None)
                 : request.Operation.DeletesKey ? RecordVersion.None
+                : !record.Acquired.IsNone && record.Acquired < entry.Version ? record.Acquired // The request renewed this lock.
                 : entry.Version,
             value: isLatest ? SelectValue(record, returnsCurrentValue) : default,
             valueKnown: isLatest && (returnsCurrentValue || record.KeepsPrevious),

@@ -388,7 +388,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         var effective = context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state))
             ? context.Rules.Expiration.AsExpired(latest)
             : latest;
-        var decision = Decide(request.Operation, effective);
+        var decision = Decide(request.Operation, effective) with
+        {
+            RenewsLock = LockOperations.IsRenewal(request.Key, request.Operation),
+        };
         // If a conditional write fails on its first attempt, reply without writing. A retry must store the failure in the record
         // instead, so that a partially replicated write from an earlier attempt can never take effect.
         if (!decision.Writes && !context.Rules.AtMostOnce.RecordsFailedCondition(pendingOperation.IsFirstAttempt))

@@ -147,6 +147,7 @@ internal static class ReplicaCodec
             ValueKind = extension.ValueKind,
             PreviousKind = extension.PreviousKind,
             Lock = extension.Lock,
+            Acquired = extension.Acquired,
             PackedDedupList = PackedDedupList.Read(ref reader),
         };
         return new StoredRecord(record, (flags & RecordFlags.Unaccepted) != 0);

@@ -116,7 +116,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
             AssertTokenIncreased(token);
             if (round % 3 == 1)
             {
-                AssertTokenIncreased(await client.ExecuteAsync("FIRECLOUD.RENEW", "lock", holder, "60000"));
+                Assert.Equal(token, await client.ExecuteAsync("FIRECLOUD.RENEW", "lock", holder, "60000"));
                 Assert.Equal("nil", await client.ExecuteAsync("FIRECLOUD.RENEW", "lock", "another", "60000"));
                 Assert.Equal(":0", await client.ExecuteAsync("FIRECLOUD.UNLOCK", "lock", "another"));
                 Assert.Equal(":1", await client.ExecuteAsync("FIRECLOUD.UNLOCK", "lock", holder));

@@ -1,7 +1,7 @@
 // A lock is a reserved key with an expiration (see LockNames), and its value identifies the holder. The commands declare the
 // lock's name as their key, so that the user's key prefixes and the audit log apply to the name.
 //
-// The fencing token is the version of the write that acquired or renewed the lock, encoded as text that sorts in version order.
+// The fencing token is the version of the write that acquired the lock, encoded as text that sorts in version order.
 // The versions of a key always increase, even across deletion and expiration, so each holder has a higher token than all previous
 // holders. The token is a string because a version does not fit in 64 bits: it includes a random ID that a node generates each
 // time it starts.
@@ -27,7 +27,7 @@ internal static class LockCommands
             "FIRECLOUD.RENEW",
             4,
             "name holder milliseconds",
-            "Extends a lock to the given duration from now, if the given holder owns it. Returns a new, higher fencing token, or null if the holder does not own the lock. "
+            "Extends a lock to the given duration from now, if the given holder owns it. Returns the unchanged fencing token, or null if the holder does not own the lock. "
                 + "Use this command after an UNKNOWN error to find out whether the lock was acquired.",
             call => AcquireOrRenew(call, LockOperations.Renew(call[2]))
         ),
