@@ -42,6 +42,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private HedgedGets? _hedges;
     private bool _isHedgeCheckScheduled;
     private SizeLimits? _sizeLimits;
+    private ClientRights _rights = ClientRights.Unrestricted;
     private Codec _codec = new(Votes.MaxMembers, 65536);
     private IActorRef[] _nodes = [];
     private ReachabilityView _reachability = new(0, -1, UnresponsiveAfterMs);
@@ -120,6 +121,9 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 if (discovered.Node is { } node && (_gateway is null || IsMember(node, _configuration!.Votes.AllMembers)))
                     SendHeartbeat(ResolveMember(node));
                 break;
+            case CompletedRequest completed:
+                _reporter.Add(completed);
+                return;
             case Tick:
                 OnTick();
                 break;
@@ -266,6 +270,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     private void OnConfiguration(ConfigurationReply reply)
     {
+        _rights = reply.Rights;
         if ((_configuration is null || reply.Epoch > _configuration.Epoch) && !TryInstallConfiguration(reply))
             return;
         if (!IsFrom(reply.From))
@@ -367,6 +372,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             Membership.From(contacts.Select(m => members[m]), _sizeLimits) with
             {
                 ClusterId = _seeds.ClusterId,
+                Rights = _rights,
                 IsAnyNodeReachable = !reachable.IsEmpty,
                 Unreachable = Membership.From(unreachable).Nodes,
                 Unverified = Membership.From(members.Where((_, m) => !_usable.Contains(m))).Nodes,

@@ -37,7 +37,7 @@ public static class ClientTelemetry
     internal static Activity? StartActivity(PendingRequest call)
     {
         var caller = Activity.Current;
-        var activity = Source.StartActivity(GetName(call.Operation), ActivityKind.Client);
+        var activity = StartActivity(GetName(call.Operation));
         // Restore the caller's activity. If that activity has stopped, for example because a background task outlived its
         // request, it cannot be made current again, so clear the current activity instead.
         Activity.Current = caller is { IsStopped: true } ? null : caller;
@@ -50,13 +50,10 @@ public static class ClientTelemetry
     /// <param name="call">The operation to measure.</param>
     /// <param name="resultTask">The task that completes with the result of the operation.</param>
     /// <param name="activity">
-    /// The activity returned by <see cref="StartActivity"/>, or null if the operation is not traced.
+    /// The activity returned by <see cref="StartActivity(PendingRequest)"/>, or null if the operation is not traced.
     /// </param>
     internal static async Task<T> RecordAsync<T>(ClientCall<T> call, Task<T> resultTask, Activity? activity)
     {
-        var name = GetName(call.Operation);
-        using var ends = activity;
-        activity?.SetTag("db.system.name", System).SetTag("db.operation.name", name);
         var start = Stopwatch.GetTimestamp();
         await ((Task)resultTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         var error = (call.Kind, resultTask.Exception?.InnerException) switch
@@ -66,14 +63,25 @@ public static class ClientTelemetry
             (ResultKind.Refused, _) => call.Reason.ToString(),
             _ => "Unknown",
         };
+        Record(GetName(call.Operation), activity, Stopwatch.GetElapsedTime(start), error);
+        return await resultTask.ConfigureAwait(false);
+    }
+
+    /// <summary>Starts the activity of a call and makes it current. Returns null if no listener is attached.</summary>
+    internal static Activity? StartActivity(string name) => Source.StartActivity(name, ActivityKind.Client);
+
+    /// <summary>Records a completed call and ends its activity. The error is null if the call succeeded.</summary>
+    internal static void Record(string name, Activity? activity, TimeSpan duration, string? error)
+    {
+        using var ends = activity;
+        activity?.SetTag("db.system.name", System).SetTag("db.operation.name", name);
         var tags = new TagList { { "db.system.name", System }, { "db.operation.name", name } };
         if (error is not null)
         {
             tags.Add("error.type", error);
             activity?.SetTag("error.type", error).SetStatus(ActivityStatusCode.Error);
         }
-        Duration.Record(Stopwatch.GetElapsedTime(start).TotalSeconds, tags);
-        return await resultTask.ConfigureAwait(false);
+        Duration.Record(duration.TotalSeconds, tags);
     }
 
     // The protocol expresses several client operations as updates, which would otherwise share one name.

@@ -26,6 +26,12 @@ internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : 
 
     public Membership Membership => Membership.From([node.Address, .. node.Configuration.Members], node.Limits);
 
+    public SizeLimits? Limits => node.Limits;
+
+    public ClientRights Rights => ClientRights.Unrestricted;
+
+    public void Report(CompletedRequest request) => node.Report(request);
+
     public void RaiseFloors(RecordVersion floor) => node.RaiseFloors(floor);
 
     public Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken) => Task.CompletedTask;
@@ -80,6 +86,8 @@ internal sealed class RemoteConnection : IClusterConnection
     public void Cancel(PendingRequest request) => _actor.Tell(new CancelRequest(request), ActorRefs.NoSender);
 
     public Membership Membership => _membership;
+
+    public void Report(CompletedRequest request) => _actor.Tell(request, ActorRefs.NoSender);
 
     public void RaiseFloors(RecordVersion floor) => _actor.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
 

@@ -29,12 +29,9 @@ internal static class ConditionalTransactions
             mayWrite[operation.Key] = mayWrite.GetValueOrDefault(operation.Key) || !operation.Operation.IsGet;
         var keys = mayWrite.ToDictionary(pair => pair.Key, pair => new TransactionKey(pair.Key, pair.Value));
         var (succeeded, entries) = (false, new List<Entry?>());
-        var result = await client
-            .Transactions.RunAsync([.. keys.Values], Evaluate, client.OperationTimeout, client.Flow, cancellationToken)
-            .ConfigureAwait(false);
-        return ResultConverter.GetException(result, cancellationToken) is { } failure
-            ? throw failure
-            : new TxnResult(succeeded, entries);
+        using var call = new TransactionCall(client, cancellationToken);
+        await call.RunAsync([.. keys.Values], Evaluate).ConfigureAwait(false);
+        return new TxnResult(succeeded, entries);
 
         ValueTask Evaluate(Transaction transaction)
         {

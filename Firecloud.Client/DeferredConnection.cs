@@ -4,6 +4,7 @@
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Timing;
 
@@ -47,6 +48,8 @@ internal sealed class DeferredConnection : IClusterConnection
     public OutageTimer? Outage => _connection?.Outage ?? (_connectionSource.Task.IsFaulted ? null : _startupOutage);
 
     public Membership Membership => _connection?.Membership ?? Membership.From(_nodes);
+
+    public void Report(CompletedRequest request) => _connection?.Report(request);
 
     public void Submit(PendingRequest request)
     {

@@ -2,10 +2,8 @@ using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
-using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
@@ -28,7 +26,7 @@ public sealed class FirecloudClient : IFirecloudClient
     private readonly CallDispatcher _calls;
     private readonly bool _isView; // True if this instance shares the connection of another client and does not own it.
 
-    private FirecloudClient(IClusterConnection connection, FirecloudClientOptions options)
+    internal FirecloudClient(IClusterConnection connection, FirecloudClientOptions options)
     {
         (_connection, _options, OperationTimeout) = (connection, options, options.OperationTimeout);
         Log = new ClientLog(options.LoggerFactory);
@@ -101,11 +99,7 @@ public sealed class FirecloudClient : IFirecloudClient
     /// <exception cref="FirecloudRefusedException">The secret is invalid or cannot be read.</exception>
     /// <exception cref="ArgumentException">The list of nodes is empty, or an address is not of the form host:port.</exception>
     public static FirecloudClient Create(IReadOnlyList<string> nodes, FirecloudClientOptions? options = null)
-    {
-        ArgumentNullException.ThrowIfNull(nodes);
-        options ??= new FirecloudClientOptions();
-        return new(new DeferredConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System), options);
-    }
+        => ClientFactory.Create(nodes, options ?? new());
 
     /// <summary>Creates a client and waits until a node has responded.</summary>
     /// <param name="connectionString">
@@ -140,25 +134,12 @@ public sealed class FirecloudClient : IFirecloudClient
     /// library is missing.
     /// </exception>
     /// <exception cref="ArgumentException">The list of nodes is empty, or an address is not of the form host:port.</exception>
-    public static async Task<FirecloudClient> ConnectAsync(
+    public static Task<FirecloudClient> ConnectAsync(
         IReadOnlyList<string> nodes,
         FirecloudClientOptions? options = null,
         CancellationToken cancellationToken = default
     )
-    {
-        cancellationToken.ThrowIfCancellationRequested();
-        var client = Create(nodes, options ??= new FirecloudClientOptions());
-        try
-        {
-            await client._connection.WaitUntilConnectedAsync(options.ConnectTimeout, cancellationToken).ConfigureAwait(false);
-            return client;
-        }
-        catch
-        {
-            await client.DisposeAsync().ConfigureAwait(false);
-            throw;
-        }
-    }
+        => ClientFactory.ConnectAsync(nodes, options ?? new(), cancellationToken);
 
     /// <summary>
     /// Creates a client with the default options for an application that has an actor system. If no addresses are given, the
@@ -183,27 +164,7 @@ public sealed class FirecloudClient : IFirecloudClient
     /// No address was given and the actor system does not run a node, or an address is not of the form host:port.
     /// </exception>
     public static FirecloudClient For(ActorSystem system, FirecloudClientOptions options, params string[] nodes)
-    {
-        ArgumentNullException.ThrowIfNull(system);
-        ArgumentNullException.ThrowIfNull(options);
-        ArgumentNullException.ThrowIfNull(nodes);
-        FirecloudClient client;
-        if (nodes.Length == 0 && LocalGateways.Find(system) is { } node)
-        {
-            options = options with { NodeSystemName = system.Name };
-            client = new FirecloudClient(new LocalConnection(system, node), options);
-        }
-        else
-        {
-            var transports = system.Settings.Config.GetStringList("akka.remote.enabled-transports", []);
-            client = transports.Contains("akka.remote.firecloud-udp")
-                ? new FirecloudClient(new RemoteConnection(system, ClientSystem.ParseAddresses(nodes), options), options)
-                : Create(nodes, options);
-        }
-        client.Time = system.Time();
-        _ = system.WhenTerminated.ContinueWith(_ => client.OnSystemTerminatedAsync(), TaskScheduler.Default);
-        return client;
-    }
+        => ClientFactory.CreateFor(system, options, nodes);
 
     /// <inheritdoc cref="IFirecloudClient.WithTimeout"/>
     public FirecloudClient WithTimeout(TimeSpan timeout) =>
@@ -433,10 +394,14 @@ public sealed class FirecloudClient : IFirecloudClient
     /// <exception cref="FirecloudRefusedException">The node did not respond in time.</exception>
     internal Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) => Nodes.StatusAsync(node, timeout);
 
+    /// <summary>Waits until a node has responded, and throws if none does within the connect timeout.</summary>
+    internal Task WaitUntilConnectedAsync(CancellationToken cancellationToken) =>
+        _connection.WaitUntilConnectedAsync(_options.ConnectTimeout, cancellationToken);
+
     /// <summary>Ensures that all subsequent writes of this client get versions higher than <paramref name="floor"/>.</summary>
     internal async Task RaiseFloorsAsync(RecordVersion floor, CancellationToken cancellationToken)
     {
-        await _connection.WaitUntilConnectedAsync(_options.ConnectTimeout, cancellationToken).ConfigureAwait(false);
+        await WaitUntilConnectedAsync(cancellationToken).ConfigureAwait(false);
         _connection.RaiseFloors(floor);
     }
 
@@ -504,8 +469,8 @@ public sealed class FirecloudClient : IFirecloudClient
     private Task<CompareAndSetResult> CompareAsync(StoreKey key, Operation operation, CancellationToken cancellationToken) =>
         CallAsync(key, operation, ResultConverter.ToCompareAndSetResult, cancellationToken);
 
-    // Closes the client after the application's actor system has terminated.
-    private async Task OnSystemTerminatedAsync()
+    /// <summary>Closes the client after the application's actor system has terminated.</summary>
+    internal async Task OnSystemTerminatedAsync()
     {
         _calls.AbortAll();
         Ranges.Close();

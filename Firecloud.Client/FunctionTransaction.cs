@@ -9,9 +9,9 @@ using Firecloud.Protocol.Transactions;
 namespace Firecloud.Client;
 
 /// <summary>One run of the function passed to <see cref="IFirecloudClient.TransactAsync"/>.</summary>
-/// <param name="read">Reads a key with an ordinary get.</param>
+/// <param name="call">The call that the run belongs to.</param>
 /// <param name="known">The state of the keys that a transaction has read, or null for the first run.</param>
-internal sealed class FunctionTransaction(Func<Key, Task<OperationResult>> read, Dictionary<Key, OperationResult>? known)
+internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, OperationResult>? known)
     : ITransaction
 {
     private static readonly OperationResult NeedsOtherKeys = new(ResultKind.Done) { Outcome = Outcome.Conflict };
@@ -29,8 +29,8 @@ internal sealed class FunctionTransaction(Func<Key, Task<OperationResult>> read,
         ArgumentNullException.ThrowIfNull(function);
         ObjectDisposedException.ThrowIf(!client.IsOpen, client);
         cancellationToken.ThrowIfCancellationRequested();
-        var (startedAt, priority) = (client.Time.GetTimestamp(), client.Transactions.CreatePriority());
-        var run = new FunctionTransaction(ReadAsync, known: null);
+        using var call = new TransactionCall(client, cancellationToken);
+        var run = new FunctionTransaction(call, known: null);
         var task = run.InvokeAsync(function);
         while (true)
         {
@@ -41,11 +41,7 @@ internal sealed class FunctionTransaction(Func<Key, Task<OperationResult>> read,
             TransactionKey[] keys = [.. run._keys.Select(use => new TransactionKey(use.Key, use.Value.Writes.Count > 0))];
             if (keys is [] or [{ MayWrite: false }])
                 return await task.ConfigureAwait(false);
-            var result = await client
-                .Transactions.RunAsync(keys, EvaluateAsync, GetRemaining(), client.Flow, cancellationToken, priority)
-                .ConfigureAwait(false);
-            if (ResultConverter.GetException(result, cancellationToken) is { } failure)
-                throw failure;
+            var result = await call.RunAsync(keys, EvaluateAsync).ConfigureAwait(false);
             if (result.Outcome != NeedsOtherKeys.Outcome)
                 return await task.ConfigureAwait(false);
         }
@@ -54,7 +50,7 @@ internal sealed class FunctionTransaction(Func<Key, Task<OperationResult>> read,
         {
             if (!transaction.Keys.All(run.HasCurrentRead))
             {
-                run = new FunctionTransaction(ReadAsync, transaction.Keys.ToDictionary(key => key.Key, key => key.Read));
+                run = new FunctionTransaction(call, transaction.Keys.ToDictionary(key => key.Key, key => key.Read));
                 task = run.InvokeAsync(function);
                 await Task.WhenAny(task, run._usedOtherKey.Task).ConfigureAwait(false);
             }
@@ -63,22 +59,6 @@ internal sealed class FunctionTransaction(Func<Key, Task<OperationResult>> read,
             else if (task.IsCompletedSuccessfully)
                 run.Apply(transaction, client.Transactions.Limits.MaxValueBytes);
         }
-
-        Task<OperationResult> ReadAsync(Key key) =>
-            client
-                .WithTimeout(GetRemaining())
-                .CallAsync(new StoreKey(key.Bytes) { AllowsLock = true }, ClientOperations.Get, r => r, cancellationToken);
-
-        TimeSpan GetRemaining() =>
-            client.OperationTimeout - client.Time.GetElapsedTime(startedAt) is var remaining && remaining > TimeSpan.Zero
-                ? remaining > FirecloudClientOptions.MinTimeout
-                    ? remaining
-                    : FirecloudClientOptions.MinTimeout
-                : throw new FirecloudRefusedException(
-                    RefusalReason.TimedOut,
-                    $"The transaction did not complete within {client.OperationTimeout.TotalMilliseconds:0} ms, including the time of its "
-                        + "function. Nothing was written. Try again, or use a longer timeout."
-                );
     }
 
     public async Task<Entry?> GetAsync(StoreKey key)
@@ -121,7 +101,7 @@ internal sealed class FunctionTransaction(Func<Key, Task<OperationResult>> read,
                 return (null, use.Writes[^1]);
             if (use.Read is null && known is not null && !known.ContainsKey(key))
                 _usedOtherKey.TrySetResult();
-            return (use.Read ??= known?.TryGetValue(key, out var state) == true ? Task.FromResult(state) : read(key), null);
+            return (use.Read ??= known?.TryGetValue(key, out var state) == true ? Task.FromResult(state) : call.ReadAsync(key), null);
         }
     }
 
@@ -140,7 +120,7 @@ internal sealed class FunctionTransaction(Func<Key, Task<OperationResult>> read,
         if (_keys.TryGetValue(key, out var use))
             return use;
         if (Transaction.ValidateKeyCount(_keys.Count + 1) is { } refusal)
-            throw ResultConverter.GetException(refusal, CancellationToken.None)!;
+            call.ThrowIfFailed(refusal);
         return _keys[key] = new KeyUse();
     }
 

@@ -1,5 +1,6 @@
 using Akka.Actor;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
@@ -30,6 +31,15 @@ internal interface IClusterConnection : IAsyncDisposable
 
     /// <summary>Gets the nodes that the client currently knows.</summary>
     Membership Membership { get; }
+
+    /// <summary>Gets the size limits of the cluster, or null until a node has responded.</summary>
+    SizeLimits? Limits => Membership.Limits;
+
+    /// <inheritdoc cref="Membership.Rights"/>
+    ClientRights Rights => Membership.Rights;
+
+    /// <summary>Adds a call that consisted of internal requests to the request metrics of a node.</summary>
+    void Report(CompletedRequest request);
 
     /// <summary>Ensures that all writes submitted after this call get versions higher than the given version.</summary>
     void RaiseFloors(RecordVersion floor);

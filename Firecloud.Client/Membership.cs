@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
@@ -30,6 +31,9 @@ internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limit
 
     /// <summary>Gets the ID of the cluster that a remote client has chosen, or 0 if requests need no cluster ID.</summary>
     public ulong ClusterId { get; init; }
+
+    /// <summary>Gets the rights that a node has most recently reported to a remote client.</summary>
+    public ClientRights Rights { get; init; } = ClientRights.Unrestricted;
 
     /// <summary>Creates a snapshot from member slots, skipping the vacant slots.</summary>
     public static Membership From(IEnumerable<Member> members, SizeLimits? limits = null) =>

@@ -32,10 +32,20 @@ internal sealed class RequestReporter(Action<int, RequestReport> send)
     /// <summary>Records a request that the client's gateway has completed.</summary>
     public void Add(PendingRequest request, in OperationResult result)
     {
-        if (request.IsInternal || _count >= MaxUnreported)
+        if (request.IsInternal)
             return;
         var latency = Stopwatch.GetElapsedTime(request.ReceivedTimestamp);
-        _byTarget[request.Target + 1].Add(CompletedRequest.From(request.Operation.Kind, result, latency));
+        Add(CompletedRequest.From(request.Operation.Kind, result, latency), request.Target);
+    }
+
+    /// <summary>Records a completed request or transaction.</summary>
+    /// <param name="request">The outcome and the latency.</param>
+    /// <param name="target">The member that received the last attempt, or -1 if there is no such member.</param>
+    public void Add(CompletedRequest request, int target = -1)
+    {
+        if (_count >= MaxUnreported)
+            return;
+        _byTarget[target + 1].Add(request);
         _count++;
     }
 

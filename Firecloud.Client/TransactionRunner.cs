@@ -2,8 +2,10 @@ using System.Buffers.Binary;
 using System.Security.Cryptography;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Transport.Logs;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
@@ -11,13 +13,13 @@ namespace Firecloud.Client;
 /// <summary>Hosts the transaction state machines of a client. The Redis and HTTP servers use it too. It is thread-safe.</summary>
 /// <param name="calls">The dispatcher that sends the operations.</param>
 /// <param name="connection">The connection, which knows the size limits.</param>
-/// <param name="getTime">Returns the clock of the client.</param>
+/// <param name="getTime">Returns the wall clock of the client. Timeouts use the system clock, like those of other requests.</param>
 internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection connection, Func<TimeProvider> getTime)
 {
     private readonly TransactionContext _context = new(
-        () => getTime().MonotonicMs(),
+        () => TimeProvider.System.MonotonicMs(),
         CreateSlotName,
-        () => connection.Membership.Limits!
+        () => connection.Limits!
     );
 
     /// <summary>Gets the size limits of the cluster. They are known during an evaluation that has at least one key.</summary>
@@ -26,8 +28,11 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>
     public long CreatePriority() => _context.CreatePriority(getTime().UnixMs());
 
+    /// <inheritdoc cref="IClusterConnection.Report"/>
+    public void Report(CompletedRequest request) => connection.Report(request);
+
     /// <summary>Runs a transaction. The locks are removed in the background after the task has completed.</summary>
-    /// <param name="keys">The distinct keys, which the caller has validated and authorized.</param>
+    /// <param name="keys">The distinct keys. A server must have authorized them for its user.</param>
     /// <param name="evaluate">
     /// Runs operations on the keys, or calls <see cref="Transaction.Abort"/>. It sees a consistent state, and can be called again
     /// with a newer one. If it throws, nothing is written and the task faults with the exception.
@@ -46,7 +51,10 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         long? priority = null
     )
     {
-        var transaction = new Transaction(_context, keys, (int)timeout.TotalMilliseconds, priority ?? CreatePriority());
+        var transaction = new Transaction(_context, keys, (int)timeout.TotalMilliseconds, priority ?? CreatePriority())
+        {
+            MayLockReads = !connection.Rights.IsReadOnly,
+        };
         var result = new TaskCompletionSource<OperationResult>(TaskCreationOptions.RunContinuationsAsynchronously);
         _ = RunAsync(transaction, evaluate, flow, result, cancellationToken);
         return result.Task;
@@ -57,6 +65,23 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     {
         foreach (var phase in phases)
             phase.Results = await SendAsync(phase, flow, cancellationToken).ConfigureAwait(false);
+    }
+
+    private static OperationResult? Validate(IReadOnlyList<TransactionKey> keys, SizeLimits limits, ClientRights rights)
+    {
+        foreach (var key in keys)
+        {
+            if (limits.ValidateKeyOrLock(key.Key.Span, valueLength: 0) is { } error)
+                return OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.");
+            if (key.MayWrite && rights.IsReadOnly)
+                return Deny("this client may only read. Grant write rights");
+            if (!rights.Covers(key.Key))
+                return Deny($"{Escaping.Word(LockNames.TrimPrefix(key.Key.Span))} is outside the key prefixes of this client. Use another key, or add a prefix");
+        }
+        return null;
+
+        static OperationResult Deny(string reason) =>
+            OperationResult.Refused(RefusalCode.PermissionDenied, $"Permission denied: {reason} in firecloud.resp.users. Nothing was written.");
     }
 
     private static UInt128 CreateSlotName()
@@ -76,8 +101,13 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     {
         try
         {
+            var isValidated = false;
+            if (TryRefuse(ref isValidated))
+                return;
             foreach (var phase in transaction.Run())
             {
+                if (TryRefuse(ref isValidated))
+                    return;
                 if (phase == Phase.Evaluation)
                 {
                     await EvaluateAsync().ConfigureAwait(false);
@@ -96,6 +126,15 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         catch (Exception e)
         {
             result.TrySetException(e);
+        }
+
+        // A new client learns the limits and its rights during the first phase, which creates a slot or reads but never locks.
+        bool TryRefuse(ref bool isValidated)
+        {
+            if (isValidated || connection.Limits is not { } limits)
+                return false;
+            isValidated = true;
+            return Validate(transaction.Keys, limits, connection.Rights) is { } refusal && result.TrySetResult(refusal);
         }
 
         async ValueTask EvaluateAsync()

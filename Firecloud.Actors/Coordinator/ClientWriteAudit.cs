@@ -4,6 +4,7 @@ using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Transport.Logs;
 
 namespace Firecloud.Actors.Coordinator;
@@ -13,6 +14,12 @@ namespace Firecloud.Actors.Coordinator;
 /// <param name="log">The log that receives the entries.</param>
 internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
 {
+    private const string TransactionName = "Transaction";
+    private const int MaxCommittedWrites = 16384;
+
+    // The writes of the commits that were logged in this interval. Each one exempts one Finish operation from the log. A keyed
+    // hash stands for the key, so that the size of the set is bounded.
+    private readonly HashSet<(string Principal, TransactionId Id, int KeyHash)> _committedWrites = [];
     private readonly AuditWriter _writer = new(log);
     private readonly RefusalLimiter _refusals = new(new AuditWriter(log), "writes", time: null);
     private long _intervalEndMs;
@@ -32,6 +39,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
         if (nowMs < _intervalEndMs)
             return;
         _intervalEndMs = nowMs + RefusalLimiter.IntervalMs;
+        _committedWrites.Clear();
         EndInterval();
     }
 
@@ -53,17 +61,44 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
         var from = remote.Gateway.From;
         if (outcome is null || remote.Operation.IsRead || from.Principal is null)
             return;
-        var address = Caller.DescribeAddress(system, from);
-        if (outcome == AuditWriter.WasRefused && !_refusals.Admit(from.Principal, address))
+        if (Describe(remote, reply, from.Principal, outcome == AuditWriter.WasRefused) is not var (name, keys))
             return;
-        var operation = remote.Operation;
-        var name = operation.Update is { } update ? $"Update.{update.Change}" : $"{operation.Kind}";
-        _writer.Write(
-            from.Principal,
-            address,
-            outcome,
-            LockNames.IsLockKey(remote.Key.Span) ? $"Lock.{name}" : name,
-            [LockNames.TrimPrefix(remote.Key.Span).ToArray()]
-        );
+        var address = Caller.DescribeAddress(system, from);
+        if (outcome != AuditWriter.WasRefused || _refusals.Admit(from.Principal, address))
+            _writer.Write(from.Principal, address, outcome, name, Array.ConvertAll(keys, key => LockNames.TrimPrefix(key.Span).ToArray()));
+    }
+
+    // Returns the operation and the keys to log, or null for a step of a transaction that adds nothing to the entry of its commit.
+    private (string Name, Key[] Keys)? Describe(RemoteRequest remote, Reply? reply, string principal, bool isRefused)
+    {
+        var (key, operation) = (remote.Key, remote.Operation);
+        if (TransactionKeys.IsSlot(key.Span))
+            return DescribeSlotWrite(remote, reply, principal, isRefused);
+        if (operation.Step is { } step && !isRefused)
+        {
+            // A client can bypass the library and write a locked key without a commit.
+            if (!step.Writes || _committedWrites.Remove((principal, step.Id, key.GetHashCode())))
+                return null;
+        }
+        var name =
+            operation.Step is not null ? $"{TransactionName}.{operation.Kind}"
+            : operation.Update is { } update ? $"Update.{update.Change}"
+            : $"{operation.Kind}";
+        return (LockNames.IsLockKey(key.Span) ? $"Lock.{name}" : name, [key]);
+    }
+
+    // The name of a slot is never logged, because whoever knows it can forge the outcome of a transaction.
+    private (string Name, Key[] Keys)? DescribeSlotWrite(RemoteRequest remote, Reply? reply, string principal, bool isRefused)
+    {
+        var commit = CommitRecord.Decode(remote.Operation.Value, int.MaxValue);
+        Key[] keys = [.. commit?.Writes.Select(write => write.Key) ?? []];
+        if (isRefused)
+            return (TransactionName, keys);
+        if (commit is null || reply is { Status: ReplyStatus.Done, Outcome: Outcome.NotMatched })
+            return null;
+        var id = new TransactionId(TransactionKeys.GetSlotName(remote.Key), commit.Attempt);
+        foreach (var key in keys.Take(MaxCommittedWrites - _committedWrites.Count))
+            _committedWrites.Add((principal, id, key.GetHashCode()));
+        return (TransactionName, keys);
     }
 }

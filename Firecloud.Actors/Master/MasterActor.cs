@@ -121,7 +121,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 break;
             case ConfigurationRequest:
                 // Every client may read the configuration, because it must connect before it can receive a refusal.
-                Sender.Tell(_node.Encode(BuildConfigurationReply()), Self);
+                var rights = Caller.Identify(_node, Context.System, Sender, frame)?.Rights ?? ClientRights.Unrestricted;
+                Sender.Tell(_node.Encode(BuildConfigurationReply() with { Rights = rights }), Self);
                 break;
             default:
                 _node.Counters.CountBadFrame();

@@ -276,6 +276,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 
     void ILocalGateway.Cancel(PendingRequest request) => Cancel(request);
 
+    void ILocalGateway.Report(CompletedRequest request) => Report(request);
+
     void ILocalGateway.RaiseFloors(RecordVersion floor) => RaiseFloors(floor);
 
     private static InvalidOperationException CreateStartFailure(Exception? cause) =>

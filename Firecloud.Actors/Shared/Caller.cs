@@ -21,6 +21,9 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     /// <summary>Gets a value indicating whether the sender is another member of the cluster.</summary>
     public bool IsMember => Requester is { Principal: null, IsTrusted: true };
 
+    /// <summary>Gets the restrictions that the caller's client library applies before a transaction locks keys.</summary>
+    public ClientRights Rights => new(Principal.Level == AccessLevel.Read, Principal.Prefixes);
+
     /// <summary>Formats a requester's verified IP address and its port for the audit log.</summary>
     public static string DescribeAddress(ActorSystem system, Requester requester) =>
         requester.Address is Address { HasGlobalScope: true } address

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Gateways;
@@ -28,6 +29,10 @@ internal interface ILocalGateway
     /// <summary>Cancels a pending request.</summary>
     /// <param name="request">A request that was submitted to this gateway.</param>
     void Cancel(PendingRequest request);
+
+    /// <summary>Adds a call that consisted of internal requests to the node's request metrics.</summary>
+    /// <param name="request">The outcome and the latency of the call.</param>
+    void Report(CompletedRequest request);
 
     /// <summary>Sets a minimum version, so that all later writes receive versions above <paramref name="floor"/>.</summary>
     /// <param name="floor">The exclusive lower bound for new versions.</param>

@@ -84,6 +84,9 @@ internal sealed record ConfigurationReply(
 {
     private const string PlaceholderHost = "0.0.0.0";
 
+    /// <summary>Gets the rights of the client that sent the request.</summary>
+    public ClientRights Rights { get; init; } = ClientRights.Unrestricted;
+
     /// <summary>
     /// Returns the placeholder address of a vacant member slot. Clients that do not support vacant slots treat it as an
     /// unreachable member without votes.

@@ -49,6 +49,13 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// </summary>
     public OperationResult? Result { get; private set; }
 
+    /// <summary>Gets a value indicating whether the client may lock the keys that it only reads, which needs write rights.</summary>
+    public bool MayLockReads
+    {
+        get => _mayLockReads;
+        init => _mayLockReads = value;
+    }
+
     /// <summary>Gets the number of attempts that have started.</summary>
     public int Attempts { get; private set; }
 

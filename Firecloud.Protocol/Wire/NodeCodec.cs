@@ -6,6 +6,11 @@ namespace Firecloud.Protocol.Wire;
 /// <summary>Encodes and decodes heartbeats, configuration replies and admin commands.</summary>
 internal static class NodeCodec
 {
+    // The flags of a ConfigurationReply.
+    private const byte IsReady = 1;
+    private const byte IsReadOnly = 2;
+    private const byte HasPrefixes = 4;
+
     // The flag bits of membership commands, heartbeat responses and admin replies. Each message type has its own flags byte.
     private const byte IsDryRun = 1;
     private const byte IsForced = 2;
@@ -100,7 +105,12 @@ internal static class NodeCodec
         writer.WriteInt32(reply.Shards);
         writer.WriteInt32(reply.MaxKeyBytes);
         writer.WriteInt32(reply.MaxValueBytes);
-        writer.WriteByte(reply.Ready ? (byte)1 : (byte)0);
+        var (isReadOnly, prefixes) = reply.Rights;
+        writer.WriteByte((byte)((reply.Ready ? IsReady : 0) | (isReadOnly ? IsReadOnly : 0) | (prefixes.Count > 0 ? HasPrefixes : 0)));
+        if (prefixes.Count > 0)
+            writer.WriteInt32(prefixes.Count);
+        foreach (var prefix in prefixes)
+            writer.WriteBytes(prefix);
         writer.WriteInt32(reply.Members.Count);
         for (var i = 0; i < reply.Members.Count; i++)
         {
@@ -113,7 +123,10 @@ internal static class NodeCodec
     {
         var (from, epoch) = (reader.ReadByte(), reader.ReadEpoch());
         var (shards, maxKey, maxValue) = (reader.ReadInt32(), reader.ReadInt32(), reader.ReadInt32());
-        var ready = reader.ReadFlags(1) == 1;
+        var flags = reader.ReadFlags(IsReady | IsReadOnly | HasPrefixes);
+        var prefixes = new byte[(flags & HasPrefixes) != 0 ? reader.ReadCount(1) : 0][];
+        for (var i = 0; i < prefixes.Length; i++)
+            prefixes[i] = reader.ReadBytes();
         var members = new string[reader.ReadCount(2)];
         var votes = new int[members.Length];
         for (var i = 0; i < members.Length; i++)
@@ -121,7 +134,10 @@ internal static class NodeCodec
             members[i] = reader.ReadString();
             votes[i] = reader.ReadInt32();
         }
-        return new ConfigurationReply(from, epoch, shards, members, votes, maxKey, maxValue, ready);
+        return new ConfigurationReply(from, epoch, shards, members, votes, maxKey, maxValue, (flags & IsReady) != 0)
+        {
+            Rights = new ClientRights((flags & IsReadOnly) != 0, prefixes),
+        };
     }
 
     public static void Write(ByteWriter writer, AdminRequest request) => writer.WriteByte((byte)request.Command);

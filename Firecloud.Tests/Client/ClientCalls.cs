@@ -61,6 +61,9 @@ internal static class ClientCalls
     public static Dictionary<string, ClientMethod> WithKey { get; } =
         new([.. SingleWrites, .. Updates, .. Reads])
         {
+            ["ExecuteAsync"] = (c, k, t) => c.ExecuteAsync(new Txn().Then(TxnOperation.Put(k, "2")), t),
+            ["SnapshotAsync"] = (c, k, t) => c.SnapshotAsync([k], t),
+            ["TransactAsync"] = (c, k, t) => c.TransactAsync(async tx => tx.Put(k, $"{await tx.GetAsync(k)}2"), t),
             ["GetAndRenewAsync"] = (c, k, t) => c.GetAndRenewAsync(k, t),
             ["DeletePrefixAsync"] = (c, k, t) => c.DeletePrefixAsync(k, null, t),
             ["WatchKeyAsync"] = (c, k, t) => StartAsync(c.WatchKeyAsync(k, null, t)),

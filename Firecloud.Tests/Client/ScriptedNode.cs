@@ -1,9 +1,11 @@
+using System.Collections.Concurrent;
 using System.Threading.Channels;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Client;
 using Firecloud.Hosting;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Data;
 using Microsoft.Extensions.Time.Testing;
@@ -40,6 +42,8 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
 
     /// <summary>Gets or sets the handler of the client's cancellation requests, which are ignored by default.</summary>
     public Action<PendingRequest>? OnCancel { get; set; }
+
+    public ConcurrentQueue<CompletedRequest> Reported { get; } = [];
 
     public int QueuedRequestCount => _requests.Reader.Count;
 
@@ -86,6 +90,8 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
     }
 
     public void Cancel(PendingRequest request) => OnCancel?.Invoke(request);
+
+    public void Report(CompletedRequest request) => Reported.Enqueue(request);
 
     public void RaiseFloors(RecordVersion floor) { }
 

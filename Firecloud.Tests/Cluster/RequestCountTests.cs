@@ -50,6 +50,13 @@ public sealed class RequestCountTests
             }
             await RunAsync(remote, expected, Operation.Get, count: 3 * RequestReport.MaxRequests);
             await expected.AssertTotalAsync("remote client");
+            foreach (var client in new[] { remote, embedded })
+            {
+                await client.TransactAsync(async tx => tx.Put("copy", $"{await tx.GetAsync("key")}"));
+                await client.SnapshotAsync(["key", "copy"]);
+                expected.Add(OperationKind.Update).Add(OperationKind.Get);
+            }
+            await expected.AssertTotalAsync("transactions");
             await RunAsync(remote, expected, Operation.Delete(), count: 1);
         }
         await expected.AssertTotalAsync("remote client that is disposed immediately");

@@ -10,6 +10,7 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
@@ -51,6 +52,89 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
             await AssertDeniedAsync(() => operation("private"), "private is outside the key prefixes of user app");
         }
         Assert.Equal("v"u8.ToArray(), (await fixture.Cluster.GetAsync(1, "private")).Value);
+    }
+
+    [Fact]
+    public async Task Transaction_locks_nothing_when_a_key_is_forbidden_or_too_long()
+    {
+        var chosen = (await App.RunAsync("app:untouched", Operation.Put([1]), null, default)).Chosen;
+        var write = new Txn().Then(TxnOperation.Delete("app:untouched"));
+        // A new client does not know its rights when the transaction starts.
+        await using var created = FirecloudClient.Create([fixture.Cluster.GetEndpoint(0)], new() { Secret = TestSecrets.Clients });
+        foreach (var client in new[] { created, App })
+        {
+            await AssertDeniedAsync(() => client.ExecuteAsync(write.If(TxnCondition.Exists("private"))), "private is outside");
+            await AssertDeniedAsync(() => client.ExecuteAsync(write.Else(TxnOperation.Delete("private"))), "private is outside");
+            await AssertDeniedAsync(() => client.ExecuteAsync(write.If(TxnCondition.LockHeld("private", "0"))), "private is outside");
+        }
+        await AssertDeniedAsync(() => fixture.Reader.ExecuteAsync(write), "this client may only read");
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => App.ExecuteAsync(write.Then(TxnOperation.Get("app:".PadRight(2000)))));
+        // A transaction lock would have given the record a new version.
+        Assert.Equal(chosen, (await App.RunAsync("app:untouched", Operation.Get, null, default)).Chosen);
+        Assert.False((await App.ExecuteAsync(write.If(TxnCondition.LockHeld("app:lock", "0")))).Succeeded);
+    }
+
+    [Fact]
+    public async Task Node_refuses_the_steps_of_a_transaction_when_the_client_skips_its_own_check()
+    {
+        var held = new TransactionLock(new TransactionId(1, 1), default, 1, 1);
+        Operation[] steps = [TransactionStep.CreateLock(held, 1), TransactionStep.CreateFinish(held.Id, null), TransactionStep.CreatePeek(1), TransactionStep.CreateCheck(default)];
+        foreach (var step in steps)
+            await AssertDeniedAsync(() => App.CallAsync("private", step, r => r, default), "prefixes of user app");
+        await AssertDeniedAsync(() => fixture.Reader.CallAsync("shared", steps[0], r => r, default), "may only read");
+    }
+
+    [Fact]
+    public async Task Read_only_client_reads_consistent_snapshots_while_the_keys_change()
+    {
+        var increment = new Txn().Then(TxnOperation.Increment("app:left"), TxnOperation.Increment("app:right"));
+        var writes = Task.WhenAll(Enumerable.Range(0, 20).Select(_ => App.WithTimeout(Timeout).ExecuteAsync(increment)));
+        do
+        {
+            var entries = await fixture.Reader.WithTimeout(Timeout).SnapshotAsync(["app:left", "app:right"]);
+            Assert.Equal(entries[0]?.Text, entries[1]?.Text);
+        } while (!writes.IsCompleted);
+        await writes;
+    }
+
+    [Fact]
+    public async Task Transaction_of_a_client_is_audited_with_its_written_keys()
+    {
+        using var inbox = Inbox.Create(fixture.Cluster.System(0));
+        foreach (var node in fixture.Cluster.RunningNodes)
+            fixture.Cluster.System(node).EventStream.Subscribe(inbox.Receiver, typeof(Info));
+        await App.ExecuteAsync(new Txn().If(TxnCondition.Absent("app:t0")).Then(TxnOperation.Put("app:t1", "v"), TxnOperation.Put("app:t2", "v")));
+        while ($"{((Info)inbox.Receive(Timeout)).Message}" is var text && !text.EndsWith(" Transaction app:t1 app:t2", StringComparison.Ordinal))
+            Assert.DoesNotMatch("app:t0|txn", text);
+    }
+
+    [Fact]
+    public void Audit_log_records_a_commit_once_and_every_Finish_that_no_logged_commit_covers()
+    {
+        var log = new RecordingLog(fixture.Cluster.System(0));
+        var audit = new ClientWriteAudit(fixture.Cluster.System(0), log);
+        var (id, slot) = (new TransactionId(7, 1), TransactionKeys.ForSlot(7));
+        TransactionWrite[] writes = [.. "abc".Select(key => new TransactionWrite(new Key([(byte)key]), default, [1], default, 0, 0))];
+        var commit = Operation.CompareAndSet(Make.Version(1, 1), new CommitRecord(1, writes[..2], null).Encode());
+        End(slot, Operation.Put(CommitRecord.Empty));
+        End(writes[0].Key, TransactionStep.CreateLock(new TransactionLock(id, default, 1, 1), 1));
+        End(writes[0].Key, TransactionStep.CreateFinish(id, null));
+        End(slot, commit, outcome: Outcome.NotMatched);
+        End(slot, commit);
+        foreach (var write in writes.Append(writes[0]))
+            End(write.Key, TransactionStep.CreateFinish(id, write));
+        End(slot, Operation.Put(CommitRecord.Empty), ReplyStatus.Denied);
+        Assert.Equal(
+            ["ran Transaction a b", "ran Transaction.Finish c", "ran Transaction.Finish a", "was refused Transaction"],
+            log.Lines.Select(line => line.Split(' ', 6)[5])
+        );
+
+        void End(Key key, Operation operation, ReplyStatus status = ReplyStatus.Done, Outcome outcome = Outcome.Applied)
+        {
+            var gateway = new GatewayPeer(1, new Requester("address", "app", IsTrusted: false), new ReplyTarget("client"), 0);
+            var reply = new Reply { Id = Make.Id(1), Attempt = 1, Status = status, Outcome = outcome };
+            audit.OnRequestEnded(new RemoteRequest(gateway, Make.Request(1, operation) with { Key = key }, 0), reply);
+        }
     }
 
     [Fact]

@@ -453,7 +453,10 @@ internal sealed class RandomMessages(Random random)
             random.Next(),
             random.Next(),
             NextBool()
-        );
+        )
+        {
+            Rights = new ClientRights(NextBool(), RandomArray<byte[]>(() => [(byte)random.Next(256)])),
+        };
     }
 
     private T[] RandomArray<T>(Func<T> make) => [.. Enumerable.Range(0, random.Next(5)).Select(_ => make())];

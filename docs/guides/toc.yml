@@ -6,6 +6,8 @@
   href: cache.md
 - name: Counters
   href: counter.md
+- name: Transactions
+  href: transactions.md
 - name: Distributed locks
   href: lock.md
 - name: Leader election

@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Testing;
 
@@ -11,6 +12,9 @@ internal sealed class InjectedFailures
     // The writes that end with an unknown outcome, and whether each one is applied. A client may send a request several times
     // and to several nodes, and every attempt must be treated alike.
     private readonly Dictionary<RequestId, bool> _unknownWrites = [];
+
+    // The slots of the commits with an unknown outcome. Their clients must not read the outcome from them, but the nodes may.
+    private readonly HashSet<(ulong Client, Key Slot)> _hiddenSlots = [];
     private long _remainingWrites;
     private bool _appliesWrites;
     private bool _isQuorumLost;
@@ -49,8 +53,14 @@ internal sealed class InjectedFailures
         {
             if (_isQuorumLost)
                 return ReplyStatus.NoQuorum;
-            if (_remainingWrites > 0 && !request.Operation.IsGet && _unknownWrites.TryAdd(request.Id, _appliesWrites))
+            if (_remainingWrites > 0 && CountsAsWrite(request) && _unknownWrites.TryAdd(request.Id, _appliesWrites))
+            {
                 _remainingWrites--;
+                if (TransactionKeys.IsSlot(request.Key.Span))
+                    _hiddenSlots.Add((request.Id.Client, request.Key));
+            }
+            if (_hiddenSlots.Contains((request.Id.Client, request.Key)))
+                _unknownWrites.TryAdd(request.Id, false);
             return _unknownWrites.TryGetValue(request.Id, out var isApplied) && !isApplied ? ReplyStatus.Unknown : null;
         }
     }
@@ -61,4 +71,9 @@ internal sealed class InjectedFailures
         lock (_gate)
             return _unknownWrites.ContainsKey(id);
     }
+
+    // A transaction counts as one write, which is its commit.
+    private static bool CountsAsWrite(Request request) =>
+        request.Operation is { IsRead: false, Step: null } operation
+        && (!TransactionKeys.IsSlot(request.Key.Span) || CommitRecord.IsCommit(operation.Value));
 }

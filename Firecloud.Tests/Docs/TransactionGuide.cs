@@ -1,0 +1,59 @@
+// Contains the code samples of docs/guides/transactions.md. ClientTransactionTests runs them.
+using System.Globalization;
+using Firecloud.Client;
+
+namespace Firecloud.Tests.Docs;
+
+internal static class TransactionGuide
+{
+    public static async Task<bool> TransferAsync(IFirecloudClient client, string from, string to, long amount)
+    {
+        // Start of the code sample in transactions.md.
+        var transferred = await client.TransactAsync(async tx =>
+        {
+            var balance = ParseBalance(await tx.GetAsync(from));
+            if (balance < amount)
+                return false;
+            tx.Put(from, $"{balance - amount}");
+            tx.Put(to, $"{ParseBalance(await tx.GetAsync(to)) + amount}");
+            return true;
+        });
+
+        static long ParseBalance(Entry? entry) => long.Parse(entry?.Text ?? "0", CultureInfo.InvariantCulture);
+        // End of the code sample in transactions.md.
+        return transferred;
+    }
+
+    public static async Task<long> GetTotalAsync(IFirecloudClient client, StoreKey[] accounts)
+    {
+        // Start of the code sample in transactions.md.
+        var entries = await client.SnapshotAsync(accounts);
+        var total = entries.Sum(entry => long.Parse(entry?.Text ?? "0", CultureInfo.InvariantCulture));
+        // End of the code sample in transactions.md.
+        return total;
+    }
+
+    public static async Task<string?> ClaimAsync(IFirecloudClient client, string worker)
+    {
+        // Start of the code sample in transactions.md.
+        await foreach (var (key, job) in client.EntriesAsync("todo/"))
+        {
+            var claim = new Txn()
+                .If(TxnCondition.VersionEquals(key, job.Version))
+                .Then(TxnOperation.Delete(key), TxnOperation.Put($"running/{worker}/{key.Text}", job.Text));
+            if ((await client.ExecuteAsync(claim)).Succeeded)
+                return job.Text;
+        }
+        return null; // The queue is empty, or other workers have claimed all jobs.
+        // End of the code sample in transactions.md.
+    }
+
+    public static async Task<bool> PublishAsync(IFirecloudClient client, IFirecloudLock lockHandle)
+    {
+        // Start of the code sample in transactions.md.
+        var isHolder = TxnCondition.LockHeld("report", lockHandle.FencingToken);
+        var result = await client.ExecuteAsync(new Txn().If(isHolder).Then(TxnOperation.Put("report/latest", "done")));
+        // End of the code sample in transactions.md.
+        return result.Succeeded;
+    }
+}
