@@ -13,7 +13,11 @@ internal static class ClientFactory
         return new(new DeferredConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System), options);
     }
 
-    public static async Task<FirecloudClient> ConnectAsync(IReadOnlyList<string> nodes, FirecloudClientOptions options, CancellationToken cancellationToken)
+    public static async Task<FirecloudClient> ConnectAsync(
+        IReadOnlyList<string> nodes,
+        FirecloudClientOptions options,
+        CancellationToken cancellationToken
+    )
     {
         cancellationToken.ThrowIfCancellationRequested();
         var client = Create(nodes, options);

@@ -98,8 +98,8 @@ public sealed class FirecloudClient : IFirecloudClient
     /// <param name="options">The client options, or null to use the defaults.</param>
     /// <exception cref="FirecloudRefusedException">The secret is invalid or cannot be read.</exception>
     /// <exception cref="ArgumentException">The list of nodes is empty, or an address is not of the form host:port.</exception>
-    public static FirecloudClient Create(IReadOnlyList<string> nodes, FirecloudClientOptions? options = null)
-        => ClientFactory.Create(nodes, options ?? new());
+    public static FirecloudClient Create(IReadOnlyList<string> nodes, FirecloudClientOptions? options = null) =>
+        ClientFactory.Create(nodes, options ?? new());
 
     /// <summary>Creates a client and waits until a node has responded.</summary>
     /// <param name="connectionString">
@@ -138,8 +138,7 @@ public sealed class FirecloudClient : IFirecloudClient
         IReadOnlyList<string> nodes,
         FirecloudClientOptions? options = null,
         CancellationToken cancellationToken = default
-    )
-        => ClientFactory.ConnectAsync(nodes, options ?? new(), cancellationToken);
+    ) => ClientFactory.ConnectAsync(nodes, options ?? new(), cancellationToken);
 
     /// <summary>
     /// Creates a client with the default options for an application that has an actor system. If no addresses are given, the
@@ -163,8 +162,8 @@ public sealed class FirecloudClient : IFirecloudClient
     /// <exception cref="ArgumentException">
     /// No address was given and the actor system does not run a node, or an address is not of the form host:port.
     /// </exception>
-    public static FirecloudClient For(ActorSystem system, FirecloudClientOptions options, params string[] nodes)
-        => ClientFactory.CreateFor(system, options, nodes);
+    public static FirecloudClient For(ActorSystem system, FirecloudClientOptions options, params string[] nodes) =>
+        ClientFactory.CreateFor(system, options, nodes);
 
     /// <inheritdoc cref="IFirecloudClient.WithTimeout"/>
     public FirecloudClient WithTimeout(TimeSpan timeout) =>

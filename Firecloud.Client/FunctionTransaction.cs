@@ -11,8 +11,7 @@ namespace Firecloud.Client;
 /// <summary>One run of the function passed to <see cref="IFirecloudClient.TransactAsync"/>.</summary>
 /// <param name="call">The call that the run belongs to.</param>
 /// <param name="known">The state of the keys that a transaction has read, or null for the first run.</param>
-internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, OperationResult>? known)
-    : ITransaction
+internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, OperationResult>? known) : ITransaction
 {
     private static readonly OperationResult NeedsOtherKeys = new(ResultKind.Done) { Outcome = Outcome.Conflict };
 
@@ -101,7 +100,10 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
                 return (null, use.Writes[^1]);
             if (use.Read is null && known is not null && !known.ContainsKey(key))
                 _usedOtherKey.TrySetResult();
-            return (use.Read ??= known?.TryGetValue(key, out var state) == true ? Task.FromResult(state) : call.ReadAsync(key), null);
+            return (
+                use.Read ??= known?.TryGetValue(key, out var state) == true ? Task.FromResult(state) : call.ReadAsync(key),
+                null
+            );
         }
     }
 

@@ -13,7 +13,9 @@ namespace Firecloud.Client;
 /// <summary>Hosts the transaction state machines of a client. The Redis and HTTP servers use it too. It is thread-safe.</summary>
 /// <param name="calls">The dispatcher that sends the operations.</param>
 /// <param name="connection">The connection, which knows the size limits.</param>
-/// <param name="getTime">Returns the wall clock of the client. Timeouts use the system clock, like those of other requests.</param>
+/// <param name="getTime">
+/// Returns the wall clock of the client. Timeouts use the system clock, like those of other requests.
+/// </param>
 internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection connection, Func<TimeProvider> getTime)
 {
     private readonly TransactionContext _context = new(
@@ -76,12 +78,17 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
             if (key.MayWrite && rights.IsReadOnly)
                 return Deny("this client may only read. Grant write rights");
             if (!rights.Covers(key.Key))
-                return Deny($"{Escaping.Word(LockNames.TrimPrefix(key.Key.Span))} is outside the key prefixes of this client. Use another key, or add a prefix");
+                return Deny(
+                    $"{Escaping.Word(LockNames.TrimPrefix(key.Key.Span))} is outside the key prefixes of this client. Use another key, or add a prefix"
+                );
         }
         return null;
 
         static OperationResult Deny(string reason) =>
-            OperationResult.Refused(RefusalCode.PermissionDenied, $"Permission denied: {reason} in firecloud.resp.users. Nothing was written.");
+            OperationResult.Refused(
+                RefusalCode.PermissionDenied,
+                $"Permission denied: {reason} in firecloud.resp.users. Nothing was written."
+            );
     }
 
     private static UInt128 CreateSlotName()

@@ -65,10 +65,17 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
             return;
         var address = Caller.DescribeAddress(system, from);
         if (outcome != AuditWriter.WasRefused || _refusals.Admit(from.Principal, address))
-            _writer.Write(from.Principal, address, outcome, name, Array.ConvertAll(keys, key => LockNames.TrimPrefix(key.Span).ToArray()));
+            _writer.Write(
+                from.Principal,
+                address,
+                outcome,
+                name,
+                Array.ConvertAll(keys, key => LockNames.TrimPrefix(key.Span).ToArray())
+            );
     }
 
-    // Returns the operation and the keys to log, or null for a step of a transaction that adds nothing to the entry of its commit.
+    // Returns the operation and the keys to log, or null for a step of a transaction that adds nothing to the entry of its
+    // commit.
     private (string Name, Key[] Keys)? Describe(RemoteRequest remote, Reply? reply, string principal, bool isRefused)
     {
         var (key, operation) = (remote.Key, remote.Operation);

@@ -243,7 +243,10 @@ internal sealed class Record
     public long DueAt => Lock?.OverdueAt ?? EffectiveExpiresAt;
 
     /// <summary>Gets the version that clients see, which is <see cref="RecordVersion.None"/> if the key has no value.</summary>
-    public RecordVersion VisibleVersion => Value is null ? RecordVersion.None : Acquired.IsNone ? Modified : Acquired;
+    public RecordVersion VisibleVersion =>
+        Value is null ? RecordVersion.None
+        : Acquired.IsNone ? Modified
+        : Acquired;
 
     /// <summary>Gets the approximate memory usage of the record, in bytes.</summary>
     internal long SizeInBytes => 130 + PackedDedupList.Length + (_optional?.SizeInBytes ?? 0) + (Value?.Length ?? 0);
@@ -372,7 +375,10 @@ internal sealed class Record
         {
             Version = version,
             Modified = decision.Writes ? version : Modified,
-            Acquired = !decision.Writes ? Acquired : decision.RenewsLock ? VisibleVersion : RecordVersion.None,
+            Acquired =
+                !decision.Writes ? Acquired
+                : decision.RenewsLock ? VisibleVersion
+                : RecordVersion.None,
             Value = decision.Writes ? decision.Value : Value,
             ValueKind = decision.Writes ? decision.ValueKind : ValueKind,
             ExpiresAt = decision.Writes ? decision.ExpiresAt : ExpiresAt,

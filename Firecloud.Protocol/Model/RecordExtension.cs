@@ -11,7 +11,12 @@ namespace Firecloud.Protocol.Model;
 /// <param name="PreviousKind">The type of <see cref="Record.Previous"/>.</param>
 /// <param name="Lock">The value of <see cref="Record.Lock"/>.</param>
 /// <param name="Acquired">The value of <see cref="Record.Acquired"/>.</param>
-internal readonly record struct RecordExtension(ValueKind ValueKind, ValueKind PreviousKind, TransactionLock? Lock, RecordVersion Acquired)
+internal readonly record struct RecordExtension(
+    ValueKind ValueKind,
+    ValueKind PreviousKind,
+    TransactionLock? Lock,
+    RecordVersion Acquired
+)
 {
     private const int KindBits = 3;
     private const int KindMask = (1 << KindBits) - 1;
@@ -19,7 +24,8 @@ internal readonly record struct RecordExtension(ValueKind ValueKind, ValueKind P
     private const int HasAcquired = HasLock << 1;
 
     /// <summary>Gets a value indicating whether the byte must be written.</summary>
-    public bool IsNeeded => ValueKind != ValueKind.String || PreviousKind != ValueKind.String || Lock is not null || !Acquired.IsNone;
+    public bool IsNeeded =>
+        ValueKind != ValueKind.String || PreviousKind != ValueKind.String || Lock is not null || !Acquired.IsNone;
 
     /// <summary>Returns the extension of a record.</summary>
     public static RecordExtension From(Record record) => new(record.ValueKind, record.PreviousKind, record.Lock, record.Acquired);

@@ -49,7 +49,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// </summary>
     public OperationResult? Result { get; private set; }
 
-    /// <summary>Gets a value indicating whether the client may lock the keys that it only reads, which needs write rights.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the client may lock the keys that it only reads, which needs write rights.
+    /// </summary>
     public bool MayLockReads
     {
         get => _mayLockReads;

@@ -106,7 +106,9 @@ internal static class NodeCodec
         writer.WriteInt32(reply.MaxKeyBytes);
         writer.WriteInt32(reply.MaxValueBytes);
         var (isReadOnly, prefixes) = reply.Rights;
-        writer.WriteByte((byte)((reply.Ready ? IsReady : 0) | (isReadOnly ? IsReadOnly : 0) | (prefixes.Count > 0 ? HasPrefixes : 0)));
+        writer.WriteByte(
+            (byte)((reply.Ready ? IsReady : 0) | (isReadOnly ? IsReadOnly : 0) | (prefixes.Count > 0 ? HasPrefixes : 0))
+        );
         if (prefixes.Count > 0)
             writer.WriteInt32(prefixes.Count);
         foreach (var prefix in prefixes)

@@ -52,7 +52,9 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
         var before = await client.PutAsync(B, "old", hour);
         await client.PutAsync(C, "old", hour);
         var expiresAt = (await client.GetAsync(B))!.ExpiresAt;
-        var entries = (await client.ExecuteAsync(new Txn().Then(Put(A, "1", hour), Put(B, "2", Expiry.Keep), Put(C, "3")))).Entries;
+        var entries = (
+            await client.ExecuteAsync(new Txn().Then(Put(A, "1", hour), Put(B, "2", Expiry.Keep), Put(C, "3")))
+        ).Entries;
         Assert.Equal(entries, await client.GetManyAsync([A, B, C]));
         Assert.Equal(entries, await client.SnapshotAsync([A, B, C]));
         Assert.InRange((entries[0]!.ExpiresAt!.Value - DateTimeOffset.UtcNow).TotalMinutes, 59, 61);
@@ -76,7 +78,16 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
             () => LockHeld(A, null!),
         ];
         Assert.All(withNull, call => Assert.Throws<ArgumentNullException>(call));
-        Func<StoreKey, object>[] withKey = [Exists, Absent, Get, Delete, k => Increment(k), k => Put(k, "v"), k => ValueEquals(k, "v")];
+        Func<StoreKey, object>[] withKey =
+        [
+            Exists,
+            Absent,
+            Get,
+            Delete,
+            k => Increment(k),
+            k => Put(k, "v"),
+            k => ValueEquals(k, "v"),
+        ];
         foreach (var key in new[] { "", default, reserved })
             Assert.All(withKey, call => Assert.Throws<ArgumentException>(() => call(key)));
         Assert.Throws<ArgumentException>(() => LockHeld("", "token"));
@@ -100,15 +111,22 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
         await AssertInvalidAsync(write.Then(Put(B, new byte[large.Length + 1])), "firecloud.limits.value");
         await AssertInvalidAsync(write.Then(Put(B, large), Put(C, large)), "twice firecloud.limits.value");
         await AssertRefusedAsync(RefusalReason.WrongType, client.ExecuteAsync(write.Then(Put(B, "text"), Increment(B))));
-        await AssertRefusedAsync(RefusalReason.InvalidRequest, client.TransactAsync(async tx =>
-        {
-            tx.Put(A, $"{await tx.GetAsync(B)}");
-            Array.ForEach(many, tx.Delete);
-        }));
+        await AssertRefusedAsync(
+            RefusalReason.InvalidRequest,
+            client.TransactAsync(async tx =>
+            {
+                tx.Put(A, $"{await tx.GetAsync(B)}");
+                Array.ForEach(many, tx.Delete);
+            })
+        );
         Assert.Equal("- - -", await ReadAsync());
 
         async Task AssertInvalidAsync(Txn txn, string message) =>
-            Assert.Contains(message, await AssertRefusedAsync(RefusalReason.InvalidRequest, client.ExecuteAsync(txn)), StringComparison.Ordinal);
+            Assert.Contains(
+                message,
+                await AssertRefusedAsync(RefusalReason.InvalidRequest, client.ExecuteAsync(txn)),
+                StringComparison.Ordinal
+            );
     }
 
     [Theory, MemberData(nameof(Clients))]
@@ -123,11 +141,16 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     public async Task TransactAsync_writes_nothing_when_its_function_outlasts_the_timeout()
     {
         var timeout = TimeSpan.FromMilliseconds(100);
-        await AssertRefusedAsync(RefusalReason.TimedOut, fixture.Remote.WithTimeout(timeout).TransactAsync(tx =>
-        {
-            tx.Put(A, "1");
-            return Task.Delay(2 * timeout);
-        }));
+        await AssertRefusedAsync(
+            RefusalReason.TimedOut,
+            fixture
+                .Remote.WithTimeout(timeout)
+                .TransactAsync(tx =>
+                {
+                    tx.Put(A, "1");
+                    return Task.Delay(2 * timeout);
+                })
+        );
         Assert.Equal("- - -", await ReadAsync());
     }
 
@@ -135,12 +158,15 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     public async Task TransactAsync_writes_nothing_when_it_is_cancelled_before_or_while_it_holds_locks(int cancelledRun)
     {
         using var cancellation = new CancellationTokenSource();
-        var transaction = RunTwiceAsync(async (tx, run) =>
-        {
-            tx.Put(B, "1");
-            if (run == cancelledRun)
-                await cancellation.CancelAsync();
-        }, cancellation.Token);
+        var transaction = RunTwiceAsync(
+            async (tx, run) =>
+            {
+                tx.Put(B, "1");
+                if (run == cancelledRun)
+                    await cancellation.CancelAsync();
+            },
+            cancellation.Token
+        );
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => transaction);
         Assert.Equal("changed - -", await ReadAsync());
     }
@@ -148,11 +174,15 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     [Fact]
     public async Task TransactAsync_rethrows_only_the_exception_of_a_run_with_valid_reads()
     {
-        var thrown = await Assert.ThrowsAsync<InvalidDataException>(() => RunTwiceAsync((tx, run) =>
-        {
-            tx.Put(B, "1");
-            throw new InvalidDataException($"run {run}");
-        }));
+        var thrown = await Assert.ThrowsAsync<InvalidDataException>(() =>
+            RunTwiceAsync(
+                (tx, run) =>
+                {
+                    tx.Put(B, "1");
+                    throw new InvalidDataException($"run {run}");
+                }
+            )
+        );
         Assert.Equal(("run 2", "changed - -"), (thrown.Message, await ReadAsync()));
     }
 
@@ -160,40 +190,45 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     public async Task TransactAsync_reads_its_own_writes_and_hides_them_from_others_until_it_commits(bool remote)
     {
         await Other.PutAsync(A, "old");
-        var seen = await GetClient(remote).TransactAsync(async tx =>
-        {
-            tx.Put(B, (await tx.GetAsync(A))!.Text);
-            tx.Delete(A);
-            Assert.Equal("old - -", await ReadAsync());
-            return await Task.WhenAll(tx.GetAsync(A), tx.GetAsync(B), tx.GetAsync(C));
-        });
+        var seen = await GetClient(remote)
+            .TransactAsync(async tx =>
+            {
+                tx.Put(B, (await tx.GetAsync(A))!.Text);
+                tx.Delete(A);
+                Assert.Equal("old - -", await ReadAsync());
+                return await Task.WhenAll(tx.GetAsync(A), tx.GetAsync(B), tx.GetAsync(C));
+            });
         Assert.Equal(("- old -", "- old -"), (Describe(seen), await ReadAsync()));
     }
 
     [Theory, InlineData(true), InlineData(false)]
     public async Task TransactAsync_applies_only_the_last_run_when_the_function_changes_its_keys(bool readsNewKey)
     {
-        await RunTwiceAsync(async (tx, run) =>
-        {
-            if (run > 1 && readsNewKey)
-                await tx.GetAsync(C);
-            tx.Put(run == 1 ? B : C, "1");
-        });
+        await RunTwiceAsync(
+            async (tx, run) =>
+            {
+                if (run > 1 && readsNewKey)
+                    await tx.GetAsync(C);
+                tx.Put(run == 1 ? B : C, "1");
+            }
+        );
         Assert.Equal("changed - 1", await ReadAsync());
     }
 
     [Fact]
     public async Task Other_client_waits_less_than_a_second_when_a_function_stalls_while_it_holds_locks()
     {
-        await RunTwiceAsync(async (tx, run) =>
-        {
-            tx.Put(A, $"run-{run}");
-            if (run != 2)
-                return;
-            var waited = Stopwatch.StartNew();
-            await Other.GetAndPutAsync(A, "overtaken");
-            Assert.InRange(waited.ElapsedMilliseconds, 0, 999);
-        });
+        await RunTwiceAsync(
+            async (tx, run) =>
+            {
+                tx.Put(A, $"run-{run}");
+                if (run != 2)
+                    return;
+                var waited = Stopwatch.StartNew();
+                await Other.GetAndPutAsync(A, "overtaken");
+                Assert.InRange(waited.ElapsedMilliseconds, 0, 999);
+            }
+        );
         Assert.Equal("run-3 - -", await ReadAsync());
     }
 
@@ -206,15 +241,17 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
         Assert.Equal(left[0] ? "- on -" : "on - -", await ReadAsync());
         Assert.NotEqual(left[0], left[1]);
 
-        Task<bool> LeaveAsync(int index, string own, string other) => GetClient(index == 0).TransactAsync(async tx =>
-        {
-            var mayLeave = await tx.GetAsync(other) is not null;
-            hasRead[index].TrySetResult();
-            await hasRead[1 - index].Task.WaitAsync(Timeout);
-            if (mayLeave)
-                tx.Delete(own);
-            return mayLeave;
-        });
+        Task<bool> LeaveAsync(int index, string own, string other) =>
+            GetClient(index == 0)
+                .TransactAsync(async tx =>
+                {
+                    var mayLeave = await tx.GetAsync(other) is not null;
+                    hasRead[index].TrySetResult();
+                    await hasRead[1 - index].Task.WaitAsync(Timeout);
+                    if (mayLeave)
+                        tx.Delete(own);
+                    return mayLeave;
+                });
     }
 
     [Fact]
@@ -223,11 +260,22 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
         string[] accounts = [A, B, C];
         await Other.PutManyAsync([new(A, "100"), new(B, "100"), new(C, "100")]);
         Assert.False(await TransactionGuide.TransferAsync(Other, A, B, 101));
-        var transfers = Task.WhenAll(Enumerable.Range(0, 12).Select(async worker =>
-        {
-            for (var i = 0; i < 8; i++)
-                Assert.True(await TransactionGuide.TransferAsync(GetClient(worker % 2 == 0), accounts[worker % 3], accounts[(worker + 1) % 3], 1));
-        }));
+        var transfers = Task.WhenAll(
+            Enumerable
+                .Range(0, 12)
+                .Select(async worker =>
+                {
+                    for (var i = 0; i < 8; i++)
+                        Assert.True(
+                            await TransactionGuide.TransferAsync(
+                                GetClient(worker % 2 == 0),
+                                accounts[worker % 3],
+                                accounts[(worker + 1) % 3],
+                                1
+                            )
+                        );
+                })
+        );
         while (!transfers.IsCompleted)
             Assert.Equal(300, await TransactionGuide.GetTotalAsync(GetClient(remote: true), [A, B, C]));
         await transfers;
@@ -237,13 +285,19 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     [Fact]
     public async Task Queue_sample_gives_each_job_to_exactly_one_worker()
     {
-        await Other.PutManyAsync([.. Enumerable.Range(0, 6).Select(i => new KeyValuePair<StoreKey, StoreValue>($"todo/{i}", $"{i}"))]);
+        await Other.PutManyAsync([
+            .. Enumerable.Range(0, 6).Select(i => new KeyValuePair<StoreKey, StoreValue>($"todo/{i}", $"{i}")),
+        ]);
         var claimed = new ConcurrentBag<int>();
-        await Task.WhenAll(Enumerable.Range(0, 4).Select(async worker =>
-        {
-            while (await TransactionGuide.ClaimAsync(GetClient(worker % 2 == 0), $"{worker}") is { } job)
-                claimed.Add(int.Parse(job, CultureInfo.InvariantCulture));
-        }));
+        await Task.WhenAll(
+            Enumerable
+                .Range(0, 4)
+                .Select(async worker =>
+                {
+                    while (await TransactionGuide.ClaimAsync(GetClient(worker % 2 == 0), $"{worker}") is { } job)
+                        claimed.Add(int.Parse(job, CultureInfo.InvariantCulture));
+                })
+        );
         Assert.Equal(Enumerable.Range(0, 6), claimed.Order());
         Assert.Equal(6, await Other.CountAsync(KeyRange.Prefix("running/")));
         await using var held = await Other.LockAsync("report");
@@ -258,7 +312,8 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
         using var listener = new ActivityListener
         {
             ShouldListenTo = source => source.Name == ClientTelemetry.Name,
-            Sample = (ref options) => options.Parent.TraceId == parent.TraceId ? ActivitySamplingResult.AllData : ActivitySamplingResult.None,
+            Sample = (ref options) =>
+                options.Parent.TraceId == parent.TraceId ? ActivitySamplingResult.AllData : ActivitySamplingResult.None,
             ActivityStopped = activity => names.Enqueue(activity.TraceId == parent.TraceId ? activity.OperationName : ""),
         };
         ActivitySource.AddActivityListener(listener);
@@ -285,12 +340,16 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     private Task RunTwiceAsync(Func<ITransaction, int, Task> function, CancellationToken token = default, bool remote = true)
     {
         var runs = 0;
-        return GetClient(remote).TransactAsync(async tx =>
-        {
-            await tx.GetAsync(A);
-            if (++runs == 1)
-                await Other.PutAsync(A, "changed");
-            await function(tx, runs);
-        }, token);
+        return GetClient(remote)
+            .TransactAsync(
+                async tx =>
+                {
+                    await tx.GetAsync(A);
+                    if (++runs == 1)
+                        await Other.PutAsync(A, "changed");
+                    await function(tx, runs);
+                },
+                token
+            );
     }
 }

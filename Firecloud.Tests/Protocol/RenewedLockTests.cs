@@ -13,13 +13,26 @@ public sealed class RenewedLockTests
     private static readonly RecordVersion Token = Make.Version(1, 1);
     private static readonly RecordVersion Next = Make.Version(2, 1);
     private static readonly Decision Write = Decision.Write([1], 1000, keepsPrevious: false);
-    private static readonly Record Renewed = Record.None.Apply(Token, Make.Id(1), Write).Apply(Make.Version(1, 2), Make.Id(2), Write with { RenewsLock = true });
+    private static readonly Record Renewed = Record
+        .None.Apply(Token, Make.Id(1), Write)
+        .Apply(Make.Version(1, 2), Make.Id(2), Write with { RenewsLock = true });
 
     [Fact]
     public void Record_keeps_the_token_when_it_is_rewritten_locked_and_unlocked()
     {
-        var locked = Renewed.Apply(Next, Make.Id(3), Decision.NoChange(Outcome.Applied), new TransactionLock(default, Token, 1, 1));
-        Record[] records = [Renewed, Renewed.WithVersion(Next), locked, locked.Unlock(Make.Version(2, 2), TransactionStep.CreateFinish(default, null))];
+        var locked = Renewed.Apply(
+            Next,
+            Make.Id(3),
+            Decision.NoChange(Outcome.Applied),
+            new TransactionLock(default, Token, 1, 1)
+        );
+        Record[] records =
+        [
+            Renewed,
+            Renewed.WithVersion(Next),
+            locked,
+            locked.Unlock(Make.Version(2, 2), TransactionStep.CreateFinish(default, null)),
+        ];
         Assert.All(records, record => Assert.Equal((Token, Renewed.Version), (record.VisibleVersion, record.Modified)));
         Assert.Equal(Next, Renewed.Apply(Next, Make.Id(3), Write).VisibleVersion);
     }

@@ -60,15 +60,23 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         var chosen = (await App.RunAsync("app:untouched", Operation.Put([1]), null, default)).Chosen;
         var write = new Txn().Then(TxnOperation.Delete("app:untouched"));
         // A new client does not know its rights when the transaction starts.
-        await using var created = FirecloudClient.Create([fixture.Cluster.GetEndpoint(0)], new() { Secret = TestSecrets.Clients });
+        await using var created = FirecloudClient.Create(
+            [fixture.Cluster.GetEndpoint(0)],
+            new() { Secret = TestSecrets.Clients }
+        );
         foreach (var client in new[] { created, App })
         {
             await AssertDeniedAsync(() => client.ExecuteAsync(write.If(TxnCondition.Exists("private"))), "private is outside");
             await AssertDeniedAsync(() => client.ExecuteAsync(write.Else(TxnOperation.Delete("private"))), "private is outside");
-            await AssertDeniedAsync(() => client.ExecuteAsync(write.If(TxnCondition.LockHeld("private", "0"))), "private is outside");
+            await AssertDeniedAsync(
+                () => client.ExecuteAsync(write.If(TxnCondition.LockHeld("private", "0"))),
+                "private is outside"
+            );
         }
         await AssertDeniedAsync(() => fixture.Reader.ExecuteAsync(write), "this client may only read");
-        await Assert.ThrowsAsync<FirecloudRefusedException>(() => App.ExecuteAsync(write.Then(TxnOperation.Get("app:".PadRight(2000)))));
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
+            App.ExecuteAsync(write.Then(TxnOperation.Get("app:".PadRight(2000))))
+        );
         // A transaction lock would have given the record a new version.
         Assert.Equal(chosen, (await App.RunAsync("app:untouched", Operation.Get, null, default)).Chosen);
         Assert.False((await App.ExecuteAsync(write.If(TxnCondition.LockHeld("app:lock", "0")))).Succeeded);
@@ -78,7 +86,13 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     public async Task Node_refuses_the_steps_of_a_transaction_when_the_client_skips_its_own_check()
     {
         var held = new TransactionLock(new TransactionId(1, 1), default, 1, 1);
-        Operation[] steps = [TransactionStep.CreateLock(held, 1), TransactionStep.CreateFinish(held.Id, null), TransactionStep.CreatePeek(1), TransactionStep.CreateCheck(default)];
+        Operation[] steps =
+        [
+            TransactionStep.CreateLock(held, 1),
+            TransactionStep.CreateFinish(held.Id, null),
+            TransactionStep.CreatePeek(1),
+            TransactionStep.CreateCheck(default),
+        ];
         foreach (var step in steps)
             await AssertDeniedAsync(() => App.CallAsync("private", step, r => r, default), "prefixes of user app");
         await AssertDeniedAsync(() => fixture.Reader.CallAsync("shared", steps[0], r => r, default), "may only read");
@@ -103,8 +117,13 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         using var inbox = Inbox.Create(fixture.Cluster.System(0));
         foreach (var node in fixture.Cluster.RunningNodes)
             fixture.Cluster.System(node).EventStream.Subscribe(inbox.Receiver, typeof(Info));
-        await App.ExecuteAsync(new Txn().If(TxnCondition.Absent("app:t0")).Then(TxnOperation.Put("app:t1", "v"), TxnOperation.Put("app:t2", "v")));
-        while ($"{((Info)inbox.Receive(Timeout)).Message}" is var text && !text.EndsWith(" Transaction app:t1 app:t2", StringComparison.Ordinal))
+        await App.ExecuteAsync(
+            new Txn().If(TxnCondition.Absent("app:t0")).Then(TxnOperation.Put("app:t1", "v"), TxnOperation.Put("app:t2", "v"))
+        );
+        while (
+            $"{((Info)inbox.Receive(Timeout)).Message}" is var text
+            && !text.EndsWith(" Transaction app:t1 app:t2", StringComparison.Ordinal)
+        )
             Assert.DoesNotMatch("app:t0|txn", text);
     }
 
@@ -114,7 +133,10 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         var log = new RecordingLog(fixture.Cluster.System(0));
         var audit = new ClientWriteAudit(fixture.Cluster.System(0), log);
         var (id, slot) = (new TransactionId(7, 1), TransactionKeys.ForSlot(7));
-        TransactionWrite[] writes = [.. "abc".Select(key => new TransactionWrite(new Key([(byte)key]), default, [1], default, 0, 0))];
+        TransactionWrite[] writes =
+        [
+            .. "abc".Select(key => new TransactionWrite(new Key([(byte)key]), default, [1], default, 0, 0)),
+        ];
         var commit = Operation.CompareAndSet(Make.Version(1, 1), new CommitRecord(1, writes[..2], null).Encode());
         End(slot, Operation.Put(CommitRecord.Empty));
         End(writes[0].Key, TransactionStep.CreateLock(new TransactionLock(id, default, 1, 1), 1));
@@ -132,7 +154,13 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         void End(Key key, Operation operation, ReplyStatus status = ReplyStatus.Done, Outcome outcome = Outcome.Applied)
         {
             var gateway = new GatewayPeer(1, new Requester("address", "app", IsTrusted: false), new ReplyTarget("client"), 0);
-            var reply = new Reply { Id = Make.Id(1), Attempt = 1, Status = status, Outcome = outcome };
+            var reply = new Reply
+            {
+                Id = Make.Id(1),
+                Attempt = 1,
+                Status = status,
+                Outcome = outcome,
+            };
             audit.OnRequestEnded(new RemoteRequest(gateway, Make.Request(1, operation) with { Key = key }, 0), reply);
         }
     }

@@ -26,7 +26,12 @@ public sealed class TestClusterTransactionTests(TestClusterFixture fixture) : IC
     public async Task Transaction_is_refused_and_writes_nothing_when_there_is_no_quorum()
     {
         Cluster.LoseQuorum();
-        Task[] calls = [Client.ExecuteAsync(IncrementBoth), Client.SnapshotAsync([_a, _b]), Client.TransactAsync(tx => tx.GetAsync(_a))];
+        Task[] calls =
+        [
+            Client.ExecuteAsync(IncrementBoth),
+            Client.SnapshotAsync([_a, _b]),
+            Client.TransactAsync(tx => tx.GetAsync(_a)),
+        ];
         foreach (var call in calls)
             Assert.Equal(RefusalReason.NoQuorum, (await Assert.ThrowsAsync<FirecloudRefusedException>(() => call)).Reason);
         await Cluster.HealAsync();
@@ -34,7 +39,11 @@ public sealed class TestClusterTransactionTests(TestClusterFixture fixture) : IC
     }
 
     [Theory, InlineData(true, "1,1", "2,2"), InlineData(false, ",", "1,1")]
-    public async Task Transaction_counts_as_one_write_when_outcomes_are_unknown(bool applied, string afterFailure, string afterRetry)
+    public async Task Transaction_counts_as_one_write_when_outcomes_are_unknown(
+        bool applied,
+        string afterFailure,
+        string afterRetry
+    )
     {
         Cluster.MakeWriteOutcomesUnknown(applied, count: 1);
         Assert.Equal(",", await ReadAsync());
@@ -79,14 +88,26 @@ public sealed class TestClusterTransactionTests(TestClusterFixture fixture) : IC
 
         async Task<string> SendAsync(Operation operation)
         {
-            var result = await Client.RunAsync(StoreKey.ForLock(_a), operation with { ExpiresAt = 60_000, ExpiresFromNow = true }, null, default);
+            var result = await Client.RunAsync(
+                StoreKey.ForLock(_a),
+                operation with
+                {
+                    ExpiresAt = 60_000,
+                    ExpiresFromNow = true,
+                },
+                null,
+                default
+            );
             Assert.Equal(Outcome.Applied, result.Outcome);
             return result.Version.ToToken();
         }
 
         async Task AssertHeldAsync(string fencingToken, bool isHeld)
         {
-            Assert.Equal(isHeld, (await Client.ExecuteAsync(new Txn().If(TxnCondition.LockHeld(_a, fencingToken)).Then(Increment(_b)))).Succeeded);
+            Assert.Equal(
+                isHeld,
+                (await Client.ExecuteAsync(new Txn().If(TxnCondition.LockHeld(_a, fencingToken)).Then(Increment(_b)))).Succeeded
+            );
             Assert.Equal(isHeld, await Client.TransactAsync(tx => tx.IsLockHeldAsync(_a, fencingToken)));
         }
     }
