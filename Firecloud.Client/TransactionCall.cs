@@ -75,8 +75,8 @@ internal sealed class TransactionCall(FirecloudClient client, CancellationToken 
             ThrowIfFailed(
                 OperationResult.Refused(
                     RefusalCode.TimedOut,
-                    $"The transaction did not complete within {client.OperationTimeout.TotalMilliseconds:0} ms, including the time of "
-                        + "its function. Nothing was written. Try again, or use a longer timeout."
+                    $"The transaction did not complete within {client.OperationTimeout.TotalMilliseconds:0} ms, including "
+                        + "the time of its function. Nothing was written. Try again, or use a longer timeout."
                 )
             );
         }

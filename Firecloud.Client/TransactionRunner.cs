@@ -79,7 +79,8 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                 return Deny("this client may only read. Grant write rights");
             if (!rights.Covers(key.Key))
                 return Deny(
-                    $"{Escaping.Word(LockNames.TrimPrefix(key.Key.Span))} is outside the key prefixes of this client. Use another key, or add a prefix"
+                    $"{Escaping.Word(LockNames.TrimPrefix(key.Key.Span))} is outside the key prefixes of this client. "
+                        + "Use another key, or add a prefix"
                 );
         }
         return null;

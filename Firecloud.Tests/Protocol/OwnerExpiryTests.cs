@@ -415,6 +415,26 @@ public class OwnerExpiryTests
         Assert.NotNull((lease with { ExpiresAt = Operation.MaxLeaseMs + 1 }).ValidationError);
     }
 
+    [Fact]
+    public void Retry_of_a_renewal_returns_the_fencing_token_of_the_acquisition()
+    {
+        var (owner, key) = (CreateOwner(0), new Key(LockNames.ToKey("job"u8)));
+        var renewal = LockOperations.Renew(Make.Bytes("a")) with { ExpiresAt = 10_000, ExpiresFromNow = true };
+        var token = Run(2, TakeLock("a"), attempt: 1);
+        Assert.Equal(
+            [token, token, token],
+            [Run(3, renewal, attempt: 1), Run(4, renewal, attempt: 1), Run(3, renewal, attempt: 2)]
+        );
+
+        RecordVersion Run(ulong number, Operation operation, int attempt)
+        {
+            owner.Submit(Make.Request(number, operation, owner.Ballot, attempt, key: key));
+            owner.DeliverAll();
+            Assert.Equal((Outcome.Applied, attempt), (owner.ReplyTo(number)!.Outcome, owner.ReplyTo(number)!.Attempt));
+            return owner.ReplyTo(number)!.VisibleVersion;
+        }
+    }
+
     // Creates a shard owner, writes a value that expires at ExpirationMs, and then sets the wall clock to wallMs. If
     // nextOperation is given, it then runs as request 2.
     private OwnerHarness CreateOwner(
