@@ -1,6 +1,7 @@
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers.Ranges;
 using Firecloud.Bench.Peers.Resp;
+using Firecloud.Bench.Peers.Transfers;
 using Firecloud.Client;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -130,7 +131,7 @@ internal sealed class FirecloudNodes : IAsyncDisposable
 /// <summary>
 /// Accesses Firecloud through the .NET client library. All callers share at most four clients, each with its own socket.
 /// </summary>
-internal sealed class FirecloudLibrary(FirecloudNodes nodes) : IRangeStore
+internal sealed class FirecloudLibrary(FirecloudNodes nodes) : IRangeStore, ITransferStore
 {
     private const int MaxClients = 4;
 
@@ -156,6 +157,12 @@ internal sealed class FirecloudLibrary(FirecloudNodes nodes) : IRangeStore
     {
         await ConnectAsync(1, PrefixedKeys.Data);
         return new FirecloudRangeClient(this, _clients[0]);
+    }
+
+    public async Task<IReadOnlyList<ITransferClient>> ConnectTransfersAsync(int clients)
+    {
+        await ConnectAsync(clients, PrefixedKeys.Data);
+        return [.. Enumerable.Range(0, clients).Select(i => new FirecloudTransferClient(_clients[i % _clients.Count]))];
     }
 
     public async ValueTask DisposeAsync()

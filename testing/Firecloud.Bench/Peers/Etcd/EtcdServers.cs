@@ -3,6 +3,7 @@ using dotnet_etcd;
 using Etcdserverpb;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers.Ranges;
+using Firecloud.Bench.Peers.Transfers;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Grpc.Net.Client;
@@ -10,7 +11,7 @@ using Grpc.Net.Client;
 namespace Firecloud.Bench.Peers.Etcd;
 
 /// <summary>Runs a three-member etcd cluster with default settings and accesses it over gRPC.</summary>
-internal sealed class EtcdServers : IRangeStore
+internal sealed class EtcdServers : IRangeStore, ITransferStore
 {
     private const int Members = 3;
     private const int MaxChannels = 12;
@@ -80,6 +81,17 @@ internal sealed class EtcdServers : IRangeStore
                 return new EtcdRangeClient(channel.CreateCallInvoker());
         }
         throw new SetupException("etcd has no leader. Run the benchmark again on an idle machine.");
+    }
+
+    public async Task<IReadOnlyList<ITransferClient>> ConnectTransfersAsync(int clients)
+    {
+        await ConnectAsync(clients, PrefixedKeys.Data);
+        return
+        [
+            .. Enumerable
+                .Range(0, clients)
+                .Select(i => new EtcdTransferClient(_channels[i % _channels.Count].CreateCallInvoker())),
+        ];
     }
 
     public async ValueTask DisposeAsync()
