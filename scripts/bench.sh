@@ -14,7 +14,7 @@ usage: scripts/bench.sh --quick                     compare puts and gets with e
        scripts/bench.sh targets [--only ROW,ROW] [--rounds N] [--seconds S]             check the performance targets (--help lists the rows)
        scripts/bench.sh growth [--minutes M] [--out FOLDER]                             plot scaling by keys, clients and value size (M minutes to fill each store)
        scripts/bench.sh ranges [--keys N,N] [--rounds N] [--seconds S]                  compare prefix reads, watch starts and ordered reads with etcd
-       scripts/bench.sh transfers [--rounds N] [--seconds S] [--warm S]                  compare two-key transactions with etcd on 10,000 and on 10 accounts
+       scripts/bench.sh transfers [--rounds N] [--seconds S] [--warm S]                 compare two-key transactions with etcd on 10,000 and on 10 accounts
        scripts/bench.sh replace [--keys N] [--memory]                                   measure the duration and client impact of replacing a dead node
        scripts/bench.sh clients [--callers N] [--rounds N]                              compare the client library with StackExchange.Redis on the same nodes
        scripts/bench.sh watch [--watchers N] [--rate N] [--keys N] [--clients N]        measure the CPU usage, memory usage and latency of watches
