@@ -136,10 +136,11 @@ internal static class LabProgram
                 result.WatchEvents > 0
                     ? $", watchers received {result.WatchEvents} changes and {result.WatchGaps} gap events"
                     : "";
+            var bank = result.BankSummary is { } summary ? $", {summary}" : "";
             Console.WriteLine(
                 string.Create(
                     CultureInfo.InvariantCulture,
-                    $"{scenario.Name, -24} {verdict}; longest gap {gap?.Ms:0} ms ({gap?.Client}), {result.Operations} operations{locked}{watched}"
+                    $"{scenario.Name, -24} {verdict}; longest gap {gap?.Ms:0} ms ({gap?.Client}), {result.Operations} operations{locked}{watched}{bank}"
                 )
             );
         }

@@ -14,7 +14,21 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
 {
     private RespClient? _client;
 
-    public async Task<LabResult> RunAsync(Operation operation, TimeSpan timeout)
+    /// <summary>Sends one command and returns its reply.</summary>
+    public delegate Task<RespReply> Execute(params string[] command);
+
+    /// <summary>Converts an error reply to a refused or an unknown result.</summary>
+    public static LabResult ToFailure(RespReply error)
+    {
+        var errorCode = error.Text.Split(' ')[0];
+        return errorCode == "UNKNOWN" ? LabResult.Unknown(errorCode, error.Text) : LabResult.Refused(errorCode, error.Text);
+    }
+
+    public Task<LabResult> RunAsync(Operation operation, TimeSpan timeout) =>
+        RunAsync(async execute => ToLabResult(operation, await execute(ToCommand(operation))), timeout);
+
+    /// <summary>Runs a sequence of commands on one connection. The timeout applies to the whole sequence.</summary>
+    public async Task<LabResult> RunAsync(Func<Execute, Task<LabResult>> commands, TimeSpan timeout)
     {
         using var deadline = new CancellationTokenSource(timeout);
         try
@@ -27,7 +41,7 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
         }
         try
         {
-            return ToLabResult(operation, await _client.ExecuteAsync(ToCommand(operation), deadline.Token));
+            return await commands(command => _client.ExecuteAsync(command, deadline.Token));
         }
         catch (Exception e) when (e is SocketException or IOException or OperationCanceledException)
         {
@@ -62,10 +76,7 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
     private static LabResult ToLabResult(Operation operation, RespReply reply)
     {
         if (reply.IsError)
-        {
-            var errorCode = reply.Text.Split(' ')[0];
-            return errorCode == "UNKNOWN" ? LabResult.Unknown(errorCode, reply.Text) : LabResult.Refused(errorCode, reply.Text);
-        }
+            return ToFailure(reply);
         return LabResult.Done(
             operation.Kind switch
             {

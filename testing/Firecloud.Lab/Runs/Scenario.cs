@@ -119,6 +119,9 @@ internal sealed record Scenario(
     /// <summary>Gets the number of additional clients that watch keys during the scenario.</summary>
     public int Watchers { get; init; }
 
+    /// <summary>Gets the number of accounts in the bank workload, or 0 if the scenario does not run that workload.</summary>
+    public int BankAccounts { get; init; }
+
     /// <summary>Gets the timeout of each client operation, or null to use the runner's timeout.</summary>
     public TimeSpan? OperationTimeout { get; init; }
 

@@ -30,7 +30,7 @@ internal static class ScenarioFile
     /// <exception cref="ScenarioException">The scenario is invalid.</exception>
     public static Scenario Parse(string name, string text)
     {
-        var (about, target, recoveryTarget, end, locks, watchers) = ("", 250, 1000, 0L, 0, 0);
+        var (about, target, recoveryTarget, end, locks, watchers, accounts) = ("", 250, 1000, 0L, 0, 0, 0);
         TimeSpan? timeout = null;
         var steps = new List<Step>();
         var state = FaultState.Healthy(Nodes);
@@ -62,6 +62,9 @@ internal static class ScenarioFile
                     case ["watchers", var number]:
                         watchers = (int)ParseNumber(number, 1, 100);
                         break;
+                    case ["bank", var number]:
+                        accounts = (int)ParseNumber(number, 2, 1000);
+                        break;
                     case ["end", var number]:
                         end = (long)(ParseNumber(number, 0.1, MaxSeconds) * 1000);
                         break;
@@ -77,7 +80,7 @@ internal static class ScenarioFile
                         break;
                     default:
                         throw new ScenarioException(
-                            $"Invalid line '{lines[i].Trim()}'. Expected: about TEXT, target N ms, back N ms, timeout N ms, locks N, watchers N, at SECONDS FAULT …, or end SECONDS."
+                            $"Invalid line '{lines[i].Trim()}'. Expected: about TEXT, target N ms, back N ms, timeout N ms, locks N, watchers N, bank N, at SECONDS FAULT …, or end SECONDS."
                         );
                 }
             }
@@ -98,6 +101,7 @@ internal static class ScenarioFile
         {
             Locks = locks,
             Watchers = watchers,
+            BankAccounts = accounts,
             OperationTimeout = timeout,
         };
     }

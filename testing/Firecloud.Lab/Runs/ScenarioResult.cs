@@ -67,6 +67,9 @@ internal sealed record ScenarioResult
     /// <summary>Gets the number of gap events, which notify a watcher that changes may have been missed.</summary>
     public int WatchGaps { get; init; }
 
+    /// <summary>Gets the numbers of successful bank operations as text, or null if the scenario has no bank workload.</summary>
+    public string? BankSummary { get; init; }
+
     /// <summary>Gets descriptions of the failures other than linearizability violations.</summary>
     public required IReadOnlyList<string> Problems { get; init; }
 

@@ -1,4 +1,5 @@
 using System.Globalization;
+using Firecloud.Lab.Bank;
 using Firecloud.Lab.Clients;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Stores;
@@ -57,10 +58,15 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
                     ? await LabWatchers.StartAsync(watched, scenario.Watchers, seed)
                     : null;
             var timeout = scenario.OperationTimeout ?? OperationTimeout;
+            await using var bank =
+                scenario.BankAccounts > 0 && store is FirecloudStore banked
+                    ? await LabBank.CreateAsync(banked, scenario.BankAccounts, timeout)
+                    : null;
             await using var load = new LabLoad(clients, store.SupportsIncrement, seed, timeout);
             load.Start();
             await Task.Delay(WarmUp, stop);
             load.MarkScenarioStart();
+            bank?.Start(seed);
             var earlierResets = CountSessionResets(nodes);
             using var disk = new DiskProbe(network.Slot.WorkDirectory, () => load.NowUs);
             var appliedFaults = await ApplyFaultsAsync(scenario, load, nodes, network, memberOfNode, stop);
@@ -74,9 +80,18 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             var resets = CountSessionResets(nodes) - earlierResets;
             var isOnlyStarved = scenario.Steps.Count > 0 && scenario.Steps.All(s => IsStarvation(s.Fault));
             string[] resetProblems = isOnlyStarved && resets > 0 ? [$"the starved nodes reset {resets} sessions"] : [];
+            var bankCheck = bank is null ? null : await bank.StopAsync();
             return result with
             {
-                Problems = [.. result.Problems, .. lockViolations, .. watchViolations, .. resetProblems],
+                Problems =
+                [
+                    .. result.Problems,
+                    .. lockViolations,
+                    .. watchViolations,
+                    .. resetProblems,
+                    .. bankCheck?.Problems ?? [],
+                ],
+                BankSummary = bankCheck?.Summary,
                 LockAcquisitions = acquisitions,
                 WatchEvents = watchEvents,
                 WatchGaps = gaps,

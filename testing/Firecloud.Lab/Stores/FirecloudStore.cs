@@ -123,7 +123,7 @@ internal sealed class FirecloudStore : LabStore
         }
     }
 
-    public override ILabClient CreateNodeClient(int member) => new RespLabClient(Network.Address(member), RespPort);
+    public override RespLabClient CreateNodeClient(int member) => new(Network.Address(member), RespPort);
 
     public override async Task<ILabClient> CreateClusterClientAsync() => new LibraryLabClient(await ConnectAsync());
 

@@ -1,0 +1,48 @@
+using Firecloud.Client;
+using Firecloud.Lab.Clients;
+using Firecloud.TestSupport.Checker;
+using static Firecloud.Lab.Bank.BankChecker;
+
+namespace Firecloud.Lab.Bank;
+
+/// <summary>Transfers with <c>TransactAsync</c> and reads with <c>SnapshotAsync</c>. The caller owns the client.</summary>
+internal sealed class LibraryBankClient(IFirecloudClient client) : IBankClient
+{
+    public string Protocol => Library;
+
+    public Task<LabResult> TransferAsync(Transfer transfer) =>
+        RunAsync(() =>
+            client.TransactAsync(transaction =>
+                Task.WhenAll(
+                    AddAsync(transaction, transfer.From, -transfer.Amount),
+                    AddAsync(transaction, transfer.To, transfer.Amount),
+                    AddAsync(transaction, transfer.Counter, 1)
+                )
+            )
+        );
+
+    public Task<LabResult> ReadAsync(IReadOnlyList<string> keys, Action<IReadOnlyList<string?>> onRead) =>
+        RunAsync(async () => onRead([.. (await client.SnapshotAsync(keys.Select(key => (StoreKey)key))).Select(e => e?.Text)]));
+
+    /// <summary>Writes the current value of each key again in one transaction, which fails if a key remains locked.</summary>
+    public Task<LabResult> RewriteAsync(IReadOnlyList<string> keys) =>
+        RunAsync(() => client.TransactAsync(transaction => Task.WhenAll(keys.Select(key => AddAsync(transaction, key, 0)))));
+
+    public ValueTask DisposeAsync() => ValueTask.CompletedTask;
+
+    private static async Task AddAsync(ITransaction transaction, string key, long amount) =>
+        transaction.Put(key, Format(Parse((await transaction.GetAsync(key))?.Text) + amount));
+
+    private static async Task<LabResult> RunAsync(Func<Task> operation)
+    {
+        try
+        {
+            await operation();
+            return LabResult.Done(Response.Written());
+        }
+        catch (FirecloudException e)
+        {
+            return e.IsOutcomeUnknown ? LabResult.Unknown("unknown", e.Message) : LabResult.Refused("refused", e.Message);
+        }
+    }
+}
