@@ -208,10 +208,11 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     /// <param name="version">
     /// The version that was read, or <see cref="RecordVersion.Unmatchable"/> if any component is out of range.
     /// </param>
+    /// <param name="allowsAnyMember">True to accept a member that the reader's configuration does not have.</param>
     /// <returns>True if the version is in range.</returns>
-    public bool TryReadVersion(out RecordVersion version)
+    public bool TryReadVersion(out RecordVersion version, bool allowsAnyMember = false)
     {
-        var isInRange = TryReadBallot(out var ballot);
+        var isInRange = TryReadBallot(out var ballot, allowsAnyMember);
         version = isInRange && ballot.IsNone ? RecordVersion.None : new RecordVersion(ballot, ReadVarint());
         if (!isInRange)
             version = RecordVersion.Unmatchable;
@@ -222,14 +223,14 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     /// Reads a ballot from an untrusted client. If the ballot is out of range, returns false and sets <paramref name="ballot"/>
     /// to <see cref="Ballot.None"/>.
     /// </summary>
-    public bool TryReadBallot(out Ballot ballot)
+    public bool TryReadBallot(out Ballot ballot, bool allowsAnyMember = false)
     {
         ballot = Ballot.None;
         var epoch = ReadVarint();
         if (epoch == 0)
             return true;
         var (round, member, boot) = (ReadVarint(), ReadByte(), ReadFixed64());
-        if (epoch > uint.MaxValue || round > Ballot.MaxRound || member >= memberCount)
+        if (epoch > uint.MaxValue || round > Ballot.MaxRound || member >= (allowsAnyMember ? Votes.MaxMembers : memberCount))
             return false;
         ballot = new Ballot((uint)epoch, round, member, boot);
         return true;

@@ -155,6 +155,15 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
             WriteVarint(value.Sequence);
     }
 
+    /// <summary>Writes a version whose member does not have to exist in the writer's configuration.</summary>
+    public void WriteVersionOfAnyMember(RecordVersion value)
+    {
+        var memberCount = MemberCount;
+        MemberCount = Votes.MaxMembers;
+        WriteVersion(value);
+        MemberCount = memberCount;
+    }
+
     public void WriteRequestId(RequestId value)
     {
         WriteFixed64(value.Client);

@@ -45,7 +45,7 @@ internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersi
     public static TransactionLock Read(ref ByteReader reader)
     {
         var id = TransactionId.Read(ref reader);
-        reader.TryReadVersion(out var slotVersion);
+        reader.TryReadVersion(out var slotVersion, allowsAnyMember: true);
         var (priority, timeoutMs) = (Math.Max(1, reader.ReadSigned()), (int)Math.Clamp(reader.ReadVarint(), 1, MaxTimeoutMs));
         reader.TryReadVersion(out var version);
         return new TransactionLock(id, slotVersion, priority, timeoutMs) { Version = version, WallMs = reader.ReadSigned() };
@@ -54,7 +54,7 @@ internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersi
     public void Write(ByteWriter writer)
     {
         Id.Write(writer);
-        writer.WriteVersion(SlotVersion);
+        writer.WriteVersionOfAnyMember(SlotVersion); // A client has chosen this version.
         writer.WriteSigned(Priority);
         writer.WriteInt32(TimeoutMs);
         writer.WriteVersion(Version);
