@@ -26,7 +26,8 @@ internal static class SlotCleaner
             var id = new TransactionId(TransactionKeys.GetSlotName(slot), commit.Attempt);
             var finish = CommitRecord.CreateFinish(id, [], commit, TimeoutMs);
             yield return finish;
-            if (!finish.IsDone)
+            // An invalid key cannot be locked, so it must not keep the slot forever.
+            if (Array.Exists(finish.Results, r => r is not ({ Kind: ResultKind.Done } or { Reason: RefusalCode.BadRequest })))
                 yield break;
             if (commit.Backups is not null)
             {
