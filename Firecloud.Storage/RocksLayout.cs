@@ -39,7 +39,7 @@ internal sealed record RocksHeader(ulong Format, int Member, int Shards, IReadOn
 internal static class RocksLayout
 {
     /// <summary>The version number of the storage format. A data directory with a different version cannot be opened.</summary>
-    public const ulong Format = 6;
+    public const ulong Format = 7;
 
     public const int PrefixLength = 6;
     public const int ExpiryPrefixLength = 14;

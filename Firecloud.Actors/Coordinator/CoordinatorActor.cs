@@ -89,6 +89,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             node.TestHooks?.Rules,
             gatewayId: RandomId.Next()
         );
+        node.Counters.Transactions = _coordinator.Proposer.Context.TransactionCounters;
     }
 
     public ITimerScheduler Timers { get; set; } = null!;

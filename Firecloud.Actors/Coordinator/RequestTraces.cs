@@ -68,14 +68,15 @@ internal sealed class RequestTraces
         }
     }
 
-    /// <summary>Ends the shard owner's trace activity for each request that has a reply in the batch.</summary>
+    /// <summary>Ends the shard owner's trace activity for each request that has a final reply in the batch.</summary>
     public void End(ReplyBatch batch)
     {
         if (_inFlight.Count == 0)
             return;
         foreach (var reply in batch.Replies)
         {
-            End(Remove(reply.Id)?.SetTag("db.response.status_code", $"{reply.Status}"));
+            if (reply.Status != ReplyStatus.Waiting)
+                End(Remove(reply.Id)?.SetTag("db.response.status_code", $"{reply.Status}"));
         }
     }
 

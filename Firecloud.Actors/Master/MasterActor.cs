@@ -324,6 +324,10 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             ["routeChanges"] = transport?.RouteChanges ?? 0,
             ["shardsOwned"] = counters.ShardsOwned,
             ["suspicions"] = transport?.Suspicions ?? 0,
+            ["transactionCommits"] = counters.Transactions.Commits,
+            ["transactionConflicts"] = counters.Transactions.Conflicts,
+            ["transactionLockWaits"] = counters.Transactions.LockWaits,
+            ["transactionsResolved"] = counters.Transactions.Resolved,
         };
     }
 

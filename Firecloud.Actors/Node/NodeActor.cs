@@ -34,6 +34,7 @@ internal sealed class NodeActor : UntypedActor
     private IActorRef _master = ActorRefs.Nobody;
     private IActorRef _scans = ActorRefs.Nobody;
     private IActorRef _watch = ActorRefs.Nobody;
+    private IActorRef _slotCleaner = ActorRefs.Nobody;
     private IActorRef _events = ActorRefs.Nobody;
     private bool _isLeaving;
     private IActorRef _membership = ActorRefs.Nobody;
@@ -101,6 +102,7 @@ internal sealed class NodeActor : UntypedActor
             Props.Create(() => new RangeActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
             "ranges"
         );
+        _slotCleaner = Context.ActorOf(Props.Create(() => new SlotCleanerActor(_node, ranges, coordinator)), SlotCleanerActor.Name);
         _watch = Context.ActorOf(
             Props.Create(() => new WatchActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
             "watch"
@@ -158,6 +160,7 @@ internal sealed class NodeActor : UntypedActor
             case MembershipViewChanged:
                 _master.Forward(message);
                 _watch.Forward(message);
+                _slotCleaner.Forward(message);
                 _node.Peers[_node.Self].Ranges.Forward(message);
                 _events.Forward(message);
                 break;

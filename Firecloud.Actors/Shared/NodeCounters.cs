@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Actors.Shared;
 
@@ -71,6 +72,9 @@ internal sealed class NodeCounters
     /// Gets the statistics of client requests for each operation kind. The statistics are updated about once per second.
     /// </summary>
     public IReadOnlyList<OperationStatus> Operations { get; internal set; } = [];
+
+    /// <summary>Gets the counts of the transaction events in the shards that the local coordinator has owned.</summary>
+    public TransactionCounters Transactions { get; internal set; } = new();
 
     /// <summary>Gets the location and health of the store, or null if the store has not been opened yet.</summary>
     public StoreStatus? Store { get; internal set; }

@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Owner;
 

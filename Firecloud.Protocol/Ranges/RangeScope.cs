@@ -5,12 +5,15 @@ namespace Firecloud.Protocol.Ranges;
 
 /// <summary>
 /// The intervals that a client may read. A range read skips everything else, so hidden keys cost nothing and never appear in a
-/// cursor. A scope never contains <see cref="ReservedKeys"/>.
+/// cursor. The scope of a client never contains <see cref="ReservedKeys"/>.
 /// </summary>
 internal sealed class RangeScope
 {
     /// <summary>The scope of a client that may read every key.</summary>
     public static readonly RangeScope Unrestricted = new([]);
+
+    /// <summary>The scope of the slot cleaner. It must never be used for a client, because slot names are secret.</summary>
+    public static readonly RangeScope CommitSlots = new(TransactionKeys.Slots);
 
     private readonly IReadOnlyList<byte[]> _prefixes;
     private readonly KeyInterval[] _intervals; // The intervals are disjoint and sorted in ascending order.
@@ -34,6 +37,8 @@ internal sealed class RangeScope
                 .OfType<KeyInterval>(),
         ];
     }
+
+    private RangeScope(KeyInterval interval) => (_prefixes, _intervals) = ([], [interval]);
 
     /// <summary>Returns true if the client may read a key.</summary>
     public bool Contains(Key key) => Array.Exists(_intervals, interval => interval.Contains(key.Span));

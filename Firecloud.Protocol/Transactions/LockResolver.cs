@@ -1,7 +1,6 @@
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Transactions;

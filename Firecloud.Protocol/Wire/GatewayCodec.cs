@@ -114,7 +114,7 @@ internal static class GatewayCodec
         var requests = new CompletedRequest[count];
         for (var i = 0; i < requests.Length; i++)
         {
-            var kind = (OperationKind)reader.ReadEnum((byte)OperationKind.Update);
+            var kind = (OperationKind)reader.ReadEnum((byte)OperationKind.Finish);
             var result = (ResultKind)reader.ReadEnum((byte)ResultKind.Unknown);
             var reason =
                 result == ResultKind.Refused ? (RefusalCode)reader.ReadEnum((byte)RefusalCode.PermissionDenied) : default;

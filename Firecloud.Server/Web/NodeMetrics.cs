@@ -94,6 +94,30 @@ internal sealed class NodeMetrics : IDisposable
             s => s.Counters["requestsPending"]
         );
         AddCounter(
+            "firecloud.transactions.commits",
+            "{commit}",
+            "The number of transactions that committed writes. Each commit is counted on the node that owns its commit slot.",
+            "transactionCommits"
+        );
+        AddCounter(
+            "firecloud.transactions.conflicts",
+            "{conflict}",
+            "The number of times that a transaction found one of this node's keys changed, or locked by an older transaction, and had to start again.",
+            "transactionConflicts"
+        );
+        AddCounter(
+            "firecloud.transactions.lock_waits",
+            "{request}",
+            "The number of requests that waited on this node for a transaction lock.",
+            "transactionLockWaits"
+        );
+        AddCounter(
+            "firecloud.transactions.resolved",
+            "{transaction}",
+            "The number of times that this node completed or aborted a transaction because its locks were overdue. An increase means that clients stop or stall during transactions.",
+            "transactionsResolved"
+        );
+        AddCounter(
             "firecloud.ballot.rejections",
             "{rejection}",
             "The number of requests from this node that a replica rejected because it had promised a higher ballot. An increase means that two nodes are competing for a shard.",

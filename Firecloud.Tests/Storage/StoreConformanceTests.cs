@@ -241,6 +241,45 @@ public sealed class StoreConformanceTests : IDisposable
         Assert.Equal(["1", "2"], SortedNames(reopened.GetExpiredKeys(60, 9)));
     }
 
+    [Theory, InlineData("memory", false), InlineData("rocks", false), InlineData("rocks", true)]
+    public async Task Store_lists_a_locked_record_when_the_lock_is_overdue_and_never_as_a_tombstone(string kind, bool reopens)
+    {
+        var (store, version) = (_fixture.Open(kind), Make.Version(1, 2));
+        var held = new TransactionLock(new TransactionId(UInt128.MaxValue, 3), Make.Version(1, 1, node: 7), 4, TimeoutMs: 250)
+        {
+            Version = version,
+            WallMs = 1000,
+        };
+        Record[] records =
+        [
+            new() { Version = version, Lock = held },
+            new() { Version = version, Modified = Make.Version(1, 1), Value = [1], ExpiresAt = 50, Lock = held },
+        ];
+        for (var i = 0; i < records.Length; i++)
+            StoreFixture.Put(store, CreateKey(i), records[i]);
+        await store.SyncAsync();
+        if (reopens)
+        {
+            ((IDisposable)store).Dispose();
+            store = _fixture.Open(kind);
+        }
+
+        Assert.Empty(store.GetExpiredKeys(held.OverdueAt - 1, 9));
+        Assert.Equal(["0", "1"], SortedNames(store.GetExpiredKeys(held.OverdueAt, 9)));
+        for (var i = 0; i < records.Length; i++)
+        {
+            var (key, shard) = (CreateKey(i), StoreFixture.ShardOf(CreateKey(i)));
+            Assert.Equal(held, store.Get(shard, key).Record.Lock);
+            Assert.Equal(RecordMetadata.From(key, new StoredRecord(records[i], false)), store.GetMetadata(shard, key));
+            Assert.False(store.GetMetadata(shard, key).IsTombstone);
+            StoreFixture.Put(store, key, records[i].Unlock(Make.Version(1, 3), TransactionStep.CreateFinish(held.Id, null)));
+        }
+        await store.SyncAsync();
+        Assert.True(store.GetMetadata(StoreFixture.ShardOf(CreateKey(0)), CreateKey(0)).IsTombstone);
+        Assert.Equal(["1"], SortedNames(store.GetExpiredKeys(50, 9)));
+        Assert.Equal(["1"], SortedNames(store.GetExpiredKeys(long.MaxValue, 9)));
+    }
+
     private static Key CreateKey(int i) => new($"{i}");
 
     private static IEnumerable<string> SortedNames(IReadOnlyList<Key> keys) =>

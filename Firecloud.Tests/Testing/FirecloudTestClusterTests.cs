@@ -1,4 +1,6 @@
 using Firecloud.Client;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Testing;
 using Xunit;
 
@@ -30,6 +32,29 @@ public sealed class FirecloudTestClusterTests(TestClusterFixture fixture) : ICla
         await Assert.ThrowsAsync<ObjectDisposedException>(() => other.HealAsync());
         await Assert.ThrowsAsync<ObjectDisposedException>(() => other.RestartNodeAsync(0));
         await Assert.ThrowsAsync<ObjectDisposedException>(() => other.Client.GetAsync("independent"));
+    }
+
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task MakeWriteOutcomesUnknown_counts_a_transaction_as_one_write(bool applied)
+    {
+        string[] keys = [$"first {applied}", $"second {applied}"];
+        _cluster.MakeWriteOutcomesUnknown(applied, count: 1);
+
+        var result = await _application.Transactions.RunAsync(
+            [.. keys.Select(key => new TransactionKey(new Key(key), mayWrite: true))],
+            transaction =>
+            {
+                Assert.All(transaction.Keys, key => key.Run(Operation.Put([1]), maxValueBytes: 1));
+                return ValueTask.CompletedTask;
+            },
+            WaitTimeout,
+            flow: null,
+            CancellationToken.None
+        );
+
+        Assert.Equal(ResultKind.Unknown, result.Kind);
+        foreach (var key in keys)
+            Assert.Equal(applied, await _application.GetAsync(key) is not null);
     }
 
     [Fact]

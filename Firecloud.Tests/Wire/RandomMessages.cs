@@ -325,6 +325,7 @@ internal sealed class RandomMessages(Random random)
             Previous = NextBool() ? Bytes(50) : null,
             ValueKind = Kind(),
             PreviousKind = Kind(),
+            Lock = NextBool() ? RandomTransactions.NextLock(random, Version()) : null,
         };
 
     private Request Request() =>
@@ -334,8 +335,9 @@ internal sealed class RandomMessages(Random random)
         };
 
     private Operation Operation() =>
-        random.Next(11) switch
+        random.Next(14) switch
         {
+            >= 11 => RandomTransactions.NextOperation(random, Version()),
             0 => Firecloud.Protocol.Model.Operation.Get with { ReturnsExpiry = NextBool() },
             10 => Firecloud.Protocol.Model.Operation.Put(HashValue.Encode([(Bytes(20), Bytes(20))])) with
             {
@@ -413,7 +415,7 @@ internal sealed class RandomMessages(Random random)
         {
             Id = Id(),
             Attempt = random.Next(),
-            Status = (ReplyStatus)random.Next(1, 12),
+            Status = (ReplyStatus)random.Next(1, 13),
             Shard = Shard(),
             Ballot = Ballot(),
             Chosen = Version(),
@@ -429,7 +431,8 @@ internal sealed class RandomMessages(Random random)
         var expiry = Expiry();
         return reply with
         {
-            Outcome = (Outcome)random.Next(1, 5),
+            Outcome = (Outcome)random.Next(1, 6),
+            AssignedVersion = Version(),
             VisibleVersion = Version(),
             Value = NextBool() ? Bytes(100) : null,
             ValueKnown = NextBool(),

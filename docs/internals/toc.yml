@@ -1,5 +1,7 @@
 - name: Protocol
   href: protocol.md
+- name: Transactions
+  href: transactions.md
 - name: Transport
   href: transport.md
 - name: Source layout

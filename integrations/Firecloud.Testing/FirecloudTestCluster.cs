@@ -93,7 +93,7 @@ public sealed class FirecloudTestCluster : IAsyncDisposable
     /// </param>
     /// <param name="count">
     /// The number of writes that fail, or null to fail all writes until <see cref="HealAsync"/> is called. Each key of a batch
-    /// counts as one write, and so does each request that acquires, renews or releases a lock.
+    /// counts as one write, and so does each transaction that writes and each request that acquires, renews or releases a lock.
     /// </param>
     /// <exception cref="ArgumentOutOfRangeException">The count is zero or negative.</exception>
     /// <example><code>cluster.MakeWriteOutcomesUnknown(applied: true, count: 1);</code></example>

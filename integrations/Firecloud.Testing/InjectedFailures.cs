@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Testing;
 
@@ -11,6 +12,10 @@ internal sealed class InjectedFailures
     // The writes that end with an unknown outcome, and whether each one is applied. A client may send a request several times
     // and to several nodes, and every attempt must be treated alike.
     private readonly Dictionary<RequestId, bool> _unknownWrites = [];
+
+    // The commit slots of the transactions that end with an unknown outcome. The client would otherwise determine the outcome
+    // with another write to the slot.
+    private readonly HashSet<Key> _unknownSlots = [];
     private long _remainingWrites;
     private bool _appliesWrites;
     private bool _isQuorumLost;
@@ -49,8 +54,14 @@ internal sealed class InjectedFailures
         {
             if (_isQuorumLost)
                 return ReplyStatus.NoQuorum;
-            if (_remainingWrites > 0 && !request.Operation.IsGet && _unknownWrites.TryAdd(request.Id, _appliesWrites))
+            if (_unknownSlots.Contains(request.Key) && !CommitRecord.IsCommit(request.Operation.Value))
+                return ReplyStatus.Unknown;
+            if (_remainingWrites > 0 && IsApplicationWrite(request) && _unknownWrites.TryAdd(request.Id, _appliesWrites))
+            {
                 _remainingWrites--;
+                if (TransactionKeys.IsSlot(request.Key.Span))
+                    _unknownSlots.Add(request.Key);
+            }
             return _unknownWrites.TryGetValue(request.Id, out var isApplied) && !isApplied ? ReplyStatus.Unknown : null;
         }
     }
@@ -61,4 +72,10 @@ internal sealed class InjectedFailures
         lock (_gate)
             return _unknownWrites.ContainsKey(id);
     }
+
+    // A transaction counts as one write, which is its commit.
+    private static bool IsApplicationWrite(Request request) =>
+        TransactionKeys.Contains(request.Key)
+            ? CommitRecord.IsCommit(request.Operation.Value)
+            : request.Operation is { IsRead: false, Step: null };
 }

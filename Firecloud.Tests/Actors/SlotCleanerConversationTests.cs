@@ -1,0 +1,81 @@
+using Akka.Actor;
+using Akka.TestKit;
+using Firecloud.Actors.Node;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Data;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.Actors;
+
+public sealed class SlotCleanerConversationTests : ConversationTestKit
+{
+    private readonly TestProbe _ranges;
+    private readonly TestProbe _coordinator;
+
+    public SlotCleanerConversationTests(ITestOutputHelper output)
+        : base(output)
+    {
+        (_ranges, _coordinator) = (CreateTestProbe(), CreateTestProbe());
+        Start<SlotCleanerActor>(1, node => Props.Create(() => new SlotCleanerActor(node, _ranges.Ref, _coordinator.Ref)));
+    }
+
+    [Fact]
+    public void Cleaner_lists_the_slots_without_values_each_minute_only_on_the_first_responsive_member()
+    {
+        Time.Advance(TimeSpan.FromSeconds(60));
+        SetReachable(1, 2, 3);
+        Time.Advance(TimeSpan.FromSeconds(59));
+        Assert.False(_ranges.HasMessages);
+
+        Time.Advance(TimeSpan.FromSeconds(2));
+
+        var request = _ranges.ExpectMsg<LocalRangeRequest>().Request;
+        Assert.Equal((TransactionKeys.Slots, false), (request.Interval, request.WithValues));
+    }
+
+    [Fact]
+    public async Task Cleaner_reads_only_the_unchanged_slots_and_a_limited_number_at_a_time()
+    {
+        SetReachable(1, 2, 3);
+        RangeEntry[] idle = [.. Enumerable.Range(1, 40).Select(i => Slot(i, sequence: i))];
+        (await StartPassAsync()).Completion.SetResult(new RangeResponse([Slot(0, sequence: 41), .. idle], null));
+
+        var secondPass = await StartPassAsync();
+        Assert.False(_coordinator.HasMessages);
+        var rest = TransactionKeys.Slots.After(idle[^1].Key.Span, isReverse: false);
+        secondPass.Completion.SetResult(new RangeResponse([Slot(0, sequence: 42), .. idle], rest));
+
+        var read = new List<Key>();
+        while (read.Count < idle.Length)
+        {
+            var count = Math.Min(SlotCleanerActor.MaxConcurrentSlots, idle.Length - read.Count);
+            var gets = Enumerable.Range(0, count).Select(_ => _coordinator.ExpectMsg<PendingCall[]>().Single()).ToList();
+            Assert.False(_coordinator.HasMessages || _ranges.HasMessages);
+            read.AddRange(gets.Select(get => get.Key));
+            gets.ForEach(get => get.Complete(FailureResults.Cancelled));
+        }
+        Assert.Equal(rest, (await _ranges.ExpectMsgAsync<LocalRangeRequest>()).Request.Interval);
+        Assert.Equal(idle.Select(slot => slot.Key).ToHashSet(), [.. read]);
+        Assert.False(_coordinator.HasMessages);
+    }
+
+    private static RangeEntry Slot(int name, int sequence) =>
+        new(TransactionKeys.ForSlot((UInt128)name), Make.Version(1, (ulong)sequence), ValueKind.String, null, 0, 0);
+
+    // A pass ends on another thread, so the timer of the next pass may not have been started yet.
+    private async Task<LocalRangeRequest> StartPassAsync()
+    {
+        await AwaitAssertAsync(
+            () =>
+            {
+                Time.Advance(SlotCleanerActor.Interval);
+                Assert.True(_ranges.HasMessages);
+            },
+            interval: TimeSpan.FromMilliseconds(5)
+        );
+        return await _ranges.ExpectMsgAsync<LocalRangeRequest>();
+    }
+}

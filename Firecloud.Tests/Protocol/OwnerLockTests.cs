@@ -1,0 +1,182 @@
+// Tests how a shard owner, a coordinator and a gateway treat requests that meet a transaction lock.
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Watch;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol;
+
+public sealed class OwnerLockTests
+{
+    private const int Holder = 100;
+
+    private static readonly Operation Get = Operation.Get with { ReturnsExpiry = true };
+
+    private readonly OwnerHarness _owner = new OwnerHarness().BecomeOwner();
+
+    [Fact]
+    public void Owner_serves_waiting_requests_in_arrival_order_and_then_the_oldest_transaction()
+    {
+        _owner.Run(1, Lock(Holder));
+        Operation[] waiting = [Lock(50), Get, Lock(20), Make.Put("put"), Get, Lock(70, TransactionStep.AlwaysWaits)];
+        for (var i = 0; i < waiting.Length; i++)
+            Assert.Equal(ReplyStatus.Waiting, _owner.Run(2 + (ulong)i, waiting[i]).Status);
+
+        _owner.Run(10, Finish(Holder, "committed"));
+
+        Assert.Equal(["committed", "put", "put"], new ulong[] { 3, 6, 4 }.Select(n => Make.Text(_owner.ReplyTo(n)!.Value)));
+        Assert.Equal(Outcome.Conflict, _owner.ReplyTo(2)!.Outcome);
+        Assert.Equal(ReplyStatus.Waiting, _owner.ReplyTo(7)!.Status);
+        _owner.Run(11, Finish(20, null));
+        Assert.Equal(Outcome.Applied, _owner.ReplyTo(7)!.Outcome);
+        Assert.Equal((6, 1), (_owner.Proposer.Context.TransactionCounters.LockWaits, _owner.Proposer.Context.TransactionCounters.Conflicts));
+    }
+
+    [Theory, InlineData(Holder), InlineData(Holder + 1)]
+    public void Owner_reports_a_conflict_to_a_transaction_that_is_not_older_than_the_holder(int priority)
+    {
+        _owner.Run(1, Lock(Holder));
+
+        Assert.Equal(Outcome.Conflict, _owner.Run(2, Lock(priority)).Outcome);
+        Assert.Equal(Outcome.Conflict, _owner.Run(3, TransactionStep.CreatePeek(priority)).Outcome);
+    }
+
+    [Fact]
+    public void Owner_reports_an_overdue_lock_and_refuses_a_request_as_busy_after_one_second()
+    {
+        _owner.Run(1, Lock(Holder));
+        _owner.Run(2, Get);
+        var overdue = _owner.Proposer.Context.LockWaits.Overdue;
+
+        _owner.Proposer.OnTick(249);
+        Assert.Empty(overdue);
+        _owner.Proposer.OnTick(250);
+        Assert.Single(overdue);
+        Assert.Equal(ReplyStatus.Waiting, GetStatusAt(999));
+        Assert.Equal(ReplyStatus.Busy, GetStatusAt(1000));
+
+        ReplyStatus GetStatusAt(long nowMs)
+        {
+            _owner.Proposer.OnTick(nowMs);
+            _owner.Flush();
+            return _owner.ReplyTo(2)!.Status;
+        }
+    }
+
+    [Fact]
+    public void Owner_refuses_a_request_as_busy_when_too_many_are_waiting()
+    {
+        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxInFlightCalls = 5 }).BecomeOwner();
+        owner.Run(1, Lock(Holder));
+
+        Assert.Equal(
+            [.. Enumerable.Repeat(ReplyStatus.Waiting, 5), ReplyStatus.Busy],
+            Enumerable.Range(2, 6).Select(n => owner.Run((ulong)n, Get).Status)
+        );
+        Assert.Equal(ReplyStatus.Done, owner.Run(10, Finish(Holder, "v")).Status);
+        Assert.False(owner.Proposer.Context.LockWaits.IsFull);
+    }
+
+    [Fact]
+    public void Owner_redirects_waiting_requests_when_it_loses_the_shard()
+    {
+        _owner.Run(1, Lock(Holder));
+        _owner.Run(2, Make.Put("v"));
+
+        _owner.Proposer.StepDownAll();
+        _owner.Flush();
+
+        Assert.Equal(ReplyStatus.Redirect, _owner.ReplyTo(2)!.Status);
+    }
+
+    [Fact]
+    public void Gateway_frees_the_window_and_the_batch_window_when_a_request_waits_for_a_lock()
+    {
+        var harness = new GatewayHarness(limits: GatewayHarness.Limits with { WindowBytes = 1, ReserveBytes = 0, MaxBatches = 1 });
+        var waiting = harness.Submit(Get);
+        var member = Array.FindIndex(harness.Gateway.Outbox, requests => requests.Count > 0);
+        var sent = Assert.Single(harness.Gateway.TakeBatch(member));
+        harness.Submit(Finish(Holder, "v"));
+        Assert.Empty(harness.TakeAllRequests());
+
+        harness.Reply((member, sent), ReplyStatus.Waiting);
+
+        var finish = Assert.Single(harness.Gateway.TakeBatch(member));
+        harness.ReplyDone((member, finish));
+        harness.AdvanceTime(TransactionLock.MaxWaitMs + 100);
+        Assert.Empty(harness.TakeAllRequests());
+        harness.ReplyDone((member, sent));
+        Assert.Equal(ResultKind.Done, GatewayHarness.GetResult(waiting).Kind);
+    }
+
+    [Fact]
+    public void Coordinator_frees_the_window_and_relays_both_replies_when_a_forwarded_request_waits_for_a_lock()
+    {
+        var limits = new CoordinatorLimits(GatewayHarness.Limits with { WindowBytes = 1, ReserveBytes = 0 }, OwnerHarness.Limits, 100, 48 << 10);
+        var node = new Coordinator(Make.Configuration(), 2, 102, limits, new Random(1)) { IsReady = true };
+        node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5), Make.Version(5, 1))]));
+        Request[] requests = [.. new ulong[] { 1, 2 }.Select(n => Make.Request(n, Make.Put("v"), mode: RequestMode.Forward))];
+        node.OnRequests(new RequestBatch(7, 1, requests), new ReplyTarget("client"), new Requester("client", "user", IsTrusted: true));
+        Assert.Equal(Make.Id(1), Assert.Single(Assert.Single(node.Flush().ToCoordinator).Batch.Requests).Id);
+
+        var output = Receive(ReplyStatus.Waiting);
+
+        Assert.Equal(Make.Id(2), Assert.Single(Assert.Single(output.ToCoordinator).Batch.Requests).Id);
+        Receive(ReplyStatus.Done);
+
+        CoordinatorOutput Receive(ReplyStatus status)
+        {
+            node.OnReplies(new ReplyBatch(0, [new Reply { Id = Make.Id(1), Attempt = 1, Status = status }]));
+            var flushed = node.Flush();
+            Assert.Equal(status, Assert.Single(Assert.Single(flushed.ToGateway).Batch.Replies).Status);
+            return flushed;
+        }
+    }
+
+    [Fact]
+    public void Watch_reports_a_commit_once_with_the_version_of_its_lock_and_ignores_a_later_abort()
+    {
+        var reader = new ChangedKeyReader(new WatchLimits(1 << 20), Rules.Protocol.Watches);
+        var locked = _owner.Run(1, Lock(Holder));
+        var finished = _owner.Run(2, Finish(Holder, "committed"));
+
+        var state = Observe(reader, locked, number: 3);
+
+        Assert.Equal(("committed", locked.AssignedVersion), (Make.Text(state?.Value), state?.Version));
+        Assert.Null(reader.OnLogEntry(new Change(Make.Key, finished.Chosen), 0));
+        var aborted = _owner.Run(4, Lock(50));
+        _owner.Run(5, Finish(50, null));
+        Assert.Null(Observe(reader, aborted, number: 6));
+    }
+
+    [Fact]
+    public void Watch_reports_neither_a_value_nor_an_expiration_when_the_lock_of_an_absent_key_is_aborted()
+    {
+        var reader = new ChangedKeyReader(new WatchLimits(1 << 20), Rules.Protocol.Watches);
+        var locked = _owner.Run(1, Lock(Holder));
+        _owner.Run(2, Finish(Holder, null));
+
+        Assert.True(Observe(reader, locked, number: 3) is null or { Exists: false, HasExpired: false });
+    }
+
+    private WatchedState? Observe(ChangedKeyReader reader, Reply write, ulong number)
+    {
+        Assert.NotNull(reader.OnLogEntry(new Change(Make.Key, write.Chosen), 0));
+        reader.StartReads(0);
+        return reader.OnReadCompleted(Make.Key, _owner.Run(number, Get).ToResult(), 0);
+    }
+
+    // The priority of a transaction also serves as its ID.
+    private static Operation Lock(int priority, long? waitPriority = null) =>
+        TransactionStep.CreateLock(new(new((UInt128)priority, 1), Make.Version(1, 1), priority, 250), waitPriority ?? priority);
+
+    private static Operation Finish(int priority, string? value) =>
+        TransactionStep.CreateFinish(
+            new TransactionId((UInt128)priority, 1),
+            value is null ? null : new TransactionWrite(Make.Key, default, Make.Bytes(value), ValueKind.String, 0, 0)
+        );
+}

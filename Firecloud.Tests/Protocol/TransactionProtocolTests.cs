@@ -1,0 +1,181 @@
+// Runs whole transactions on four coordinators in virtual time, with clients that stop, full disks and hostile input.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Wire;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol;
+
+public sealed class TransactionProtocolTests
+{
+    private const int Shards = 4;
+    private const int MaxValueBytes = 40_000;
+
+    private static readonly Key[] Keys = [new("a"), new("b"), new("c")];
+
+    private readonly VirtualTimeCluster _cluster = new(new(GatewayHarness.Limits, OwnerHarness.Limits, 100, 48 << 10), Shards);
+    private readonly TransactionContext _context;
+
+    public TransactionProtocolTests()
+    {
+        var slotName = UInt128.Zero;
+        _context = new TransactionContext(() => _cluster.NowMs, () => ++slotName, () => new SizeLimits(100, MaxValueBytes));
+        Assert.All(Keys, key => Assert.Equal(ResultKind.Done, Call(key, Make.Put("old")).Kind));
+    }
+
+    private IEnumerable<TransactionCounters> Counters => _cluster.Nodes.Select(node => node.Proposer.Context.TransactionCounters);
+
+    [Theory, InlineData(false, false), InlineData(false, true), InlineData(true, false), InlineData(true, true)]
+    public void Lock_of_a_stopped_client_delays_a_request_by_less_than_a_second(bool hasCommitted, bool isPut)
+    {
+        RunUntilClientStops(hasCommitted);
+        var startMs = _cluster.NowMs;
+
+        var result = Call(Keys[0], isPut ? Operation.Put(Make.Bytes("put"), returnsOld: true) : Operation.Get, node: 2);
+
+        Assert.InRange(_cluster.NowMs - startMs, _context.LockTimeoutMs - 50, 999);
+        var expected = hasCommitted ? "new" : "old";
+        Assert.Equal(expected, Make.Text(result.Value));
+        Assert.Equal([isPut ? "put" : expected, expected, expected], ReadAll());
+        Assert.Equal(hasCommitted ? 1 : 0, Counters.Sum(counters => counters.Commits));
+        Assert.InRange(Counters.Sum(counters => counters.Resolved), 1, Keys.Length);
+    }
+
+    [Theory, InlineData(false), InlineData(true)]
+    public void Owner_resolves_a_lock_that_no_request_meets_when_a_replica_reports_it(bool hasCommitted)
+    {
+        RunUntilClientStops(hasCommitted);
+        var scanner = new ExpirationScanner(_cluster.Stores[3], maxKeys: 10);
+        var dueMs = _context.LockTimeoutMs + ExpirationScanner.GraceMs;
+        Assert.Empty(scanner.FindExpiredKeys(0, dueMs - 1));
+
+        var report = new RefreshRequest(3, [], []) { Expired = scanner.FindExpiredKeys(1000, dueMs) };
+        Array.ForEach(_cluster.Nodes, node => node.OnRefresh(report));
+        _cluster.RunUntil(_cluster.NowMs + 200);
+
+        Assert.All(Keys.Select(key => _cluster.Stores[3].Get(key.Shard(Shards), key).Record), record =>
+            Assert.Equal((null, hasCommitted ? "new" : "old"), (record.Lock, Make.Text(record.Value)))
+        );
+    }
+
+    [Fact]
+    public void Full_disks_refuse_only_a_transaction_that_stores_values()
+    {
+        Array.ForEach(_cluster.Nodes, node => node.SetDiskFullMembers([0, 1, 2, 3]));
+
+        Assert.Equal(RefusalCode.DiskFull, Run(Keys, Make.Put("new"))?.Reason);
+        Assert.Equal(["old", "old", "old"], ReadAll());
+        Assert.Equal(ResultKind.Done, Run(Keys, Operation.Get)?.Kind);
+        Assert.Equal(ResultKind.Done, Run(Keys, Operation.Delete())?.Kind);
+        Assert.All(ReadAll(), Assert.Null);
+    }
+
+    [Theory]
+    [InlineData(Transaction.MaxKeys + 1, 1, "the limit is 1024")]
+    [InlineData(3, MaxValueBytes, "the limit is 80000")]
+    [InlineData(1, MaxValueBytes + 1, "the limit is 40000")]
+    public void Transaction_is_refused_and_leaves_no_lock_when_it_exceeds_a_limit(int keys, int valueBytes, string message)
+    {
+        var result = Run([.. Enumerable.Range(0, keys).Select(i => new Key($"{i}"))], Operation.Put(new byte[valueBytes]));
+
+        Assert.Equal(RefusalCode.BadRequest, result?.Reason);
+        Assert.Contains(message, result?.Message, StringComparison.Ordinal);
+        Assert.Null(Call(new Key("0"), Operation.Get).Value);
+        Assert.Equal(0, Counters.Sum(counters => counters.LockWaits));
+    }
+
+    [Fact]
+    public void CommitRecord_decodes_a_corrupted_slot_value_as_an_abort_or_as_valid_writes()
+    {
+        var random = new Random(1);
+        TransactionWrite[] writes =
+        [
+            new(Keys[0], Make.Version(1, 1), HashValue.Encode([([1], [2])]), ValueKind.Hash, 9, 5),
+            new(Keys[1], Make.Version(1, 2), null, ValueKind.String, 0, 0),
+        ];
+        var (valid, codec) = (new CommitRecord(1, writes, [1]).Encode(), new Codec(4, Shards));
+        for (var i = 0; i < 5000; i++)
+        {
+            var commit = CommitRecord.Decode(Corrupt(valid, random, from: 0), MaxValueBytes);
+            foreach (var (key, finish) in CommitRecord.CreateFinish(default, [], commit, 1).Requests)
+            {
+                var decoded = (RequestBatch)codec.Decode(codec.Encode(new RequestBatch(1, 1, [Make.Request(1, finish, key: key)])));
+                Assert.Null(decoded.Requests[0].ValidationError);
+            }
+        }
+    }
+
+    [Fact]
+    public void Cluster_keeps_serving_after_random_and_corrupted_transaction_steps()
+    {
+        var (random, codec, serial) = (new Random(1), new Codec(4, Shards), 0ul);
+        for (var i = 0; i < 4000; i++)
+        {
+            var key = Keys[random.Next(Keys.Length)];
+            var ballot = _cluster.Stores[0].GetPromised(key.Shard(Shards));
+            var version = Make.Version((ulong)random.Next(3), 1, random.Next(Votes.MaxMembers));
+            var operation = random.Next(8) == 0 ? Make.Put("v") : RandomTransactions.NextOperation(random, version);
+            // Request IDs repeat, so that one kind of operation is taken for a retry of another.
+            var request = Make.Request((ulong)(i / 4), operation, ballot, attempt: random.Next(1, 3), key: key);
+            var frame = codec.Encode(new RequestBatch(7, ++serial, [request]));
+            try
+            {
+                frame = random.Next(3) == 0 ? Corrupt(frame, random, from: frame.Length / 2) : frame;
+                _cluster.SendUntrustedBatch(ballot.Node, (RequestBatch)codec.Decode(frame));
+            }
+            catch (MalformedBytesException)
+            {
+                continue;
+            }
+            _cluster.RunUntil(_cluster.NowMs + random.Next(4));
+            var stored = new KeyedRecord(key, _cluster.Stores[0].Get(key.Shard(Shards), key));
+            Assert.Equal(stored.Stored.Record.Lock, ((RecordsResponse)codec.Decode(codec.Encode(new RecordsResponse(0, 1, [stored])))).Records[0].Stored.Record.Lock);
+        }
+        Assert.NotEqual(0, Counters.Sum(counters => counters.LockWaits));
+
+        _cluster.RunUntil(_cluster.NowMs + 2000);
+
+        Assert.Equal(ResultKind.Done, Run(Keys, Make.Put("new"))?.Kind);
+        Assert.Equal(["new", "new", "new"], ReadAll());
+    }
+
+    private static byte[] Corrupt(byte[] valid, Random random, int from)
+    {
+        byte[] bytes = [.. valid];
+        for (var count = random.Next(1, 4); count > 0; count--)
+            bytes[random.Next(from, bytes.Length)] = (byte)random.Next(256);
+        return bytes;
+    }
+
+    private string?[] ReadAll() => [.. Keys.Select(key => Make.Text(Call(key, Operation.Get).Value))];
+
+    private void RunUntilClientStops(bool hasCommitted) =>
+        Run(Keys, Make.Put("new"), hasCommitted ? OperationKind.Finish : OperationKind.CompareVersionAndSet);
+
+    // Runs the operation on every key in one transaction. The client stops before it sends an operation of the given kind.
+    private OperationResult? Run(Key[] keys, Operation operation, OperationKind? stopBefore = null)
+    {
+        var transaction = new Transaction(_context, [.. keys.Select(key => new TransactionKey(key, !operation.IsGet))], 5000, 100);
+        foreach (var phase in transaction.Run().TakeWhile(phase => phase.Requests.All(r => r.Operation.Kind != stopBefore)))
+        {
+            if (phase != Phase.Evaluation)
+                phase.Results = [.. phase.Requests.Select(request => Call(request.Key, request.Operation))];
+            else
+                Assert.All(transaction.Keys, key => key.Run(operation, MaxValueBytes));
+        }
+        return transaction.Result;
+    }
+
+    private OperationResult Call(Key key, Operation operation, int node = 1)
+    {
+        var call = _cluster.Call(node, key, operation);
+        while (call.CompletedAtMs < 0)
+            _cluster.RunUntil(_cluster.NowMs + 1);
+        return call.Result;
+    }
+}
