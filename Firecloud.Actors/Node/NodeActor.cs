@@ -102,7 +102,10 @@ internal sealed class NodeActor : UntypedActor
             Props.Create(() => new RangeActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
             "ranges"
         );
-        _slotCleaner = Context.ActorOf(Props.Create(() => new SlotCleanerActor(_node, ranges, coordinator)), SlotCleanerActor.Name);
+        _slotCleaner = Context.ActorOf(
+            Props.Create(() => new SlotCleanerActor(_node, ranges, coordinator)),
+            SlotCleanerActor.Name
+        );
         _watch = Context.ActorOf(
             Props.Create(() => new WatchActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
             "watch"

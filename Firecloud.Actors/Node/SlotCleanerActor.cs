@@ -105,7 +105,11 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
                 return;
             PendingCall[] calls =
             [
-                .. phase.Requests.Select(r => new PendingCall(r.Key, r.Operation, phase.TimeoutMs) { IsInternal = true, Flow = _flow }),
+                .. phase.Requests.Select(r => new PendingCall(r.Key, r.Operation, phase.TimeoutMs)
+                {
+                    IsInternal = true,
+                    Flow = _flow,
+                }),
             ];
             coordinator.Tell(calls, ActorRefs.NoSender);
             phase.Results = await Task.WhenAll(calls.Select(call => call.Task)).ConfigureAwait(false);

@@ -33,7 +33,10 @@ public sealed class OwnerLockTests
         Assert.Equal(ReplyStatus.Waiting, _owner.ReplyTo(7)!.Status);
         _owner.Run(11, Finish(20, null));
         Assert.Equal(Outcome.Applied, _owner.ReplyTo(7)!.Outcome);
-        Assert.Equal((6, 1), (_owner.Proposer.Context.TransactionCounters.LockWaits, _owner.Proposer.Context.TransactionCounters.Conflicts));
+        Assert.Equal(
+            (6, 1),
+            (_owner.Proposer.Context.TransactionCounters.LockWaits, _owner.Proposer.Context.TransactionCounters.Conflicts)
+        );
     }
 
     [Theory, InlineData(Holder), InlineData(Holder + 1)]
@@ -96,7 +99,14 @@ public sealed class OwnerLockTests
     [Fact]
     public void Gateway_frees_the_window_and_the_batch_window_when_a_request_waits_for_a_lock()
     {
-        var harness = new GatewayHarness(limits: GatewayHarness.Limits with { WindowBytes = 1, ReserveBytes = 0, MaxBatches = 1 });
+        var harness = new GatewayHarness(
+            limits: GatewayHarness.Limits with
+            {
+                WindowBytes = 1,
+                ReserveBytes = 0,
+                MaxBatches = 1,
+            }
+        );
         var waiting = harness.Submit(Get);
         var member = Array.FindIndex(harness.Gateway.Outbox, requests => requests.Count > 0);
         var sent = Assert.Single(harness.Gateway.TakeBatch(member));
@@ -116,11 +126,24 @@ public sealed class OwnerLockTests
     [Fact]
     public void Coordinator_frees_the_window_and_relays_both_replies_when_a_forwarded_request_waits_for_a_lock()
     {
-        var limits = new CoordinatorLimits(GatewayHarness.Limits with { WindowBytes = 1, ReserveBytes = 0 }, OwnerHarness.Limits, 100, 48 << 10);
+        var limits = new CoordinatorLimits(
+            GatewayHarness.Limits with
+            {
+                WindowBytes = 1,
+                ReserveBytes = 0,
+            },
+            OwnerHarness.Limits,
+            100,
+            48 << 10
+        );
         var node = new Coordinator(Make.Configuration(), 2, 102, limits, new Random(1)) { IsReady = true };
         node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5), Make.Version(5, 1))]));
         Request[] requests = [.. new ulong[] { 1, 2 }.Select(n => Make.Request(n, Make.Put("v"), mode: RequestMode.Forward))];
-        node.OnRequests(new RequestBatch(7, 1, requests), new ReplyTarget("client"), new Requester("client", "user", IsTrusted: true));
+        node.OnRequests(
+            new RequestBatch(7, 1, requests),
+            new ReplyTarget("client"),
+            new Requester("client", "user", IsTrusted: true)
+        );
         Assert.Equal(Make.Id(1), Assert.Single(Assert.Single(node.Flush().ToCoordinator).Batch.Requests).Id);
 
         var output = Receive(ReplyStatus.Waiting);
@@ -130,7 +153,19 @@ public sealed class OwnerLockTests
 
         CoordinatorOutput Receive(ReplyStatus status)
         {
-            node.OnReplies(new ReplyBatch(0, [new Reply { Id = Make.Id(1), Attempt = 1, Status = status }]));
+            node.OnReplies(
+                new ReplyBatch(
+                    0,
+                    [
+                        new Reply
+                        {
+                            Id = Make.Id(1),
+                            Attempt = 1,
+                            Status = status,
+                        },
+                    ]
+                )
+            );
             var flushed = node.Flush();
             Assert.Equal(status, Assert.Single(Assert.Single(flushed.ToGateway).Batch.Replies).Status);
             return flushed;

@@ -104,7 +104,8 @@ public sealed class TransactionProtocolTests
             var commit = CommitRecord.Decode(Corrupt(valid, random, from: 0), MaxValueBytes);
             foreach (var (key, finish) in CommitRecord.CreateFinish(default, [], commit, 1).Requests)
             {
-                var decoded = (RequestBatch)codec.Decode(codec.Encode(new RequestBatch(1, 1, [Make.Request(1, finish, key: key)])));
+                var decoded = (RequestBatch)
+                    codec.Decode(codec.Encode(new RequestBatch(1, 1, [Make.Request(1, finish, key: key)])));
                 Assert.Null(decoded.Requests[0].ValidationError);
             }
         }
@@ -133,8 +134,12 @@ public sealed class TransactionProtocolTests
                 continue;
             }
             _cluster.RunUntil(_cluster.NowMs + random.Next(4));
-            var stored = new KeyedRecord(key, _cluster.Stores[0].Get(key.Shard(Shards), key));
-            Assert.Equal(stored.Stored.Record.Lock, ((RecordsResponse)codec.Decode(codec.Encode(new RecordsResponse(0, 1, [stored])))).Records[0].Stored.Record.Lock);
+            // The virtual cluster does not encode its messages, so verify that the stored lock could be sent to a replica.
+            if (_cluster.Stores[0].Get(key.Shard(Shards), key) is { Record.Lock: { } held } stored)
+            {
+                var copy = (RecordsResponse)codec.Decode(codec.Encode(new RecordsResponse(0, 1, [new KeyedRecord(key, stored)])));
+                Assert.Equal(held, copy.Records[0].Stored.Record.Lock);
+            }
         }
         Assert.NotEqual(0, Counters.Sum(counters => counters.LockWaits));
 
@@ -152,7 +157,7 @@ public sealed class TransactionProtocolTests
         return bytes;
     }
 
-    private string?[] ReadAll() => [.. Keys.Select(key => Make.Text(Call(key, Operation.Get).Value))];
+    private List<string?> ReadAll() => [.. Keys.Select(key => Make.Text(Call(key, Operation.Get).Value))];
 
     private void RunUntilClientStops(bool hasCommitted) =>
         Run(Keys, Make.Put("new"), hasCommitted ? OperationKind.Finish : OperationKind.CompareVersionAndSet);
@@ -160,7 +165,12 @@ public sealed class TransactionProtocolTests
     // Runs the operation on every key in one transaction. The client stops before it sends an operation of the given kind.
     private OperationResult? Run(Key[] keys, Operation operation, OperationKind? stopBefore = null)
     {
-        var transaction = new Transaction(_context, [.. keys.Select(key => new TransactionKey(key, !operation.IsGet))], 5000, 100);
+        var transaction = new Transaction(
+            _context,
+            [.. keys.Select(key => new TransactionKey(key, !operation.IsGet))],
+            5000,
+            100
+        );
         foreach (var phase in transaction.Run().TakeWhile(phase => phase.Requests.All(r => r.Operation.Kind != stopBefore)))
         {
             if (phase != Phase.Evaluation)

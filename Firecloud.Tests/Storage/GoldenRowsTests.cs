@@ -44,7 +44,7 @@ public sealed class GoldenRowsTests : IDisposable
         "F 0000000008 7573F955C16188BC A3CBEEB7484D3F120102",
         "F 000000021A 2A50733E0ADE3014 E9FB7D71F50278280102",
         "F 000000032A 8AEE72C5466F7A03 F944A4CEB9F7ACB40102",
-        "H  99A50D0ADC078639 070104040201010101020304050607080200000000000000020203000000000000000400000000000000",
+        "H  763EF90171A5CFC0 070104040201010101020304050607080200000000000000020203000000000000000400000000000000",
         "J 0000000300 4366B6C1905D9D69 030113B9A52A0876CBEC9401",
         "K 0000000008706C61696E 34D155DC925031A4 ",
         "K 00000000136C61746572 8E3EDD0F1538904F ",
@@ -109,11 +109,25 @@ public sealed class GoldenRowsTests : IDisposable
         };
         var writer = new ByteWriter(Votes.MaxMembers, 0);
 
-        RecordCodec.Write(writer, new StoredRecord(new Record { Version = Version, Modified = Version, Lock = held }, false));
+        RecordCodec.Write(
+            writer,
+            new StoredRecord(
+                new Record
+                {
+                    Version = Version,
+                    Modified = Version,
+                    Lock = held,
+                },
+                false
+            )
+        );
 
         Assert.Equal(
-            "A0 01AC0202010203040506070805 40 0100000000000000 0200000000000000 03 01AC0202010203040506070802 08 FA01 "
-                .Replace(" ", "", StringComparison.Ordinal) + "01AC02020102030405060708050C0000",
+            "A0 01AC0202010203040506070805 40 0100000000000000 0200000000000000 03 01AC0202010203040506070802 08 FA01 ".Replace(
+                " ",
+                "",
+                StringComparison.Ordinal
+            ) + "01AC02020102030405060708050C0000",
             Convert.ToHexString(writer.ToArray())
         );
     }

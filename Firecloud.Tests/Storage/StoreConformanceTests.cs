@@ -253,7 +253,14 @@ public sealed class StoreConformanceTests : IDisposable
         Record[] records =
         [
             new() { Version = version, Lock = held },
-            new() { Version = version, Modified = Make.Version(1, 1), Value = [1], ExpiresAt = 50, Lock = held },
+            new()
+            {
+                Version = version,
+                Modified = Make.Version(1, 1),
+                Value = [1],
+                ExpiresAt = 50,
+                Lock = held,
+            },
         ];
         for (var i = 0; i < records.Length; i++)
             StoreFixture.Put(store, CreateKey(i), records[i]);

@@ -17,8 +17,18 @@ internal static class GoldenTransactionMessages
     {
         var (id, requestId) = (new TransactionId(new UInt128(1, 2), 3), new RequestId(7, 9));
         var requested = new TransactionLock(id, version, 4, 250);
-        var locked = new Record { Version = version, Modified = version, Lock = requested with { Version = version, WallMs = 6 } };
-        var reply = new Reply { Id = requestId, Attempt = 1, Status = ReplyStatus.Done };
+        var locked = new Record
+        {
+            Version = version,
+            Modified = version,
+            Lock = requested with { Version = version, WallMs = 6 },
+        };
+        var reply = new Reply
+        {
+            Id = requestId,
+            Attempt = 1,
+            Status = ReplyStatus.Done,
+        };
         var write = new TransactionWrite(key, version, [0xAA], ValueKind.String, ExpiresAt: 9, LeaseMs: 5);
         return
         [
@@ -49,6 +59,7 @@ internal static class GoldenTransactionMessages
             ),
         ];
 
-        RequestBatch Batch(Operation operation) => new(7, 1, [new Request(requestId, key, operation, 1, default, default, RequestMode.Any)]);
+        RequestBatch Batch(Operation operation) =>
+            new(7, 1, [new Request(requestId, key, operation, 1, default, default, RequestMode.Any)]);
     }
 }
