@@ -1,5 +1,7 @@
 - name: Protocol
   href: protocol.md
+- name: Transactions
+  href: transactions.md
 - name: Backups and transactions
   href: backups.md
 - name: Transport
