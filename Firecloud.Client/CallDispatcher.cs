@@ -43,10 +43,11 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         Flow? flow,
         bool isInternal,
         CancellationToken cancellationToken,
-        bool isUrgent = false
+        bool isUrgent = false,
+        ReadFilter? filter = null
     )
     {
-        var calls = operations.Select(o => RegisterCall(o.Key, o.Operation, r => r, timeout, flow, null)).ToArray();
+        var calls = operations.Select(o => RegisterCall(o.Key, o.Operation, GetConverter(o), timeout, flow, null)).ToArray();
         PendingRequest[] sent = [.. calls.Where(call => !call.IsCompleted)];
         foreach (var call in sent)
             (call.IsInternal, call.IsUrgent) = (isInternal, isUrgent);
@@ -61,6 +62,11 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         for (var i = 0; i < calls.Length; i++)
             results[i] = await calls[i].Task.ConfigureAwait(false);
         return results;
+
+        Func<OperationResult, OperationResult> GetConverter((StoreKey Key, Operation Operation) request) =>
+            filter is not null && request.Operation.Kind is OperationKind.Lock or OperationKind.Peek
+                ? result => filter(new Key(request.Key.Bytes), result)
+                : result => result;
     }
 
     /// <summary>Submits one operation. The task never faults, because the result describes any failure.</summary>

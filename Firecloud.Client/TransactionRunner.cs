@@ -8,6 +8,12 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
+/// <summary>
+/// Receives each read of a transaction as it arrives, and returns the result to keep. A server uses it to discard values that it
+/// has no memory for. It can run on any thread, and must not block or throw.
+/// </summary>
+internal delegate OperationResult ReadFilter(Key key, OperationResult result);
+
 /// <summary>Hosts the transaction state machines of a client. The Redis and HTTP servers use it too. It is thread-safe.</summary>
 /// <param name="calls">The dispatcher that sends the operations.</param>
 /// <param name="connection">The connection, which knows the size limits.</param>
@@ -36,6 +42,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     /// <param name="flow">The flow to which an embedded node charges the operations, or null for the local application.</param>
     /// <param name="cancellationToken">A token that refuses the transaction unless its commit has been sent.</param>
     /// <param name="priority">The priority of an earlier transaction that this one repeats, or null.</param>
+    /// <param name="filter">The filter for the reads, or null to keep all values.</param>
     /// <returns>A result that is done, refused or unknown for the transaction as a whole.</returns>
     public Task<OperationResult> RunAsync(
         TransactionKey[] keys,
@@ -43,12 +50,13 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         TimeSpan timeout,
         Flow? flow,
         CancellationToken cancellationToken,
-        long? priority = null
+        long? priority = null,
+        ReadFilter? filter = null
     )
     {
         var transaction = new Transaction(_context, keys, (int)timeout.TotalMilliseconds, priority ?? CreatePriority());
         var result = new TaskCompletionSource<OperationResult>(TaskCreationOptions.RunContinuationsAsynchronously);
-        _ = RunAsync(transaction, evaluate, flow, result, cancellationToken);
+        _ = RunAsync(transaction, evaluate, flow, filter, result, cancellationToken);
         return result.Task;
     }
 
@@ -56,7 +64,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     public async Task RunAsync(IEnumerable<Phase> phases, Flow? flow, CancellationToken cancellationToken)
     {
         foreach (var phase in phases)
-            phase.Results = await SendAsync(phase, flow, cancellationToken).ConfigureAwait(false);
+            phase.Results = await SendAsync(phase, flow, null, cancellationToken).ConfigureAwait(false);
     }
 
     private static UInt128 CreateSlotName()
@@ -70,6 +78,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         Transaction transaction,
         Func<Transaction, ValueTask> evaluate,
         Flow? flow,
+        ReadFilter? filter,
         TaskCompletionSource<OperationResult> result,
         CancellationToken cancellationToken
     )
@@ -85,7 +94,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                 }
                 // The locks of a closed flow must still be removed, so the last phase is charged to a new flow of its principal.
                 var phaseFlow = transaction.Result is not null && flow is not null ? new Flow(flow.Principal) : flow;
-                var sending = SendAsync(phase, phaseFlow, phase.IsCancellable ? cancellationToken : default);
+                var sending = SendAsync(phase, phaseFlow, filter, phase.IsCancellable ? cancellationToken : default);
                 // The caller continues only now, so that its next request follows the removal of the locks.
                 if (transaction.Result is { } early)
                     result.TrySetResult(early);
@@ -114,13 +123,14 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         }
     }
 
-    private Task<OperationResult[]> SendAsync(Phase phase, Flow? flow, CancellationToken cancellationToken) =>
+    private Task<OperationResult[]> SendAsync(Phase phase, Flow? flow, ReadFilter? filter, CancellationToken cancellationToken) =>
         calls.RunBatchAsync(
             [.. phase.Requests.Select(request => (new StoreKey(request.Key.Bytes) { AllowsLock = true }, request.Operation))],
             TimeSpan.FromMilliseconds(phase.TimeoutMs),
             flow ?? Flow.Local,
             isInternal: true,
             cancellationToken,
-            phase.IsUrgent
+            phase.IsUrgent,
+            filter
         );
 }

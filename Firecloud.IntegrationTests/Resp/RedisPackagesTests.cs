@@ -69,7 +69,7 @@ public sealed class RedisPackagesTests
 
     [Theory]
     [MemberData(nameof(Servers))]
-    public async Task StackExchange_Redis_transaction_on_one_key_commits_only_if_its_condition_holds(string server)
+    public async Task StackExchange_Redis_transaction_commits_only_if_its_condition_holds(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
         var database = redis.Database;
@@ -95,6 +95,13 @@ public sealed class RedisPackagesTests
         _ = transaction.KeyExpireAsync("once", TimeSpan.FromMinutes(1));
         Assert.True(await transaction.ExecuteAsync());
         Assert.NotNull(await database.KeyTimeToLiveAsync("once"));
+
+        transaction = database.CreateTransaction();
+        transaction.AddCondition(Condition.KeyExists("once"));
+        transaction.AddCondition(Condition.KeyNotExists("archive"));
+        _ = transaction.KeyRenameAsync("order", "archive");
+        Assert.True(await transaction.ExecuteAsync());
+        Assert.Equal("paid", await database.HashGetAsync("archive", "state"));
     }
 
     [Theory]

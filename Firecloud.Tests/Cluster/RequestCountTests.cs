@@ -171,13 +171,15 @@ public sealed class RequestCountTests
         await client.PipelineAsync([
             ["PING"],
             ["MGET", "a", "b", "c"],
+            ["MGET", "a", "d"],
+            ["MSET", "a", "1", "b", "2"],
             .. Enumerable.Repeat<string[]>(["SET", "k", "1"], 10),
             .. Enumerable.Repeat<string[]>(["GET", "k"], 10),
             .. Enumerable.Repeat<string[]>(["INCR", "k"], 10),
             ["SET", "full", $"{long.MaxValue - 2}"],
             .. Enumerable.Repeat<string[]>(["INCR", "full"], 5),
         ]);
-        expected.Add(OperationKind.Get, 13).Add(OperationKind.Put, 11).Add(OperationKind.Increment, 15);
+        expected.Add(OperationKind.Update).Add(OperationKind.Get, 12).Add(OperationKind.Put, 11).Add(OperationKind.Increment, 15);
     }
 
     private static async Task SkipUntilAsync(IAsyncEnumerator<WatchEvent> watch, WatchEventKind kind)

@@ -1,4 +1,4 @@
-// Tests the UNKNOWN, PARTIAL and BUSY errors, the lock commands and the audit log of the Redis protocol server.
+// Tests the UNKNOWN and BUSY errors, the lock commands and the audit log of the Redis protocol server.
 using System.IO.Pipelines;
 using System.Net;
 using System.Text;
@@ -45,21 +45,19 @@ public sealed class RespResponseTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Multi_key_writes_return_PARTIAL_when_only_some_keys_are_written()
+    public async Task Multi_key_commands_write_nothing_when_the_gateway_refuses_some_keys()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.gateway.max-pending = 8", [2, 1]);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", "v"));
         var pairs = Enumerable.Range(0, 20).SelectMany(i => new[] { $"k{i}", "v" }).ToArray();
         var response = await client.ExecuteAsync(["MSET", .. pairs]);
-        Assert.Matches("^-PARTIAL MSET completed for only 8 of 20 keys\\. First error: BUSY MSET: ", response);
-        Assert.Equal(":1", await client.ExecuteAsync("EXISTS", "k0"));
+        Assert.StartsWith("-BUSY MSET: ", response, StringComparison.Ordinal);
         var keys = Enumerable.Range(0, 20).Select(i => $"k{i}").ToArray();
-        Assert.Matches(
-            "^-PARTIAL DEL completed for only 8 of 20 keys\\. First error: BUSY DEL: ",
-            await client.ExecuteAsync(["DEL", .. keys])
-        );
-        // A multi-key read has no partial effects to report, so the whole command fails with the error of the failed key.
+        foreach (var key in keys)
+            Assert.Equal(":0", await client.ExecuteAsync("EXISTS", key));
+        Assert.StartsWith("-BUSY DEL: ", await client.ExecuteAsync(["DEL", "k", .. keys]), StringComparison.Ordinal);
+        Assert.Equal(":1", await client.ExecuteAsync("EXISTS", "k"));
         Assert.StartsWith("-BUSY MGET: ", await client.ExecuteAsync(["MGET", .. keys]), StringComparison.Ordinal);
         Assert.StartsWith("-BUSY EXISTS: ", await client.ExecuteAsync(["EXISTS", .. keys]), StringComparison.Ordinal);
         // Pipelined single-key commands that exceed the limit on pending requests are rejected individually with BUSY.
@@ -83,6 +81,8 @@ public sealed class RespResponseTests(ITestOutputHelper output)
             ("APPEND k 0, SETRANGE k 0 2, SETBIT k 7 1", "k"),
             ("INCR k, INCRBYFLOAT k 0.5", "k"),
             ("GETEX k, RENAME k k", "k"),
+            ("RENAME k renamed", "renamed"),
+            ("MULTI, INCR k, INCR other, EXEC", "k"),
             ("MULTI, INCR k, SET k 5 KEEPTTL, EXEC", "k"),
         ];
         var lostExpiration = new List<string>();

@@ -102,7 +102,7 @@ public sealed class TransactionTests
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", large));
         var responses = await client.PipelineAsync(["MULTI"], ["GET", "k"], ["GET", "k"], ["GET", "k"], ["DEL", "k"], ["EXEC"]);
         Assert.Matches(
-            "^-ERR EXEC would return at least 1200000 bytes of values, .* The transaction was not applied\\.$",
+            "^-ERR EXEC: The transaction would return at least 1200000 bytes of values, .* Nothing was written\\.",
             responses[^1]
         );
         Assert.Equal(":600000", await client.ExecuteAsync("STRLEN", "k"));

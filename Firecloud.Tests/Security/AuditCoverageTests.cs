@@ -39,7 +39,8 @@ public sealed partial class AuditCoverageTests
             ("MULTI;SET a 1;INCR a;EXEC", ["ran SET a", "ran INCR a"]),
             ("MULTI;FLUSHALL;EXEC", ["was refused FLUSHALL"]),
             ("WATCH b;SET b 1;MULTI;DEL b;EXEC", ["ran SET b", "was refused DEL b"]),
-            ("WATCH b;MULTI;DEL c;EXEC", ["was refused DEL c"]),
+            ("WATCH b;MULTI;DEL c;EXEC", ["ran DEL c"]),
+            ("WATCH b c;MSET c 1 d 1;MULTI;RENAME c d;EXEC", ["ran MSET c d", "was refused RENAME c d"]),
             ("MULTI;DEL d;DISCARD;SET e 1", ["ran SET e"]),
         ];
         foreach (var (commands, expected) in cases)

@@ -61,6 +61,18 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     public RespRequest Submit(byte[] key, Operation operation) =>
         SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.Validate(key, operation.Value?.Length ?? 0));
 
+    /// <summary>
+    /// Adds a write that depends on the results of the command's earlier operations. Only a command that is planned for a
+    /// transaction may call this method.
+    /// </summary>
+    /// <param name="key">The key that may be written.</param>
+    /// <param name="createOperation">
+    /// Returns the operation, or null to leave the key unchanged. The operation may depend on whether the key exists, but must
+    /// replace or delete its whole value.
+    /// </param>
+    public RespRequest SubmitDependent(byte[] key, Func<Operation?> createOperation) =>
+        SubmitOrRefuse(key, Operation.Delete(), Server.Node.Settings.Limits.Validate(key, 0), createOperation);
+
     /// <summary>Adds an operation on a lock to the connection's batch, as <see cref="Submit"/> does for a data key.</summary>
     /// <param name="name">The name of the lock.</param>
     /// <param name="operation">The operation to perform on the key that stores the lock.</param>
@@ -80,7 +92,7 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
         return call.Task.WaitAsync(Server.Stopping);
     }
 
-    private RespRequest SubmitOrRefuse(byte[] key, Operation operation, string? violation)
+    private RespRequest SubmitOrRefuse(byte[] key, Operation operation, string? violation, Func<Operation?>? create = null)
     {
         var name =
             key.Length == 0 || (violation is not null && key.Length > Server.Node.Limits.MaxKeyBytes)
@@ -89,12 +101,13 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
         var request = new RespRequest(Connection.Batch, Spec, name, operation, Server.Node.Settings.RequestTimeoutMs)
         {
             Flow = Session.Flow,
+            CreateOperation = create,
         };
         if (violation is not null)
             request.Refuse(violation);
-        else if (TransactionRequests is not null)
+        if (TransactionRequests is not null)
             TransactionRequests.Add(request);
-        else
+        else if (violation is null)
         {
             Connection.Notifications.Tracking?.OnSubmitted(request);
             Connection.Batch.Add(request, operation.IsBlind ? 0 : Server.Node.LargeValues.Get(name));

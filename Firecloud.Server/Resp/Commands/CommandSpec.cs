@@ -70,6 +70,9 @@ internal readonly record struct KeyPositions(int First, int Last, int Step)
 /// <param name="Flags">The flags that classify the command, such as write or admin.</param>
 internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
 {
+    /// <summary>The <see cref="Atomicity"/> of a command that runs as a transaction if it has several keys.</summary>
+    public const string AtomicOverAllKeys = "Atomic over all of its keys.";
+
     /// <summary>Gets the command name in lower case, as used in error messages and in the output of COMMAND.</summary>
     public string LowerName { get; } = Name.ToLowerInvariant();
 
@@ -131,6 +134,11 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// commands wait only after their connection has been measured to be expensive.
     /// </summary>
     public bool IsExpensive { get; init; }
+
+    /// <summary>
+    /// True if the command depends only on whether its keys exist, so that a transaction need not keep their values in memory.
+    /// </summary>
+    public bool IgnoresValues { get; init; }
 
     /// <summary>True if the command only reads and is not fast, so that it may be stopped with an error at any time.</summary>
     public bool IsSlowRead => (Flags & (CommandFlags.ReadOnly | CommandFlags.Fast)) == CommandFlags.ReadOnly;

@@ -32,16 +32,16 @@ internal static class CommandsMarkdown
         commands on a single key are linearizable ([Guarantees](../concepts/guarantees.md)), unless the command's "Atomicity" note states otherwise.
 
         ## Before you start
-        - **Atomicity is per key.** A multi-key command operates on each key independently. A transaction (MULTI, EXEC, WATCH) is limited to one
-          key. Store data that must change atomically in a single value or a single hash.
+        - **Atomicity.** A command with several keys, such as MSET or RENAME, and a transaction (MULTI, EXEC, WATCH) are atomic over all of their
+          keys. They can use at most 1,024 keys and, by default, write at most 2 MiB. See [Transactions](redis-protocol.md#transactions).
         - **Pipelining.** Pipelined commands run concurrently, and their responses are returned in order. Commands on the same key run in the
           order in which the client sent them. Commands on different keys may run in any order, so wait for a response if the order matters.
           Consecutive pipelined SETs of the same key may be coalesced into the last one, and then no client observes the intermediate values.
           KEYS, SCAN, FLUSHALL, FIRECLOUD.RANGE and FIRECLOUD.DELPREFIX run after all earlier commands of the connection and before all later ones.
         - **Errors.** After an `UNKNOWN` or `PARTIAL` error, or if the connection is lost before the response arrives, the command may have been
           applied. Read the affected keys before you retry the write. Any other error means that the command was not applied.
-        - **Implicit transactions.** Some client libraries wrap every pipeline in MULTI and EXEC. Disable this for pipelines that use several keys
-          (in Python, use `pipeline(transaction=False)`). Firecloud refuses a multi-key transaction and applies none of its commands.
+        - **Implicit transactions.** Some client libraries wrap every pipeline in MULTI and EXEC. The limits of a transaction then apply to the
+          pipeline. If you do not need atomicity, a plain pipeline is faster (in Python, use `pipeline(transaction=False)`).
         - **Reported version.** Firecloud identifies itself as Redis 8.4, the first version with commands that release a lock safely (DELEX, SET IFEQ).
         - **Expiration.** The clock of the node that owns a key determines when the key expires, and relative times are measured by that clock too.
           The clocks of the client and of the node that receives the command do not affect expiration, but TTL and PTTL compute the remaining time
@@ -62,7 +62,7 @@ internal static class CommandsMarkdown
     [
         (
             "StackExchange.Redis",
-            "Supported: strings, hashes, expiration, locks (`LockTake`, `LockExtend`, `LockRelease`), single-key transactions and conditions, `KEYS` and `SCAN`, and keyspace notifications (`__keyspace@0__:…`). "
+            "Supported: strings, hashes, expiration, locks (`LockTake`, `LockExtend`, `LockRelease`), transactions and conditions, `KEYS` and `SCAN`, and keyspace notifications (`__keyspace@0__:…`). "
                 + "Not supported: lists, sets, sorted sets, streams, and publishing messages between clients."
         ),
         (

@@ -1,5 +1,6 @@
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;
@@ -8,8 +9,6 @@ namespace Firecloud.Server.Resp.Commands;
 internal static class KeyCommands
 {
     private const string Group = "generic";
-    private const string PerKeyAtomicity =
-        "Atomic per key only. Each key is processed independently at some point between the request and the response.";
 
     private const CommandFlags Write = CommandFlags.Write;
     private const CommandFlags Read = CommandFlags.ReadOnly;
@@ -25,7 +24,8 @@ internal static class KeyCommands
             Group = Group,
             Keys = KeyPositions.All,
             Summary = "Deletes the given keys and returns the number of keys that existed.",
-            Atomicity = PerKeyAtomicity + " If only some of the deletions succeed, the command returns PARTIAL or UNKNOWN.",
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            IgnoresValues = true,
             Plan = Delete,
         },
         new("UNLINK", -2, Write | Fast)
@@ -35,7 +35,8 @@ internal static class KeyCommands
             Since = "4.0.0",
             Keys = KeyPositions.All,
             Summary = "Deletes the given keys. This command is an alias of DEL.",
-            Atomicity = PerKeyAtomicity + " If only some of the deletions succeed, the command returns PARTIAL or UNKNOWN.",
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            IgnoresValues = true,
             Plan = Delete,
         },
         new("DELIFEQ", 3, Write | Fast)
@@ -65,7 +66,8 @@ internal static class KeyCommands
             Group = Group,
             Keys = KeyPositions.All,
             Summary = "Returns how many of the given keys exist. A key that is listed twice is counted twice.",
-            Atomicity = PerKeyAtomicity,
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            IgnoresValues = true,
             Plan = CountExisting,
         },
         new("TOUCH", -2, Read | Fast)
@@ -76,7 +78,8 @@ internal static class KeyCommands
             Keys = KeyPositions.All,
             Summary =
                 "Returns how many of the given keys exist, like EXISTS. It has no other effect, because Firecloud never evicts keys.",
-            Atomicity = PerKeyAtomicity,
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            IgnoresValues = true,
             Plan = CountExisting,
         },
         new("TYPE", 2, Read | Fast)
@@ -92,22 +95,18 @@ internal static class KeyCommands
             Syntax = "key newkey",
             Group = Group,
             Keys = new KeyPositions(1, 2, 1),
-            Summary =
-                "Supported only if both names are the same, in which case it returns OK if the key exists. Any other rename is refused.",
-            Atomicity = "The command never modifies a key.",
-            Differences = "Firecloud cannot change two keys atomically. Use COPY followed by DEL instead.",
-            Plan = call => RenameToItself(call, writer => writer.Ok()),
+            Summary = "Renames a key and replaces any value of the new key. The value keeps its type and its expiration.",
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            Plan = call => Rename(call, replace: true),
         },
         new("RENAMENX", 3, Write | Fast)
         {
             Syntax = "key newkey",
             Group = Group,
             Keys = new KeyPositions(1, 2, 1),
-            Summary =
-                "Supported only if both names are the same, in which case it returns 0 if the key exists. Any other rename is refused.",
-            Atomicity = "The command never modifies a key.",
-            Differences = "Firecloud cannot change two keys atomically. Use COPY followed by DEL instead.",
-            Plan = call => RenameToItself(call, writer => writer.Flag(false)),
+            Summary = "Renames a key only if the new key does not exist. Returns 1 if the key was renamed, and 0 otherwise.",
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            Plan = call => Rename(call, replace: false),
         },
         new("COPY", -3, Write)
         {
@@ -117,18 +116,19 @@ internal static class KeyCommands
             Keys = new KeyPositions(1, 2, 1),
             Summary =
                 "Copies a value and its expiration to another key. Returns 1 on success, and 0 if the source does not exist, or if the destination exists and REPLACE is not given.",
-            Atomicity = "Not atomic. The command reads the source and then writes the destination in a second step.",
-            Differences = "In Redis, the copy is atomic. Firecloud has only database 0.",
-            Run = CopyAsync,
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            Differences = "Firecloud has only database 0.",
+            Plan = Copy,
         },
     ];
 
     private static ResponseWriter Delete(CommandCall call)
     {
-        var deletes = call.Arguments[1..].Select(key => call.Submit(key, ClientOperations.Delete)).ToArray();
+        var keys = call.Count == 2 ? call.Arguments[1..] : call.Arguments.Skip(1).Distinct(BytesComparer.Instance);
+        var deletes = keys.Select(key => call.Submit(key, ClientOperations.Delete)).ToArray();
         return writer =>
         {
-            if (StringCommands.GetMultiKeyWriteError(call.Spec.Name, deletes) is { } error)
+            if (StringCommands.FirstError(deletes) is { } error)
                 writer.Error(error);
             else
                 writer.Integer(deletes.Count(d => d.Applied));
@@ -186,25 +186,26 @@ internal static class KeyCommands
         };
     }
 
-    private static ResponseWriter RenameToItself(CommandCall call, ResponseWriter writeResponse)
+    private static ResponseWriter Rename(CommandCall call, bool replace)
     {
-        if (!call[1].AsSpan().SequenceEqual(call[2]))
-            return Fail(
-                $"ERR {call.Spec.Name} to a different key is not supported, because Firecloud cannot change two keys atomically. Use COPY followed by DEL instead."
-            );
-        var get = call.Submit(call[1], Operation.Get);
+        var source = call.Submit(call[1], Operation.Get with { ReturnsExpiry = true });
+        var put = MultiKeyBatch.HasSeveralKeys(call) ? SubmitCopy(call, source, replace) : null;
+        if (put is not null)
+            call.SubmitDependent(call[1], () => put.Applied ? ClientOperations.Delete : null);
         return writer =>
         {
-            if (get.Error is { } error)
+            if (source.Error is { } error)
                 writer.Error(error);
-            else if (get.Result.Value is null)
+            else if (source.Result.Value is null)
                 writer.Error("ERR no such key");
+            else if (replace)
+                writer.Ok();
             else
-                writeResponse(writer);
+                writer.Flag(put is { Applied: true });
         };
     }
 
-    private static async Task<ResponseWriter> CopyAsync(CommandCall call)
+    private static ResponseWriter Copy(CommandCall call)
     {
         var replace = false;
         for (var i = 3; i < call.Count; i++)
@@ -227,22 +228,14 @@ internal static class KeyCommands
         }
         if (call[1].AsSpan().SequenceEqual(call[2]))
             return Fail("ERR source and destination objects are the same");
-        var limits = call.Server.Node.Settings.Limits;
-        foreach (var key in call.Arguments[1..3])
-        {
-            if (limits.Validate(key, 0) is { } violation)
-                return Fail($"ERR COPY: {violation}");
-        }
-        var source = await call.RunAsync(new Key(call[1]), Operation.Get with { ReturnsExpiry = true });
-        if (source.Kind != ResultKind.Done)
-            return Fail(RespErrors.FromResult("COPY", source));
-        if (source.Value is not { } value)
-            return writer => writer.Flag(false);
-        var put = await call.RunAsync(new Key(call[2]), CreateCopyOperation(value, source, replace));
-        return put.Kind == ResultKind.Done
-            ? writer => writer.Flag(put.Outcome == Outcome.Applied)
-            : Fail(RespErrors.FromResult("COPY", put));
+        var source = call.Submit(call[1], Operation.Get with { ReturnsExpiry = true });
+        return StringCommands.RespondWithApplied(SubmitCopy(call, source, replace));
     }
+
+    private static RespRequest SubmitCopy(CommandCall call, RespRequest source, bool replace) =>
+        call.SubmitDependent(call[2], () =>
+            source.Result.Value is { } value ? CreateCopyOperation(value, source.Result, replace) : null
+        );
 
     private static Operation CreateCopyOperation(byte[] value, in OperationResult source, bool replace)
     {

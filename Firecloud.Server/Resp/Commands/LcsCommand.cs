@@ -22,8 +22,7 @@ internal static class LcsCommand
             Keys = new KeyPositions(1, 2, 1),
             Summary =
                 "Returns the longest common subsequence of two values, its length (LEN), or the positions of the matches (IDX).",
-            Atomicity =
-                "Atomic per key only. Each value is read independently at some point between the request and the response.",
+            Atomicity = CommandSpec.AtomicOverAllKeys,
             Differences =
                 $"The product of the two value lengths must not exceed {MaxCells}. Compare longer values in the client.",
             IsExpensive = true,

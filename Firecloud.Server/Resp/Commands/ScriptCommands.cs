@@ -8,7 +8,7 @@ internal static class ScriptCommands
 {
     private const string Group = "scripting";
     private const string UnsupportedScriptError =
-        "ERR This script is not supported, because Firecloud does not run server-side code. Use MULTI and EXEC on a single key, or a loop of FIRECLOUD.GET and FIRECLOUD.CAS.";
+        "ERR This script is not supported, because Firecloud does not run server-side code. Use MULTI and EXEC, or a loop of FIRECLOUD.GET and FIRECLOUD.CAS.";
 
     private const string ScriptDifferences =
         "Firecloud does not execute Lua. It recognizes only the scripts that common lock libraries use to release or extend a lock, and refuses all others.";

@@ -8,8 +8,6 @@ namespace Firecloud.Server.Resp.Commands;
 internal static class StringCommands
 {
     private const string Group = "string";
-    private const string PerKeyAtomicity =
-        "Atomic per key only. Each key is processed independently at some point between the request and the response.";
 
     private const CommandFlags Write = CommandFlags.Write;
     private const CommandFlags Read = CommandFlags.ReadOnly;
@@ -111,13 +109,13 @@ internal static class StringCommands
         },
         new("MSETNX", -3, Write)
         {
-            Syntax = "key value",
+            Syntax = "key value [key value …]",
             Group = Group,
             Since = "1.0.1",
             Keys = KeyPositions.Pairs,
-            Summary = "Sets the value only if the key does not exist, like SETNX. A call with more than one key is refused.",
-            Atomicity = "Atomic, because the command accepts only one key.",
-            Differences = "Firecloud cannot set several keys atomically. Use SETNX for each key instead.",
+            Summary = "Sets the values only if none of the keys exists. Returns 1 if the values were set, and 0 otherwise.",
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            IgnoresValues = true,
             Plan = MSetNx,
         },
         new("DIGEST", 2, Read | Fast)
@@ -137,8 +135,7 @@ internal static class StringCommands
             Group = Group,
             Keys = KeyPositions.All,
             Summary = "Returns the values of the given keys, with null for each key that does not exist or holds a hash.",
-            Atomicity = PerKeyAtomicity,
-            Differences = "Redis reads all values atomically.",
+            Atomicity = CommandSpec.AtomicOverAllKeys,
             Plan = MGet,
         },
         new("MSET", -3, Write)
@@ -148,10 +145,8 @@ internal static class StringCommands
             Since = "1.0.1",
             Keys = KeyPositions.Pairs,
             Summary = "Sets the values of several keys.",
-            Atomicity =
-                PerKeyAtomicity
-                + " If only some of the writes succeed, the command returns PARTIAL or UNKNOWN. It is safe to retry the same MSET.",
-            Differences = "Redis sets all keys atomically.",
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+            IgnoresValues = true,
             Plan = MSet,
         },
     ];
@@ -190,13 +185,24 @@ internal static class StringCommands
         };
     }
 
-    private static ResponseWriter MSetNx(CommandCall call) =>
-        call.Count % 2 == 0 ? Fail(RespErrors.WrongArity("msetnx"))
-        : call.Count > 3
-            ? Fail(
-                "ERR MSETNX with several keys is not supported, because Firecloud cannot change several keys atomically. Use SETNX for each key instead."
-            )
-        : RespondWithApplied(call.Submit(call[1], Operation.CompareAndSet(null, call[2])));
+    private static ResponseWriter MSetNx(CommandCall call)
+    {
+        if (GetPairsError(call) is { } error)
+            return Fail(error);
+        if (!MultiKeyBatch.HasSeveralKeys(call))
+            return RespondWithApplied(call.Submit(call[1], Operation.CompareAndSet(null, call[call.Count - 1])));
+        var gets = GetPairs(call).Select(pair => call.Submit(pair.Key, Operation.Get)).ToArray();
+        RespRequest? first = null;
+        foreach (var (key, value) in GetPairs(call))
+        {
+            var leader = first;
+            var put = call.SubmitDependent(key, () =>
+                leader?.Applied ?? Array.TrueForAll(gets, get => get.Result.Value is null) ? Operation.Put(value) : null
+            );
+            first ??= put;
+        }
+        return RespondWithApplied(first!);
+    }
 
     /// <summary>
     /// Creates a response that contains the value returned by an update. If the update's condition failed, the response contains
@@ -296,6 +302,12 @@ internal static class StringCommands
                 writer.Error(error);
                 return;
             }
+            // A transaction encodes the start of each response to see whether it is short, so it must not encode all values.
+            if (call.TransactionRequests is not null)
+            {
+                writer.StreamArray(Array.ConvertAll(gets, get => get.Error is null ? get.Result.Value : null));
+                return;
+            }
             writer.Array(gets.Length);
             foreach (var get in gets)
                 writer.Bulk(get.Error is null ? get.Result.Value : null);
@@ -304,43 +316,31 @@ internal static class StringCommands
 
     private static ResponseWriter MSet(CommandCall call)
     {
+        if (GetPairsError(call) is { } error)
+            return Fail(error);
+        // The puts share one outcome, because they either belong to a transaction or are coalesced on their only key.
+        var puts = GetPairs(call).Select(pair => call.Submit(pair.Key, Operation.Put(pair.Value))).ToArray();
+        return Ok(puts[^1]);
+    }
+
+    private static IEnumerable<(byte[] Key, byte[] Value)> GetPairs(CommandCall call) =>
+        Enumerable.Range(0, call.Count / 2).Select(i => (call[1 + (2 * i)], call[2 + (2 * i)]));
+
+    private static string? GetPairsError(CommandCall call)
+    {
         if (call.Count % 2 == 0)
-            return Fail(RespErrors.WrongArity("mset"));
-        var puts = Enumerable.Range(0, call.Count / 2).Select(i => (Key: call[1 + (2 * i)], Value: call[2 + (2 * i)])).ToArray();
-        // Validate all sizes first, so that an oversized key or value fails the command before any key is written.
-        var limits = call.Server.Node.Settings.Limits;
-        foreach (var (key, value) in puts)
+            return RespErrors.WrongArity(call.Spec.LowerName);
+        foreach (var (key, value) in GetPairs(call))
         {
-            if (limits.Validate(key, value.Length) is { } argumentError)
-                return Fail($"ERR MSET: {argumentError}");
+            if (call.Server.Node.Settings.Limits.Validate(key, value.Length) is { } violation)
+                return $"ERR {call.Spec.Name}: {violation}";
         }
-        var requests = puts.Select(p => call.Submit(p.Key, Operation.Put(p.Value))).ToArray();
-        return writer =>
-        {
-            if (GetMultiKeyWriteError("MSET", requests) is { } error)
-                writer.Error(error);
-            else
-                writer.Ok();
-        };
+        return null;
     }
 
     /// <summary>Returns the first failure among the requests, or null if none of them failed.</summary>
     public static string? FirstError(RespRequest[] requests) =>
         requests.Select(r => r.Failure).FirstOrDefault(e => e is not null);
-
-    /// <summary>Returns the error for a multi-key write, or null if the write completed for every key.</summary>
-    public static string? GetMultiKeyWriteError(string command, RespRequest[] requests)
-    {
-        if (FirstError(requests) is not { } error)
-            return null;
-        var completedCount = requests.Count(r => r.Failure is null);
-        var unknown = requests.FirstOrDefault(r => r.Result.Kind == ResultKind.Unknown)?.Error;
-        if (unknown is not null)
-            return $"{unknown} The command completed for {completedCount} of {requests.Length} keys.";
-        return completedCount == 0
-            ? error
-            : $"PARTIAL {command} completed for only {completedCount} of {requests.Length} keys. First error: {error}";
-    }
 
     private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

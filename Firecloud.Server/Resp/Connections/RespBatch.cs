@@ -10,6 +10,8 @@
 // Consecutive increments with the same sign are sent as their sum, and the individual results are derived from the final value.
 // If the sum overflows, each increment is sent separately, because the first few may still succeed.
 //
+// Commands with several keys run after these operations, as a transaction (see MultiKeyBatch).
+//
 // The connection builds the batch, the coordinator's thread completes the requests, and the connection reads the results after
 // all requests have completed.
 using System.Runtime.InteropServices;
@@ -77,6 +79,11 @@ internal sealed class RespRequest : PendingRequest
             return Result.Outcome == Outcome.NotANumber ? isOtherType || !addsNumber : Operation.IsGet && isOtherType;
         }
     }
+
+    /// <summary>
+    /// The function that creates the operation of a transaction from earlier results, or null if the operation is fixed.
+    /// </summary>
+    public Func<Operation?>? CreateOperation { get; init; }
 
     /// <summary>The next request for the same key, which is sent after this request completes.</summary>
     public RespRequest? Next { get; set; }
@@ -212,6 +219,9 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
     /// <summary>True if the batch should run before more commands are added, because it will return many bytes.</summary>
     public bool IsLarge => _expectedBytes >= Math.Min(MaxExpectedBytes, maxBytes / 4);
 
+    /// <summary>The commands with several keys, or null if the batch has none.</summary>
+    public MultiKeyBatch? MultiKey { get; set; }
+
     /// <summary>Gets the number of operations in the batch.</summary>
     public int Count { get; private set; }
 
@@ -259,6 +269,9 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
     /// A task that completes when all operations have completed. The task is canceled if the batch is abandoned.
     /// </returns>
     public Task RunAsync(ClientReservations reservations) =>
+        MultiKey is null ? RunRequestsAsync(reservations) : MultiKey.RunAfterAsync(RunRequestsAsync(reservations));
+
+    private Task RunRequestsAsync(ClientReservations reservations) =>
         _expectedBytes < ClientReservations.MinBytes ? SubmitAsync() : ReserveAndSubmitAsync(reservations);
 
     private async Task ReserveAndSubmitAsync(ClientReservations reservations)
@@ -308,7 +321,8 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
     /// <summary>Resets the batch for reuse and releases the memory that was charged for its values.</summary>
     public void Clear()
     {
-        Count = 0;
+        MultiKey?.Release();
+        (Count, MultiKey) = (0, null);
         _initialRequests.Clear();
         _chains.Clear();
         memoryAccount.Adjust(_bytes, 0);

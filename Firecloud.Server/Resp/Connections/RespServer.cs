@@ -39,6 +39,7 @@ internal sealed class RespServer : IAsyncDisposable
 
     private readonly ConcurrentDictionary<long, RespConnection> _clients = new();
     private readonly CancellationTokenSource _stopping = new();
+    private readonly Lazy<FirecloudClient> _client;
     private readonly WebApplication _web;
     private readonly ITimer _timeoutTimer;
     private readonly RevocationMonitor _revocations;
@@ -88,8 +89,8 @@ internal sealed class RespServer : IAsyncDisposable
         OutputReservations = MemoryReservation.CreatePool(settings.MemoryBytes / 4, Time);
         ScanAnchors = new ScanAnchors(node);
         Users = users;
-        var client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
-        Watches = new KeyWatches(() => client.Value, Work, Time, new RateLimitedWarning(Log, 315, Time).Log);
+        _client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
+        Watches = new KeyWatches(() => _client.Value, Work, Time, new RateLimitedWarning(Log, 315, Time).Log);
         Audit = new AuditLog(settings.Audit, Log, Time);
         _certificateWarning = new RateLimitedWarning(Log, 310, Time);
         _revocations = new RevocationMonitor(tls);
@@ -132,6 +133,9 @@ internal sealed class RespServer : IAsyncDisposable
 
     /// <summary>Gets the key watches that supply clients with change notifications.</summary>
     public KeyWatches Watches { get; }
+
+    /// <summary>Gets the host of the transactions over several keys.</summary>
+    public TransactionRunner Transactions => _client.Value.Transactions;
 
     /// <summary>Gets the positions of recent SCAN iterations.</summary>
     public ScanAnchors ScanAnchors { get; }

@@ -79,8 +79,8 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>The commands queued since MULTI, or null if no transaction is open.</summary>
     public QueuedCommands? Transaction { get; set; }
 
-    /// <summary>The key that the client watches with the WATCH command, or null if there is none.</summary>
-    public WatchedKey? Watched { get; set; }
+    /// <summary>The keys that the client watches with the WATCH command, or null if there are none.</summary>
+    public WatchedKeys? Watched { get; set; }
 
     /// <summary>
     /// Formats the session as a line of CLIENT LIST output. Fields that do not apply to Firecloud are omitted or constant.

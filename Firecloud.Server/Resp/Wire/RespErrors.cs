@@ -74,7 +74,7 @@ internal static class RespErrors
         ),
         (
             "PARTIAL",
-            "A multi-key command completed for only some of its keys. The message gives the number of completed keys and the reason for the failure."
+            "FLUSHALL, FLUSHDB or FIRECLOUD.DELPREFIX deleted only some of its keys. The message gives their number and the reason for the failure."
         ),
         (
             "EXECABORT",

@@ -1,0 +1,104 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Server.Resp.Connections;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>
+/// The keys of a Redis transaction. The set evaluates operations on them and bounds the memory of their values.
+/// </summary>
+internal sealed class TransactionKeySet
+{
+    private readonly RespConnection _connection;
+    private readonly Dictionary<Key, Entry> _entries = [];
+    private readonly Lock _lock = new();
+
+    /// <param name="connection">The connection that is charged for the values.</param>
+    /// <param name="uses">
+    /// The uses of the keys, which the caller has validated and authorized. A key can have several uses.
+    /// </param>
+    public TransactionKeySet(RespConnection connection, IEnumerable<(Key Key, bool MayWrite, bool NeedsValue)> uses)
+    {
+        _connection = connection;
+        foreach (var (key, mayWrite, needsValue) in uses)
+        {
+            if (!_entries.TryGetValue(key, out var entry))
+                _entries[key] = entry = new Entry { Key = new TransactionKey(key, mayWrite) };
+            else if (mayWrite && !entry.Key.MayWrite)
+                entry.Key = new TransactionKey(key, mayWrite);
+            entry.NeedsValue |= needsValue;
+        }
+        Keys = [.. _entries.Values.Select(entry => entry.Key)];
+    }
+
+    /// <summary>Gets the distinct keys.</summary>
+    public TransactionKey[] Keys { get; }
+
+    /// <summary>Gets the size of the values that have been read and are needed, in bytes.</summary>
+    public long ReadBytes { get; private set; }
+
+    /// <summary>Gets the size of the values that the current evaluation has written, in bytes.</summary>
+    public long WrittenBytes { get; private set; }
+
+    /// <summary>True if a needed value was discarded for lack of memory, so that the transaction must not be evaluated.</summary>
+    public bool HasLostValue { get; private set; }
+
+    /// <summary>Returns the size of the needed values that are known to be large, in bytes.</summary>
+    public long EstimateReadBytes() =>
+        _entries
+            .Values.Where(entry => entry.NeedsValue)
+            .Sum(entry => (long)_connection.Server.Node.LargeValues.Get(entry.Key.Key));
+
+    /// <summary>Charges a value that has been read, or replaces it with an empty one. This method is thread-safe.</summary>
+    public OperationResult OnRead(Key key, OperationResult result)
+    {
+        var entry = _entries[key];
+        if (entry.NeedsValue)
+        {
+            lock (_lock)
+            {
+                var bytes = result.Value?.Length ?? 0;
+                (ReadBytes, entry.ReadBytes) = (ReadBytes + bytes - entry.ReadBytes, bytes);
+                HasLostValue =
+                    HasLostValue
+                    || ReadBytes > _connection.Server.Settings.MaxOutputBytes
+                    || !_connection.ChargeRetainedBytes(ReadBytes);
+                if (!HasLostValue)
+                    return result;
+            }
+        }
+        return result.Value is null ? result : result with { Value = [] };
+    }
+
+    /// <summary>Forgets the writes of the previous attempt.</summary>
+    public void BeginEvaluation()
+    {
+        WrittenBytes = 0;
+        foreach (var entry in _entries.Values)
+            entry.WrittenBytes = 0;
+    }
+
+    /// <summary>Applies an operation to the transaction's copy of a key.</summary>
+    public OperationResult Run(Key key, Operation operation)
+    {
+        var entry = _entries[key];
+        var result = entry.Key.Run(operation, _connection.Server.Node.Settings.Limits.MaxValueBytes);
+        if (!operation.IsGet)
+        {
+            var bytes = entry.Key.Write?.Value?.Length ?? 0;
+            (WrittenBytes, entry.WrittenBytes) = (WrittenBytes + bytes - entry.WrittenBytes, bytes);
+        }
+        return result;
+    }
+
+    private sealed class Entry
+    {
+        public required TransactionKey Key { get; set; }
+
+        public bool NeedsValue { get; set; }
+
+        public int ReadBytes { get; set; }
+
+        public int WrittenBytes { get; set; }
+    }
+}

@@ -1,0 +1,168 @@
+// Tests the atomicity, order and limits of Redis commands and transactions with several keys. The responses to individual
+// commands are tested in scenario.txt.
+using System.Globalization;
+using Firecloud.TestSupport.Clusters;
+using Xunit;
+
+namespace Firecloud.Tests.Resp;
+
+public sealed class MultiKeyTransactionTests
+{
+    [Fact]
+    public async Task MGET_sees_a_constant_total_when_clients_transfer_with_WATCH_and_EXEC()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
+        await using var auditor = await cluster.ConnectAsync();
+        var (accounts, expected) = (Keys(4), new[] { 100, 100, 100, 100 });
+        Assert.Equal("+OK", await auditor.ExecuteAsync(["MSET", .. accounts.SelectMany(key => new[] { key, "100" })]));
+        var transfers = Task.WhenAll(Enumerable.Range(0, 6).Select(TransferAsync));
+        while (!transfers.IsCompleted)
+            Assert.Equal(400, ParseNumbers(await auditor.ExecuteAsync(["MGET", .. accounts])).Sum());
+        await transfers;
+        Assert.Equal(expected, ParseNumbers(await auditor.ExecuteAsync(["MGET", .. accounts])));
+
+        async Task TransferAsync(int id)
+        {
+            await using var client = await cluster.ConnectAsync(id % 3);
+            for (var done = 0; done < 8; )
+            {
+                var (from, to, amount) = ((id + done) % 4, (id + done + 1 + (id % 3)) % 4, id + 1);
+                var read = await client.PipelineAsync(
+                    ["WATCH", accounts[from], accounts[to]],
+                    ["MGET", accounts[from], accounts[to]]
+                );
+                var balances = ParseNumbers(read[1]);
+                var responses = await client.PipelineAsync(
+                    ["MULTI"],
+                    ["SET", accounts[from], $"{balances[0] - amount}"],
+                    ["SET", accounts[to], $"{balances[1] + amount}"],
+                    ["EXEC"]
+                );
+                if (responses[^1] == "nil")
+                    continue;
+                Assert.Equal("[+OK, +OK]", responses[^1]);
+                Interlocked.Add(ref expected[from], -amount);
+                Interlocked.Add(ref expected[to], amount);
+                done++;
+            }
+        }
+    }
+
+    [Fact]
+    public async Task MSET_and_RENAME_are_never_seen_in_part()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
+        await using var reader = await cluster.ConnectAsync();
+        var keys = Keys(8);
+        await reader.PipelineAsync(MSet(keys, "0"), ["SET", "left", "token"]);
+        var writers = Task.WhenAll(Enumerable.Range(0, 3).Select(WriteAsync));
+        while (!writers.IsCompleted)
+        {
+            Assert.Single(ParseNumbers(await reader.ExecuteAsync(["MGET", .. keys])).Distinct());
+            Assert.Equal(":1", await reader.ExecuteAsync("EXISTS", "left", "right"));
+        }
+        await writers;
+
+        async Task WriteAsync(int id)
+        {
+            await using var client = await cluster.ConnectAsync(id);
+            for (var round = 0; round < 15; round++)
+            {
+                Assert.Equal("+OK", await client.ExecuteAsync(MSet(keys, $"{(100 * id) + round}")));
+                var renamed = await client.ExecuteAsync(
+                    round % 2 == 0 ? ["RENAME", "left", "right"] : ["RENAME", "right", "left"]
+                );
+                Assert.Matches("^(\\+OK|-ERR no such key)$", renamed);
+            }
+        }
+    }
+
+    [Fact]
+    public async Task Pipeline_keeps_the_order_of_commands_that_share_a_key()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var client = await cluster.ConnectAsync();
+        (string Command, string Response)[] steps =
+        [
+            ("SET a 0", "+OK"),
+            ("MSET a 1 b 1", "+OK"),
+            ("SET other 1", "+OK"),
+            ("MSET b 2 c", "-ERR wrong number of arguments for 'mset' command"),
+            ("MSET b 2 c 2", "+OK"),
+            ("INCR b", ":3"),
+            ("MGET a b", "[\"1\", \"3\"]"),
+            ("MGET c other", "[\"2\", \"1\"]"),
+            ("DEL c c", ":1"),
+            ("RENAME a c", "+OK"),
+            ("RENAME c d", "+OK"),
+            ("DEL a d", ":1"),
+            ("DEL d b", ":1"),
+            ("MSETNX a 1 b 1", ":1"),
+            ("MSETNX b 2 c 2", ":0"),
+            ("EXISTS a b c d", ":2"),
+        ];
+        var responses = await client.PipelineAsync([.. steps.Select(step => step.Command.Split(' '))]);
+        Assert.Equal(steps.Select(step => step.Response), responses);
+        responses = await client.PipelineAsync([
+            .. Enumerable.Range(0, 1000).Select(i => MSet(["a", $"k{i}"], $"{i}")),
+            ["GET", "a"],
+        ]);
+        Assert.Equal([.. Enumerable.Repeat("+OK", 1000), "\"999\""], responses);
+    }
+
+    [Fact]
+    public async Task Transaction_writes_nothing_when_it_exceeds_a_limit()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("max-output = 1MiB", 1);
+        await using var client = await cluster.ConnectAsync();
+        var (keys, large) = (Keys(1024), new string('x', 800_000));
+        var responses = await client.PipelineAsync(["WATCH", .. keys], ["MULTI"], ["SET", "a", "1"], ["EXEC"]);
+        Assert.Matches("^-ERR EXEC: The transaction has 1025 keys, but the limit is 1024", responses[^1]);
+        responses = await client.PipelineAsync(["WATCH", .. keys], ["WATCH", "a"], ["MULTI"], ["SET", "a", "1"], ["EXEC"]);
+        Assert.Matches("^-ERR WATCH would watch 1025 keys, but the limit is 1024", responses[1]);
+        Assert.Matches("^-EXECABORT ", responses[^1]);
+        responses = await client.PipelineAsync([
+            ["MULTI"],
+            .. Enumerable.Repeat<string[]>(["MGET", .. keys], 33),
+            ["EXEC"],
+        ]);
+        Assert.Matches("^-ERR .* 33792 key arguments, but the limit is 32768", responses[^2]);
+        Assert.Matches(
+            "^-ERR MSET: The transaction writes 2400000 bytes",
+            await client.ExecuteAsync(MSet(["a", "b", "c"], large))
+        );
+        responses = await client.PipelineAsync([
+            ["MULTI"],
+            .. keys[..100].Select(k => new[] { "SETRANGE", k, "999999", "x" }),
+            ["EXEC"],
+        ]);
+        Assert.Matches("^-ERR EXEC: The transaction writes 3000000 bytes", responses[^1]);
+        Assert.Equal(":0", await client.ExecuteAsync(["EXISTS", "a", "b", "c", .. keys[..100]]));
+
+        Assert.Equal("+OK", await client.ExecuteAsync(MSet(["a", "b"], large)));
+        Assert.Matches("^-ERR DEL: The key is empty", await client.ExecuteAsync("DEL", "a", ""));
+        Assert.Matches(
+            "^-ERR MGET: The transaction would read at least 1600000 bytes",
+            await client.ExecuteAsync("MGET", "a", "b")
+        );
+        // Commands that ignore the values are not limited by their size.
+        Assert.Equal([":2", ":2"], await client.PipelineAsync(["EXISTS", "a", "b"], ["DEL", "a", "b"]));
+
+        // The sizes of these values are not known in advance. The responses to the first MGET outgrow their reservation.
+        var medium = new string('x', 8000);
+        Assert.Equal("+OK", await client.ExecuteAsync(MSet(keys[..200], medium)));
+        Assert.Equal(20, (await client.ExecuteAsync(["MGET", .. keys[..20]])).Split(", ").Count(v => v.Length > 8000));
+        Assert.Matches(
+            "^-ERR MGET: The transaction would read at least 1600000 bytes",
+            await client.ExecuteAsync(["MGET", .. keys])
+        );
+        Assert.Equal("+OK", await client.ExecuteAsync(MSet(keys, "1")));
+    }
+
+    private static string[] Keys(int count) => [.. Enumerable.Range(0, count).Select(i => $"k{i}")];
+
+    private static string[] MSet(string[] keys, string value) => ["MSET", .. keys.SelectMany(key => new[] { key, value })];
+
+    private static int[] ParseNumbers(string response) =>
+        [.. response.Trim('[', ']').Split(", ").Select(value => int.Parse(value.Trim('"'), CultureInfo.InvariantCulture))];
+}
