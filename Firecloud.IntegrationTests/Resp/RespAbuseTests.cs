@@ -84,6 +84,34 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         }
     }
 
+    [Fact]
+    [Trait("Category", "Soak")]
+    public Task Node_serves_another_user_when_the_values_of_a_transaction_exceed_the_heap() =>
+        WhileServingAsync(async () =>
+        {
+            var keys = Enumerable.Range(0, 1024).Select(i => $"value{i}").ToArray();
+            await using var client = await ConnectAsync("attacker");
+            foreach (var key in keys)
+                Assert.Equal(":1048576", await client.ExecuteAsync("SETRANGE", key, "1048575", "x"));
+            var reads = await AttackAsync(
+                8,
+                Encode([
+                    ["MGET", .. keys],
+                ])
+            );
+            Assert.All(reads, response =>
+                Assert.StartsWith("-ERR MGET: The transaction would read", response, StringComparison.Ordinal)
+            );
+            foreach (var command in new[] { "EXISTS", "DEL" })
+            {
+                var response = await client.ExecuteAsync([command, .. keys]);
+                output.WriteLine(response);
+                Assert.Matches("^(:1024|-BUSY|-TIMEDOUT)", response);
+            }
+            foreach (var key in keys)
+                await client.ExecuteAsync("DEL", key);
+        });
+
     private static byte[] Encode(IEnumerable<string[]> commands)
     {
         using var bytes = new MemoryStream();

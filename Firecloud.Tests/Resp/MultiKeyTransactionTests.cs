@@ -159,6 +159,28 @@ public sealed class MultiKeyTransactionTests
         Assert.Equal("+OK", await client.ExecuteAsync(MSet(keys, "1")));
     }
 
+    [Fact]
+    public async Task EXEC_is_applied_once_or_refused_when_its_responses_must_wait_for_memory()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 1 s", [1]);
+        await using var client = await cluster.ConnectAsync();
+        Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", new string('x', 8000)));
+        var (pool, flow) = (cluster.Resp(0).OutputReservations, cluster.Resp(0).Clients.Single().Session.Flow);
+        string[][] transaction =
+        [
+            ["MULTI"],
+            ["INCR", "n"],
+            .. Enumerable.Repeat<string[]>(["GET", "k"], 20),
+            ["EXEC"],
+        ];
+
+        Assert.True(await pool.TryAcquireAsync(flow, pool.Capacity / 2, TimeSpan.Zero, CancellationToken.None));
+        Assert.Matches("^-BUSY EXEC: .*firecloud.resp.memory", (await client.PipelineAsync(transaction))[^1]);
+        pool.Release(flow.Principal, pool.Capacity / 2);
+        Assert.Matches("^\\[:1, ", (await client.PipelineAsync(transaction))[^1]);
+        Assert.Equal("\"1\"", await client.ExecuteAsync("GET", "n"));
+    }
+
     private static string[] Keys(int count) => [.. Enumerable.Range(0, count).Select(i => $"k{i}")];
 
     private static string[] MSet(string[] keys, string value) => ["MSET", .. keys.SelectMany(key => new[] { key, value })];

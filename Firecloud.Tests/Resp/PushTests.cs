@@ -32,6 +32,18 @@ public sealed class PushTests
     }
 
     [Fact]
+    public async Task Tracking_invalidates_a_key_when_a_command_with_several_keys_writes_it()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using RespTestClient client = await cluster.ConnectAsync(0, 3),
+            other = await cluster.ConnectAsync();
+        await ExpectAsync(client, "CLIENT TRACKING ON;MGET a b", "+OK", "[nil, nil]");
+        Assert.Equal("+OK", await other.ExecuteAsync("MSET", "a", "1", "c", "1"));
+        Assert.Equal(Invalidation("a"), await client.ReadAsync());
+        await ExpectAsync(client, "RENAME c b", Invalidation("b"), "+OK");
+    }
+
+    [Fact]
     public async Task Tracking_invalidates_an_own_write_before_its_response_when_the_write_does_not_complete()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 500 ms", [1, 1, 1]);

@@ -88,6 +88,26 @@ public sealed class RespSecurityTests
         Assert.Equal("-NOPERM No permissions to access a key", await app.ExecuteAsync("COPY", "app:a", "k"));
         Assert.Equal("-NOPERM User app has no permissions to run the 'flushall' command", await app.ExecuteAsync("FLUSHALL"));
         Assert.DoesNotContain("\"k\"", await app.ExecuteAsync("KEYS", "*"), StringComparison.Ordinal);
+        var responses = await app.PipelineAsync(
+            ["MULTI"],
+            ["SET", "app:a", "2"],
+            ["RENAME", "shared:b", "k"],
+            ["EXEC"],
+            ["GET", "app:a"]
+        );
+        Assert.Equal(
+            ["-NOPERM No permissions to access a key", "-EXECABORT Transaction discarded because of previous errors.", "\"1\""],
+            responses[2..]
+        );
+        // A key that an earlier user of the connection has watched requires the rights of the current user.
+        responses = await reader.PipelineAsync(
+            ["WATCH", "k"],
+            ["AUTH", "app", "app's own"],
+            ["MULTI"],
+            ["DEL", "app:a"],
+            ["EXEC"]
+        );
+        Assert.Equal(["+OK", "+OK", "+OK", "+QUEUED", "-NOPERM No permissions to access a key"], responses);
         Assert.Equal("+RESET", await app.ExecuteAsync("RESET"));
         Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await app.ExecuteAsync("GET", "app:a"));
     }

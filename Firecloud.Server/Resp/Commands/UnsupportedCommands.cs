@@ -14,7 +14,7 @@ internal static class UnsupportedCommands
     [
         (
             "Functions",
-            "Firecloud does not run server-side code. To update a key atomically, use MULTI and EXEC, or a loop of FIRECLOUD.GET and FIRECLOUD.CAS.",
+            "Firecloud does not run server-side code. To update keys atomically, use MULTI and EXEC, or a loop of FIRECLOUD.GET and FIRECLOUD.CAS.",
             ["EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO", "FUNCTION"]
         ),
         (
@@ -174,8 +174,8 @@ internal static class UnsupportedCommands
             ]
         ),
         (
-            "Multi-key and multi-database operations",
-            "Firecloud updates one key at a time and has a single database. To replace SORT, sort in the client.",
+            "Sorting and multi-database operations",
+            "Firecloud has a single database and no lists or sets to sort. To replace SORT, sort in the client.",
             ["SORT", "SORT_RO", "MOVE", "SWAPDB"]
         ),
         (
