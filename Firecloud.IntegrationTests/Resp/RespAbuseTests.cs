@@ -86,7 +86,21 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Node_serves_another_user_when_the_values_of_a_transaction_exceed_the_heap() =>
+    public async Task Node_serves_another_user_when_the_values_of_a_transaction_exceed_the_heap()
+    {
+        var onDisk = new Target { OnDisk = true };
+        try
+        {
+            await onDisk.InitializeAsync();
+            await new RespAbuseTests(onDisk, output).UseLargeValuesInTransactionsAsync();
+        }
+        finally
+        {
+            await onDisk.DisposeAsync();
+        }
+    }
+
+    private Task UseLargeValuesInTransactionsAsync() =>
         WhileServingAsync(async () =>
         {
             var keys = Enumerable.Range(0, 1024).Select(i => $"value{i}").ToArray();
@@ -108,8 +122,6 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
                 output.WriteLine(response);
                 Assert.Matches("^(:1024|-BUSY|-TIMEDOUT)", response);
             }
-            foreach (var key in keys)
-                await client.ExecuteAsync("DEL", key);
         });
 
     private static byte[] Encode(IEnumerable<string[]> commands)
@@ -267,6 +279,8 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
     {
         internal long HeapBytes { get; init; } = 384 << 20;
 
+        internal bool OnDisk { get; init; }
+
         internal int Port { get; } = FreePorts.Tcp(1)[0];
 
         internal ProcessCluster Cluster { get; private set; } = null!;
@@ -278,6 +292,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
                 new ProcessClusterOptions
                 {
                     Votes = [1],
+                    OnDisk = OnDisk,
                     RespPorts = [Port],
                     Settings = $"""firecloud.resp.users = ["attacker {hash} write", "other {hash} write"]""",
                 }
