@@ -84,6 +84,46 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         }
     }
 
+    [Fact]
+    [Trait("Category", "Soak")]
+    public async Task Node_serves_another_user_when_the_values_of_a_transaction_exceed_the_heap()
+    {
+        var onDisk = new Target { OnDisk = true };
+        try
+        {
+            await onDisk.InitializeAsync();
+            await new RespAbuseTests(onDisk, output).UseLargeValuesInTransactionsAsync();
+        }
+        finally
+        {
+            await onDisk.DisposeAsync();
+        }
+    }
+
+    private Task UseLargeValuesInTransactionsAsync() =>
+        WhileServingAsync(async () =>
+        {
+            var keys = Enumerable.Range(0, 1024).Select(i => $"value{i}").ToArray();
+            await using var client = await ConnectAsync("attacker");
+            foreach (var key in keys)
+                Assert.Equal(":1048576", await client.ExecuteAsync("SETRANGE", key, "1048575", "x"));
+            var reads = await AttackAsync(
+                8,
+                Encode([
+                    ["MGET", .. keys],
+                ])
+            );
+            Assert.All(reads, response =>
+                Assert.StartsWith("-ERR MGET: The transaction would read", response, StringComparison.Ordinal)
+            );
+            foreach (var command in new[] { "EXISTS", "DEL" })
+            {
+                var response = await client.ExecuteAsync([command, .. keys]);
+                output.WriteLine(response);
+                Assert.Matches("^(:1024|-BUSY|-TIMEDOUT)", response);
+            }
+        });
+
     private static byte[] Encode(IEnumerable<string[]> commands)
     {
         using var bytes = new MemoryStream();
@@ -239,6 +279,8 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
     {
         internal long HeapBytes { get; init; } = 384 << 20;
 
+        internal bool OnDisk { get; init; }
+
         internal int Port { get; } = FreePorts.Tcp(1)[0];
 
         internal ProcessCluster Cluster { get; private set; } = null!;
@@ -250,6 +292,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
                 new ProcessClusterOptions
                 {
                     Votes = [1],
+                    OnDisk = OnDisk,
                     RespPorts = [Port],
                     Settings = $"""firecloud.resp.users = ["attacker {hash} write", "other {hash} write"]""",
                 }
