@@ -324,8 +324,9 @@ internal sealed class Gateway
     private void OnDone(PendingRequest pending, Reply reply)
     {
         // The failure of a conditional write is final only if the shard owner stored it or the request was never retried.
-        // Otherwise, another attempt may still succeed, so ignore this reply. A Lock that succeeds too late is harmless.
-        var isConditionFailed = reply.Outcome is not (Outcome.Applied or Outcome.Conflict);
+        // Otherwise, another attempt may still succeed, so ignore this reply. The conflict of a Lock's last attempt is final.
+        var isLastConflict = reply.Outcome == Outcome.Conflict && reply.Attempt == pending.Attempt;
+        var isConditionFailed = reply.Outcome != Outcome.Applied && !isLastConflict;
         if (isConditionFailed && !pending.Operation.IsRead && !_rules.AtMostOnce.IsFailedConditionFinal(reply, pending.Attempt))
             return;
         Finish(pending, reply.ToResult());

@@ -340,7 +340,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Transactions.Check(state, pendingOperation, confirmed);
         else if (operation.Kind == OperationKind.Finish)
             Transactions.Finish(state, pendingOperation, confirmed);
-        else if (!operation.IsRead && TryReplyToRetry(state, pendingOperation, confirmed))
+        else if (TryReplyToRetry(state, pendingOperation, confirmed))
             return;
         else if (state.Latest!.Lock is not null && Transactions.TryBlock(state, pendingOperation))
             return;
@@ -352,11 +352,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             ExecuteWrite(state, pendingOperation, confirmed);
     }
 
-    // Returns true if an earlier attempt of a write has been or may have been applied, so that the write must not run again.
-    private bool TryReplyToRetry(KeyState state, PendingOperation pendingOperation, bool confirmed)
+    /// <summary>Replies and returns true if an earlier attempt of a write has been or may have been applied.</summary>
+    public bool TryReplyToRetry(KeyState state, PendingOperation pendingOperation, bool confirmed)
     {
         var (request, latest) = (pendingOperation.Request, state.Latest!);
-        if (!context.Rules.Transactions.DetectsDuplicates(request.Operation))
+        if (request.Operation.IsRead || !context.Rules.Transactions.DetectsDuplicates(request.Operation))
             return false;
         if (!pendingOperation.IsFirstAttempt && state.FindInFlight(request.Id) is { } inFlight)
         {

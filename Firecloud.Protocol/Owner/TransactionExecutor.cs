@@ -40,6 +40,9 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     public void Finish(KeyState state, PendingOperation pending, bool confirmed)
     {
         var (latest, operation) = (state.Latest!, pending.Request.Operation);
+        // The attempt may have given up a Lock that still waits here. Nobody would remove that lock before its timeout.
+        if (state.LockQueue is { } waiting)
+            context.LockWaits.Take(waiting, (other, _) => other.Request.Operation.Step?.Lock?.Id == operation.Step!.Id && ReplyConflict(other));
         if (latest.Lock is not { } held || !context.Rules.Transactions.IsLockOf(held, operation.Step!.Id))
         {
             // The reply permits the reuse of the slot, so it must wait until the record without the lock is known to be chosen.
@@ -104,8 +107,9 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         var state = queue.State;
         context.LockWaits.Take(queue, (pending, _) =>
         {
+            // A retry of the Lock that has just succeeded must receive that result instead of a conflict with itself.
             if (state.Latest!.Lock is { } held)
-                return TryRejectAsConflict(pending, held);
+                return owner.TryReplyToRetry(state, pending, confirmed: false) || TryRejectAsConflict(pending, held);
             if (context.Calls.IsFull)
                 return Reply(pending, ReplyStatus.Busy);
             owner.ExecuteCached(state, pending);
@@ -121,6 +125,11 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         if (context.Rules.Transactions.MayWait(priority, held))
             return false;
         context.TransactionCounters.Conflicts++;
+        return ReplyConflict(pending);
+    }
+
+    private bool ReplyConflict(PendingOperation pending)
+    {
         context.Outbox.Reply(pending.Origin, owner.Replies.WithoutValue(pending.Request, owner.NewestChosen, Outcome.Conflict));
         return true;
     }
