@@ -44,6 +44,9 @@ internal sealed class LockWaitTable(ProposerLimits limits)
 
     public bool IsFull => _count >= limits.MaxInFlightCalls || _bytes >= limits.MaxMemoryBytes / 8;
 
+    /// <summary>Gets a value indicating whether no request waits and no lock must be resolved.</summary>
+    public bool IsIdle => _count == 0 && Overdue.Count == 0;
+
     /// <summary>Gets the locks that must be resolved. The coordinator removes them.</summary>
     public List<(Key Key, TransactionLock Lock)> Overdue { get; } = [];
 

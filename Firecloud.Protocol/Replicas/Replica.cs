@@ -227,7 +227,7 @@ internal sealed class Replica
     {
         if (!CanVote)
             return;
-        var page = ScanServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize);
+        var page = ScanServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules);
         var mustWait =
             _rules.Durability.WaitsForRecordSync
             && (_store.IsDirty || _isSyncing)

@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -89,7 +90,7 @@ internal static class ScanServer
 
         void Add(Key key, in StoredRecord stored)
         {
-            entries.Add(CreateEntry(key, stored, request.WithValues));
+            entries.Add(CreateEntry(key, stored, request.WithValues, Rules.Protocol));
             // Count the value even if the response omits it, so that the page's byte limit also bounds the data read.
             bytes += Batching.SizeOf(key, stored.Record);
         }
@@ -103,12 +104,14 @@ internal static class ScanServer
     /// <param name="self">The replica's member index.</param>
     /// <param name="request">The request, which specifies the interval and whether to include values.</param>
     /// <param name="maxBytes">The approximate maximum size of the page, in bytes.</param>
+    /// <param name="rules">The protocol's safety rules, or null for the standard rules.</param>
     public static RangePage ReadPage(
         IRecordStore store,
         Configuration configuration,
         int self,
         RangePageRequest request,
-        int maxBytes
+        int maxBytes,
+        Rules? rules = null
     )
     {
         var (entries, maxRecords) = (new List<ScanEntry>(), Math.Clamp(request.MaxRecords, 1, MaxRangeEntries));
@@ -123,7 +126,7 @@ internal static class ScanServer
             // Most pages are either very short or full, so the list grows in one step.
             if (entries.Count == ShortPageEntries)
                 entries.Capacity = maxRecords;
-            entries.Add(CreateEntry(key, stored, request.Content == RangePageContent.Values));
+            entries.Add(CreateEntry(key, stored, request.Content == RangePageContent.Values, rules ?? Rules.Protocol));
             keyBytes += key.Length + EntryOverheadBytes;
             valueBytes += (stored.Record.Value?.Length ?? 0) + (stored.Record.Previous?.Length ?? 0);
         }
@@ -145,7 +148,7 @@ internal static class ScanServer
         }
     }
 
-    private static ScanEntry CreateEntry(Key key, in StoredRecord stored, bool withValue)
+    private static ScanEntry CreateEntry(Key key, in StoredRecord stored, bool withValue, Rules rules)
     {
         var record = stored.Record;
         return new ScanEntry(
@@ -153,7 +156,7 @@ internal static class ScanServer
             record.Version,
             record.Modified,
             // The value of a locked record may be outdated. Marking the record as unaccepted makes the reader use a get.
-            stored.IsUnaccepted || record.Lock is not null,
+            stored.IsUnaccepted || rules.Transactions.IsUndecidedInPage(record),
             record.IsTombstone,
             record.ExpiresAt,
             withValue ? record.Value : null

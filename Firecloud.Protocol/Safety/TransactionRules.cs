@@ -25,12 +25,6 @@ internal class TransactionRules
         (latest.Exists ? latest.Version : latest.DedupWatermark) <= readVersion || latest.Lock?.Version == readVersion;
 
     /// <summary>
-    /// Creates the operation that reads a key that is not locked. Only the owner can assign a version that all later writes
-    /// exceed. Mutation tests cover this rule with the mutant ReaderAssignsReadVersion.
-    /// </summary>
-    public virtual Operation CreatePeek(long waitPriority) => TransactionStep.CreatePeek(waitPriority);
-
-    /// <summary>
     /// Returns the read version of a Peek, which must be assigned in the step that reads the record. Mutation tests cover this
     /// rule with the mutant LateReadVersion.
     /// </summary>
@@ -41,6 +35,12 @@ internal class TransactionRules
     /// tests cover this rule with the mutants ReadLocked and PeekLocked.
     /// </summary>
     public virtual bool IsBlocked(Record record, Operation operation) => record.Lock is not null;
+
+    /// <summary>
+    /// Returns true if a replica's page must make the reader fetch a key with a get, because the value of a locked record may be
+    /// outdated. Mutation tests cover this rule with the mutant RangeReadsLocked.
+    /// </summary>
+    public virtual bool IsUndecidedInPage(Record record) => record.Lock is not null;
 
     /// <summary>
     /// Returns true if a request may wait for a lock. Only an older transaction waits, so no deadlock can form (wait-die,

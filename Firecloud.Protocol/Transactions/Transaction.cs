@@ -179,7 +179,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     private Phase CreateRead(TransactionKey[] toRead, long waitPriority, bool isUrgent)
     {
         var (peek, toLock) = (
-            Rules.CreatePeek(waitPriority),
+            TransactionStep.CreatePeek(waitPriority),
             _lock is null ? null : TransactionStep.CreateLock(_lock, waitPriority)
         );
         return new Phase(Array.ConvertAll(toRead, key => (key.Key, key.NeedsLock ? toLock! : peek)), RemainingUntilCommitMs)

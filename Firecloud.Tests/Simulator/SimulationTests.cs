@@ -102,6 +102,22 @@ public sealed class SimulationTests
         Assert.True(busy > 20, $"Coverage is too low: {busy} requests were refused as busy.");
     }
 
+    [Fact]
+    public void Simulation_finds_no_violation_and_covers_every_outcome_when_a_run_has_transactions()
+    {
+        var coverage = new TransactionCoverage();
+        foreach (var (swarm, seeds) in TransactionSwarms.All.Zip([200ul, 3ul, 40ul, 20ul]))
+        {
+            for (var seed = 0ul; seed < seeds; seed++)
+            {
+                var result = new Simulation(seed, swarm).Run();
+                Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+                coverage.Add(result.Simulation);
+            }
+        }
+        Assert.True(coverage.Counts.Values.Min() >= 5, $"Coverage is too low: {coverage}");
+    }
+
     private static bool HasExpired(Firecloud.Protocol.Model.Record record) =>
         record.IsTombstone && record.RecentRequests.Count > 0 && !record.IsUnchangedSince(record.RecentRequests[^1]);
 

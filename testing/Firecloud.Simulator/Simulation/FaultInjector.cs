@@ -27,6 +27,9 @@ internal sealed class FaultInjector
     /// </summary>
     public bool CanMakeProgress { get; private set; } = true;
 
+    /// <summary>Gets the number of times that a node has lost its store.</summary>
+    public int LostDisks { get; private set; }
+
     public void Start()
     {
         if (_simulation.Options.FaultFreeLatencyLimitMs > 0)
@@ -352,6 +355,7 @@ internal sealed class FaultInjector
     {
         if (!node.IsUp || !OthersAreQuorum(node))
             return;
+        LostDisks++;
         node.LoseStore();
         ScheduleViewUpdates();
     }
@@ -413,6 +417,7 @@ internal sealed class FaultInjector
         if (!OthersAreQuorum(node))
             return;
         var wasUp = node.IsUp;
+        LostDisks++;
         node.LoseState();
         _simulation.Workload.OnEndpointCrashed(node.Id);
         ScheduleViewUpdates();

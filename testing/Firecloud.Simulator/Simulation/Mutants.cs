@@ -177,6 +177,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         {
             PreferredSwarm = RangeSwarms.DivergentPages,
         },
+        .. TransactionMutants.All,
     ];
 
     /// <summary>

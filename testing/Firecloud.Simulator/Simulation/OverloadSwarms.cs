@@ -22,7 +22,7 @@ internal static class OverloadSwarms
         );
 
     // A request is charged about 500 bytes. A run that limits the latency keeps its window, because waiting adds latency.
-    private static SimOptions WithSmallWindow(SimOptions options, SimRandom r) =>
+    public static SimOptions WithSmallWindow(SimOptions options, SimRandom r) =>
         options.FaultFreeLatencyLimitMs > 0
             ? options
             : options with

@@ -28,9 +28,10 @@ internal static class PacketFormatter
     public static string Format(Record? r) =>
         r is not { Exists: true }
             ? "nothing"
-            : $"{r.Version}={FormatValue(r.Value)} by {string.Join('+', r.RecentRequests.Select(w => w.Id))} dedup watermark {r.DedupWatermark}";
+            : $"{r.Version}={FormatValue(r.Value)} by {string.Join('+', r.RecentRequests.Select(w => w.Id))} dedup watermark {r.DedupWatermark}"
+                + (r.Lock is null ? "" : $" locked by {r.Lock.Id}");
 
-    public static string FormatValue(byte[]? value) => value is null ? "-" : System.Text.Encoding.ASCII.GetString(value);
+    public static string FormatValue(byte[]? value) => value is null ? "-" : value.AsSpan().ContainsAnyExceptInRange((byte)' ', (byte)'~') ? Convert.ToHexString(value) : System.Text.Encoding.ASCII.GetString(value);
 
     public static string Format(Operation o) =>
         o.Kind switch
@@ -41,6 +42,10 @@ internal static class PacketFormatter
             OperationKind.CompareAndSet => $"set {FormatValue(o.Expected)} to {FormatValue(o.Value)}",
             OperationKind.CompareVersionAndSet => $"set at {o.ExpectedVersion} to {FormatValue(o.Value)}",
             OperationKind.Update => $"{o.Update!.Change} {FormatValue(o.Value)} if {o.Update.If}",
+            OperationKind.Lock => $"lock for {o.Step!.Lock!.Id}",
+            OperationKind.Peek => "peek",
+            OperationKind.Check => $"check {o.ExpectedVersion}",
+            OperationKind.Finish => $"finish {o.Step!.Id}{(o.Step.Writes ? $" with {FormatValue(o.Value)}" : "")}",
             _ => $"add {o.Delta}",
         } + (o.ExpiresAt == 0 ? "" : $" until {o.ExpiresAt}");
 

@@ -17,6 +17,7 @@ internal enum EventKind : byte
     Watch,
     RetryWatchRead,
     RangeStep,
+    TransactionStep,
 }
 
 /// <summary>An event that is scheduled at a point in virtual time.</summary>

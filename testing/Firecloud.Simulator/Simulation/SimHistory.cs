@@ -27,12 +27,24 @@ internal static class SimHistory
     public static List<Operation> ToHistory(Simulation simulation, IReadOnlyList<ClientOperation> source) =>
         [.. source.Select(ToHistory), .. source.Where(MayExpire).Select(a => CreateExpireOperation(simulation, a))];
 
+    /// <summary>Checks the given operations together with the run's transactions, if it has any.</summary>
+    public static CheckResult Check(Simulation simulation, IReadOnlyList<ClientOperation> source, CheckerOptions? options = null)
+    {
+        var history = ToHistory(simulation, source);
+        if (simulation.Transactions is not { All: var transactions })
+            return LinearizabilityChecker.Check(history, options);
+        history.AddRange(transactions.SelectMany(t => t.Steps).Where(MayExpire).Select(a => CreateExpireOperation(simulation, a)));
+        return SerializabilityChecker.Check([.. history.Select(HistoryTransaction.Of), .. transactions.SelectMany(t => t.ToHistory())]);
+    }
+
     /// <summary>
     /// Returns an error message if an operation returned an expired value, or null otherwise. A value counts as expired only if
     /// every node's clock had passed its expiration time when the operation started.
     /// </summary>
     public static string? FindExpiredRead(Simulation simulation, IReadOnlyList<ClientOperation> operations)
     {
+        if (simulation.Transactions is { All: var transactions })
+            operations = [.. operations, .. transactions.SelectMany(t => t.Steps)];
         // Skip keys whose expiration may have been changed, because their expiration time is not known.
         var touched = operations.Where(a => IsTouch(a.Operation)).Select(a => a.Key).ToHashSet();
         var expiresBy = operations
@@ -104,7 +116,7 @@ internal static class SimHistory
         return (last + 1 << SequenceBits) - 1;
     }
 
-    private static Operation ToHistory(ClientOperation source)
+    public static Operation ToHistory(ClientOperation source)
     {
         var operation = source.Operation;
         return new Operation(source.Number, source.Key.ToString(), ConvertKind(operation))

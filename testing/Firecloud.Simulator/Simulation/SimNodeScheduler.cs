@@ -27,6 +27,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
                 proposer.ToAll.Count > 0
                 || Coordinator.Proposer.Context.Calls.HedgedReads.HasUnsent
                 || proposer.Replies.Count > 0
+                || Coordinator.Proposer.Context.LockWaits.Overdue.Count > 0
             )
                 return true;
             for (var member = 0; member < node.Configuration.Members.Count; member++)
@@ -74,7 +75,11 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
         ScheduleTick();
     }
 
-    public void OnFlushStarted() => _flushing = false;
+    public void OnFlushStarted()
+    {
+        _flushing = false;
+        simulation.Transactions?.Counters.Add(Coordinator.Proposer.Context.TransactionCounters);
+    }
 
     /// <summary>
     /// Replays the ticks that the simulator skipped while the node was idle. Otherwise, the coordinator would mistake the idle
@@ -116,6 +121,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
             Coordinator.Gateway.Queue.Count > 0
             || Coordinator.Proposer.Context.Calls.Count > 0
             || Coordinator.Proposer.PendingPurgeCount > 0
+            || !Coordinator.Proposer.Context.LockWaits.IsIdle
             || (simulation.Options.HasSmallWindow && Coordinator.HasClientRequests)
             || node.IsBusy;
         if (!busy && !_mayAnnounce)

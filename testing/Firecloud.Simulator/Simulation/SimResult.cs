@@ -9,7 +9,7 @@ internal enum FailureKind
 {
     None,
 
-    /// <summary>The history of client operations is not linearizable.</summary>
+    /// <summary>The history of client operations is not linearizable, or with transactions, not strictly serializable.</summary>
     NotLinearizable,
 
     /// <summary>An operation returned a value that had already expired according to every node's clock.</summary>
@@ -20,6 +20,9 @@ internal enum FailureKind
 
     /// <summary>A page of a range read was malformed, for example because it repeated a key or was out of order.</summary>
     RangeViolation,
+
+    /// <summary>Transactions waited for each other until a lock timed out, although the run had no faults.</summary>
+    Deadlock,
 
     /// <summary>Operations did not complete, although a quorum was healthy.</summary>
     LivenessViolation,
@@ -55,7 +58,8 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
                 or FailureKind.StateInvariantViolated
                 or FailureKind.ExpiredValueReturned
                 or FailureKind.WatchViolation
-                or FailureKind.RangeViolation;
+                or FailureKind.RangeViolation
+                or FailureKind.Deadlock;
 
     /// <summary>
     /// Gets a value indicating whether the injected bug caused a failure visible in production: a wrong client result or
@@ -73,6 +77,8 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
             return result with { Failure = FailureKind.RangeViolation, Reason = rangeError };
         if (result.IsOk && simulation.Watcher?.Violation is { } watchError)
             return result with { Failure = FailureKind.WatchViolation, Reason = watchError };
+        if (result.IsOk && simulation.Transactions?.FindDeadlock() is { } deadlock)
+            return result with { Failure = FailureKind.Deadlock, Reason = deadlock };
         if (!result.IsOk || !healed)
             return result;
         return (simulation.FindLivenessViolation() ?? simulation.FindLeakedCharge()) is { } error
@@ -89,7 +95,7 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
     /// </summary>
     public static SimResult Evaluate(Simulation simulation, IReadOnlyList<ClientOperation> operations)
     {
-        var verdict = LinearizabilityChecker.Check(SimHistory.ToHistory(simulation, operations), NoShrinking).Verdict;
+        var verdict = SimHistory.Check(simulation, operations, NoShrinking).Verdict;
         if (verdict == Verdict.Undecided)
         {
             // The checker gave up, because operations with an unknown outcome enlarge its search. Some of these operations never
@@ -97,7 +103,7 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
             var relevant = operations
                 .Where(a => HasKnownOutcome(a) || a.Ids.Any(id => simulation.Invariants?.HasWritten(id) != false))
                 .ToList();
-            verdict = LinearizabilityChecker.Check(SimHistory.ToHistory(simulation, relevant), NoShrinking).Verdict;
+            verdict = SimHistory.Check(simulation, relevant, NoShrinking).Verdict;
         }
         var failure = verdict switch
         {
@@ -141,15 +147,16 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
         text.AppendLine($"  {Simulation.Swarm.Name}: {Simulation.Options}");
         if (Reason is not null)
             text.AppendLine(Reason);
-        var history = SimHistory.ToHistory(Simulation, Operations);
         if (Failure is FailureKind.NotLinearizable or FailureKind.Undecided)
         {
-            text.AppendLine(LinearizabilityChecker.Check(history).Text);
+            text.AppendLine(SimHistory.Check(Simulation, Operations).Text);
         }
         else
         {
             foreach (var clientOperation in Operations)
                 text.AppendLine($"  {clientOperation}");
+            foreach (var transaction in Simulation.Transactions?.All ?? [])
+                text.AppendLine($"  {transaction}");
         }
         return text.ToString();
     }
@@ -170,6 +177,8 @@ internal sealed partial class Simulation
             return "The simulation ended before all operations were submitted.";
         if (Ranges?.Unfinished is { } scan)
             return $"The {scan} did not complete within {LivenessTimeoutMs} ms after the cluster healed.";
+        if (Transactions?.FindLivenessViolation() is { } transactionError)
+            return transactionError;
         if (Watcher is { IsDone: false })
             return "The watcher never caught up with the final values of the keys.";
         if (

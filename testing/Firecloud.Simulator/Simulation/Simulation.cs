@@ -88,6 +88,7 @@ internal sealed partial class Simulation
         _faults = new FaultInjector(this);
         Watcher = Options.HasWatcher ? new SimWatcher(this) : null;
         Ranges = Options.RangeReadRate > 0 ? new RangeWorkload(this) : null;
+        Transactions = Options.TransactionRate > 0 ? new TransactionWorkload(this) : null;
         foreach (var node in Nodes)
             node.Start();
         foreach (var endpoint in Endpoints)
@@ -131,6 +132,12 @@ internal sealed partial class Simulation
 
     /// <summary>Gets the range reads of the run, or null if the run has none.</summary>
     public RangeWorkload? Ranges { get; }
+
+    /// <summary>Gets the transactions of the run, or null if the run has none.</summary>
+    public TransactionWorkload? Transactions { get; }
+
+    /// <summary>Gets the number of times that a node has lost its store.</summary>
+    public int LostDisks => _faults.LostDisks;
 
     /// <summary>
     /// Gets a value indicating whether the fault phase has ended, after which the healthy quorum must complete all operations.
@@ -278,7 +285,7 @@ internal sealed partial class Simulation
             return false;
         return NowMs > _healedAtMs + LivenessTimeoutMs
             || !_faults.CanMakeProgress
-            || (_workload.IsFinished && Watcher is not { IsDone: false } && Ranges?.Unfinished is null && FindCharged() is null);
+            || (_workload.IsFinished && Watcher is not { IsDone: false } && Ranges?.Unfinished is null && FindCharged() is null && Transactions is not { IsFinished: false });
     }
 
     // Returns a healthy endpoint at which a request still waits or holds a part of a small window, or null.
@@ -314,7 +321,7 @@ internal sealed partial class Simulation
         AddToTraceHash((ulong)NowMs << 16 | (ulong)simEvent.Kind << 8 | (uint)(simEvent.From << 4) | (uint)simEvent.To);
         Log?.Add($"{NowMs, 7} {Describe(simEvent)}");
         Dispatch(simEvent, endpoint);
-        if (Ranges is not null && endpoint is SimNode { Store: { } store })
+        if (Ranges is not null && Transactions is null && endpoint is SimNode { Store: { } store })
             Invariants?.CheckIndex(endpoint.Id, store, store is SimStore disk ? disk.Count : ((MemoryRecordStore)store).Count);
         if (FirstViolationMs < 0 && Invariants?.FirstViolated is { } violation)
         {
@@ -344,6 +351,7 @@ internal sealed partial class Simulation
             case EventKind.Call:
                 _workload.CallNext();
                 Ranges?.MaybeStartScan();
+                Transactions?.MaybeStart();
                 break;
             case EventKind.Resubmit:
                 _workload.Resubmit((ClientOperation)simEvent.Payload!);
@@ -357,7 +365,7 @@ internal sealed partial class Simulation
             case EventKind.Watch:
                 Watcher!.Step();
                 break;
-            case EventKind.RetryWatchRead or EventKind.RangeStep:
+            case EventKind.RetryWatchRead or EventKind.RangeStep or EventKind.TransactionStep:
                 ((Action)simEvent.Payload!)();
                 break;
             case EventKind.Fault:
@@ -377,6 +385,7 @@ internal sealed partial class Simulation
                 _healedAtMs = NowMs;
                 _faults.Heal();
                 Ranges?.StartFinalScan();
+                Transactions?.ScheduleFinalTransaction();
                 break;
         }
     }

@@ -52,6 +52,7 @@ internal static class SimulationProgram
     {
         var stopwatch = Stopwatch.StartNew();
         var (started, failed, events, lastReportTime) = (0L, 0L, 0L, TimeSpan.Zero);
+        var coverage = new TransactionCoverage();
         Console.WriteLine($"Running seeds starting at {first} on {Environment.ProcessorCount} cores.");
         Parallel.For(0, Environment.ProcessorCount, core =>
         {
@@ -62,6 +63,7 @@ internal static class SimulationProgram
                     break;
                 var result = mutant.Run(first + (ulong)number, swarm);
                 Interlocked.Add(ref events, result.Simulation.EventCount);
+                coverage.Add(result.Simulation);
                 if (!result.IsOk && Interlocked.Increment(ref failed) <= MaxReports)
                     Console.WriteLine(result.Report());
                 if (core != 0 || stopwatch.Elapsed - lastReportTime < TimeSpan.FromSeconds(10))
@@ -71,6 +73,8 @@ internal static class SimulationProgram
             }
         });
         ReportProgress(Math.Min(started, runs));
+        if (coverage.Counts.Count > 0)
+            Console.WriteLine($"Transactions: {coverage}");
         return failed == 0 ? 0 : 1;
 
         void ReportProgress(long done) =>

@@ -23,15 +23,17 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         [1, 1, 1, 1, 1, 1, 1, 1],
     ];
 
+    /// <summary>Gets a value indicating whether one in four runs gets a different distribution of votes.</summary>
+    public bool VariesVotes { get; init; } = true;
+
     /// <summary>
-    /// Applies this swarm (simulation profile) to randomly generated simulation options. One in four runs also gets a different
-    /// distribution of votes, unless this swarm is <see cref="Swarms.Broad"/>.
+    /// Applies this swarm (simulation profile) to randomly generated simulation options.
     /// </summary>
     public SimOptions ForSeed(SimOptions options, ulong seed)
     {
         var random = new SimRandom(seed ^ SeedSalt);
         var focused = Focus(options, random);
-        if (this != Swarms.Broad && random.OneIn(4))
+        if (VariesVotes && random.OneIn(4))
             focused = focused with { Votes = random.Pick(VoteDistributions) };
         // Let each coordinator track more request senders (gateways) than there are nodes. Otherwise, a coordinator could evict a
         // gateway before each of its retries, so that its request would never complete.

@@ -14,7 +14,7 @@ internal static class Swarms
     /// Gets the swarm (simulation profile) that leaves the generated configuration unchanged, so that each basic kind of fault
     /// occurs in some runs.
     /// </summary>
-    public static Swarm Broad { get; } = new("broad", (options, _) => options);
+    public static Swarm Broad { get; } = new("broad", (options, _) => options) { VariesVotes = false };
 
     /// <summary>
     /// Gets the swarm (simulation profile) in which clients with short timeouts contend for one key, while shard owners are
@@ -421,6 +421,8 @@ internal static class Swarms
         OverloadSwarms.Eviction,
     ];
 
+    private static IEnumerable<Swarm> Named => All.Concat(TransactionSwarms.All);
+
     /// <summary>Returns the family of simulation settings that a seed uses by default.</summary>
     public static Swarm ForSeed(ulong seed) =>
         seed % 2 == 1 ? All[(int)(seed / 2 % (ulong)All.Count)]
@@ -429,8 +431,8 @@ internal static class Swarms
         : Broad;
 
     public static Swarm GetByName(string name) =>
-        All.FirstOrDefault(s => s.Name == name)
-        ?? throw new ArgumentException($"Unknown swarm '{name}'. Valid names: {string.Join(", ", All.Select(s => s.Name))}.");
+        Named.FirstOrDefault(s => s.Name == name)
+        ?? throw new ArgumentException($"Unknown swarm '{name}'. Valid names: {string.Join(", ", Named.Select(s => s.Name))}.");
 
     public static SimOptions WithContention(SimOptions options) =>
         options with

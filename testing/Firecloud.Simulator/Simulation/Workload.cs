@@ -284,7 +284,7 @@ internal sealed class Workload(Simulation simulation)
     /// <summary>Returns a strictly increasing history timestamp whose high bits are the virtual time.</summary>
     public long NextTimestamp() => _time = Math.Max(_time + 1, simulation.NowMs << SimHistory.SequenceBits);
 
-    private Operation ChooseOperation(int endpoint)
+    public Operation ChooseOperation(int endpoint)
     {
         // An isolated node always writes a lease. This exercises the most important case: the next owner finds a lease and cannot
         // tell whether it was chosen.
@@ -395,7 +395,7 @@ internal sealed class Workload(Simulation simulation)
         );
     }
 
-    private byte[] NewValue()
+    public byte[] NewValue()
     {
         var value = Encoding.ASCII.GetBytes($"{(_values.Count + _operations.Count + 1) * ValueStep + _operations.Count}");
         _values.Add(value);
