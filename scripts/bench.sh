@@ -36,16 +36,12 @@ protocol_versions() {
         | sed -nE 's/.*new\(([0-9]+), ([0-9]+)\).*/\1 \2/p' || true
 }
 
-# The oldest protocol version whose single-key messages have the same bytes as today's. Raise it when they change. The comparison
-# sends only such messages, so it lets the nodes of the older commit advertise the version of this build (see FirecloudNodes.cs).
-single_key_version=5
-
-# Exits if the client of this build cannot use the nodes of the given commit.
+# Exits if the client of this build cannot connect to the nodes of the given commit.
 require_common_protocol() {
     local min max old_min old_max
     read -r min max <<< "$(protocol_versions)"
     read -r old_min old_max <<< "$(protocol_versions "$1")"
-    if [[ -z "$min" || -z "$old_min" ]] || ((old_min <= max && single_key_version <= old_max)); then return; fi
+    if [[ -z "$min" || -z "$old_min" ]] || ((old_min <= max && min <= old_max)); then return; fi
     cat >&2 << TEXT
 Cannot compare with $1, because the two builds have no protocol version in common.
 That commit supports versions $old_min to $old_max, and this build supports versions $min to $max. The benchmark uses the client of this build for both.

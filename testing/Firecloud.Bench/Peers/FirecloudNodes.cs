@@ -5,7 +5,6 @@ using Firecloud.Client;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
-using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Bench.Peers;
 
@@ -28,10 +27,8 @@ internal sealed class FirecloudNodes : IAsyncDisposable
     private readonly ProcessCluster _cluster;
     private readonly MonitoringClients? _monitoring;
 
-    private FirecloudNodes(string host, string directory, bool onDisk, bool monitored, bool baseline)
+    private FirecloudNodes(string host, string directory, bool onDisk, bool monitored)
     {
-        // A baseline may have an older protocol version. scripts/bench.sh has verified that its single-key messages are the same.
-        var version = VersionRange.Supported.Max;
         _monitoring = monitored ? new MonitoringClients(Nodes) : null;
         _cluster = ProcessCluster.Create(
             new ProcessClusterOptions
@@ -39,7 +36,6 @@ internal sealed class FirecloudNodes : IAsyncDisposable
                 HostDll = host,
                 RootDirectory = directory,
                 OnDisk = onDisk,
-                Settings = baseline ? $"{VersionRange.TestOverridePath} = [{version}, {version}]" : "",
                 RespPorts = RespPorts,
             }
         );
@@ -66,7 +62,7 @@ internal sealed class FirecloudNodes : IAsyncDisposable
     )
     {
         var host = GetHostDll(baseline ? BaselineHostVariable : HostVariable);
-        var servers = new FirecloudNodes(host, directory, onDisk, monitored, baseline);
+        var servers = new FirecloudNodes(host, directory, onDisk, monitored);
         try
         {
             for (var i = 0; i < Nodes; i++)
