@@ -42,7 +42,9 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         var (latest, operation) = (state.Latest!, pending.Request.Operation);
         // The attempt may have given up a Lock that still waits here. Nobody would remove that lock before its timeout.
         if (state.LockQueue is { } waiting)
-            context.LockWaits.Take(waiting, (other, _) => other.Request.Operation.Step?.Lock?.Id == operation.Step!.Id && ReplyConflict(other));
+            context.LockWaits.Take(waiting, (other, _) =>
+                other.Request.Operation.Step?.Lock?.Id == operation.Step!.Id && ReplyConflict(other)
+            );
         if (latest.Lock is not { } held || !context.Rules.Transactions.IsLockOf(held, operation.Step!.Id))
         {
             // The reply permits the reuse of the slot, so it must wait until the record without the lock is known to be chosen.

@@ -26,7 +26,11 @@ public sealed class SerializabilityCheckerTests
             Done(1, 9, Read("a", null), Read("b", "1")),
         ],
         ["refused but applied"] = [new([Write("a", "1")], Outcome.Refused, 1, 2), Done(3, 4, Read("a", "1"))],
-        ["unknown and half applied"] = [Unknown(1, Write("a", "1"), Write("b", "1")), Done(3, 4, Read("a", "1"), Read("b", null))],
+        ["unknown and half applied"] =
+        [
+            Unknown(1, Write("a", "1"), Write("b", "1")),
+            Done(3, 4, Read("a", "1"), Read("b", null)),
+        ],
         ["unknown and applied before its call"] = [Done(1, 2, Read("a", "1")), Unknown(3, Write("a", "1"))],
         ["unknown and applied despite its read"] = [Unknown(1, Read("b", "7"), Write("a", "1")), Done(3, 4, Read("a", "1"))],
         ["unknown and applied twice"] =
@@ -40,7 +44,11 @@ public sealed class SerializabilityCheckerTests
     private static readonly Dictionary<string, HistoryTransaction[]> ValidHistories = new()
     {
         ["empty"] = [],
-        ["ordered against the calls"] = [Done(1, 4, Read("a", "2"), Write("b", "1")), Done(2, 3, Read("b", null), Write("a", "2"))],
+        ["ordered against the calls"] =
+        [
+            Done(1, 4, Read("a", "2"), Write("b", "1")),
+            Done(2, 3, Read("b", null), Write("a", "2")),
+        ],
         ["reads its own write"] = [Done(1, 2, Write("a", "1"), Read("a", "1"))],
         ["refused"] = [new([Write("a", "1")], Outcome.Refused, 1, 2), Done(3, 4, Read("a", null))],
         ["unknown and never applied"] = [Unknown(1, Read("b", "7"), Write("a", "1")), Done(3, 4, Read("a", null))],

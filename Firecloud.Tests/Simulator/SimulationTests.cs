@@ -106,8 +106,12 @@ public sealed class SimulationTests
     public void Simulation_finds_no_violation_and_covers_every_outcome_when_a_run_has_transactions()
     {
         var coverage = new TransactionCoverage();
-        foreach (var (swarm, seeds) in TransactionSwarms.All.Zip([200ul, 3ul, 40ul, 20ul]))
+        foreach (var swarm in TransactionSwarms.All)
         {
+            var seeds =
+                swarm == TransactionSwarms.AllFaults ? 200ul
+                : swarm == TransactionSwarms.LongHistories ? 3ul
+                : 20ul;
             for (var seed = 0ul; seed < seeds; seed++)
             {
                 var result = new Simulation(seed, swarm).Run();

@@ -31,7 +31,10 @@ internal static class PacketFormatter
             : $"{r.Version}={FormatValue(r.Value)} by {string.Join('+', r.RecentRequests.Select(w => w.Id))} dedup watermark {r.DedupWatermark}"
                 + (r.Lock is null ? "" : $" locked by {r.Lock.Id}");
 
-    public static string FormatValue(byte[]? value) => value is null ? "-" : value.AsSpan().ContainsAnyExceptInRange((byte)' ', (byte)'~') ? Convert.ToHexString(value) : System.Text.Encoding.ASCII.GetString(value);
+    public static string FormatValue(byte[]? value) =>
+        value is null ? "-"
+        : value.AsSpan().ContainsAnyExceptInRange((byte)' ', (byte)'~') ? Convert.ToHexString(value)
+        : System.Text.Encoding.ASCII.GetString(value);
 
     public static string Format(Operation o) =>
         o.Kind switch

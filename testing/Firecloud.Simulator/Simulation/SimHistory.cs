@@ -33,8 +33,13 @@ internal static class SimHistory
         var history = ToHistory(simulation, source);
         if (simulation.Transactions is not { All: var transactions })
             return LinearizabilityChecker.Check(history, options);
-        history.AddRange(transactions.SelectMany(t => t.Steps).Where(MayExpire).Select(a => CreateExpireOperation(simulation, a)));
-        return SerializabilityChecker.Check([.. history.Select(HistoryTransaction.Of), .. transactions.SelectMany(t => t.ToHistory())]);
+        history.AddRange(
+            transactions.SelectMany(t => t.Steps).Where(MayExpire).Select(a => CreateExpireOperation(simulation, a))
+        );
+        return SerializabilityChecker.Check([
+            .. history.Select(HistoryTransaction.Of),
+            .. transactions.SelectMany(t => t.ToHistory()),
+        ]);
     }
 
     /// <summary>

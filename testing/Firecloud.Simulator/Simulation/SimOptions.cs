@@ -128,11 +128,16 @@ internal sealed record SimOptions
     /// <summary>Gets the probability that a transaction starts together with a client call, or 0 for no transactions.</summary>
     public double TransactionRate { get; init; }
 
-    /// <summary>Gets the probability that the host of a transaction stops before a request. It also sets how often it stalls.</summary>
+    /// <summary>
+    /// Gets the probability that the host of a transaction stops before a request. It also sets how often it stalls.
+    /// </summary>
     public double TransactionStopRate { get; init; }
 
     /// <summary>Gets the probability that a client call is followed by the deletion of a commit slot.</summary>
     public double SlotCleanupRate { get; init; }
+
+    /// <summary>Gets the probability that the slot cleaner starts at about the same time as a commit.</summary>
+    public double CommitCleanupRate { get; init; }
 
     /// <summary>Gets the lock timeout of a transaction's first attempt, in milliseconds.</summary>
     public int LockTimeoutMs { get; init; } = 250;
@@ -384,6 +389,6 @@ internal sealed record SimOptions
         + $"delay={MaxDelayMs} local={MaxLocalDelayMs} loss={LossRate} duplicates={DuplicateRate} late={ExtraDelayRate:f3}/{MaxExtraDelayMs} ms fifo={Fifo} "
         + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
         + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
-        + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate} lockTimeout={LockTimeoutMs} "
+        + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
         + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} recoveryBuffer={MaxRecoveryBufferBytes}";
 }

@@ -83,7 +83,8 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
             step();
     }
 
-    private sealed class UnansweredRequest(Key key, Operation operation, int timeoutMs) : PendingRequest(key, operation, timeoutMs)
+    private sealed class UnansweredRequest(Key key, Operation operation, int timeoutMs)
+        : PendingRequest(key, operation, timeoutMs)
     {
         public override void Complete(in OperationResult result) { }
     }

@@ -30,7 +30,9 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
     /// <summary>Gets the reads of the latest evaluation, and its writes unless they certainly had no effect.</summary>
     public IEnumerable<ClientOperation> Steps => Result is { Kind: ResultKind.Refused } ? _reads : _reads.Concat(_writes);
 
-    /// <summary>Returns the phases that send requests. Like the client, it returns the result before the locks are removed.</summary>
+    /// <summary>
+    /// Returns the phases that send requests. Like the client, it returns the result before the locks are removed.
+    /// </summary>
     public IEnumerable<Phase> Run()
     {
         foreach (var phase in transaction.Run())
@@ -46,7 +48,9 @@ internal sealed class SimTransaction(Simulation simulation, int endpoint, Transa
         ReturnResult();
     }
 
-    /// <summary>Returns the transaction for the checker, and a read-only transaction for each evaluation that may not count.</summary>
+    /// <summary>
+    /// Returns the transaction for the checker, and a read-only transaction for each evaluation that may not count.
+    /// </summary>
     public IEnumerable<Checked.HistoryTransaction> ToHistory()
     {
         var isDone = Result is { Kind: ResultKind.Done };

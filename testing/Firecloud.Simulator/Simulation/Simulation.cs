@@ -285,7 +285,13 @@ internal sealed partial class Simulation
             return false;
         return NowMs > _healedAtMs + LivenessTimeoutMs
             || !_faults.CanMakeProgress
-            || (_workload.IsFinished && Watcher is not { IsDone: false } && Ranges?.Unfinished is null && FindCharged() is null && Transactions is not { IsFinished: false });
+            || (
+                _workload.IsFinished
+                && Watcher is not { IsDone: false }
+                && Ranges?.Unfinished is null
+                && FindCharged() is null
+                && Transactions is not { IsFinished: false }
+            );
     }
 
     // Returns a healthy endpoint at which a request still waits or holds a part of a small window, or null.

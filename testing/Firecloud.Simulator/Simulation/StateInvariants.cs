@@ -54,7 +54,9 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
 
     /// <summary>Returns the value that an owner wrote to a key at the given version, or null if there is no such value.</summary>
     public byte[]? FindWrittenValue(Key key, RecordVersion version) =>
-        Shard(key.Shard(_shards.Length)).Written.Values.FirstOrDefault(w => w.Record.Modified == version && w.Key.Key == key)?.Record.Value;
+        Shard(key.Shard(_shards.Length))
+            .Written.Values.FirstOrDefault(w => w.Record.Modified == version && w.Key.Key == key)
+            ?.Record.Value;
 
     /// <summary>Gets the details of the first violation, or null if all invariants hold.</summary>
     public string? ViolationDetails { get; private set; }

@@ -13,9 +13,9 @@ internal static class TransactionMutants
         Create<UncheckedReads>(),
         Create<UncheckedReadOnly>(),
         Create<AbsentIsAbsent>(),
-        Create<CheckIgnoresPurgeWatermark>(),
+        Create<CheckIgnoresPurgeWatermark>(TransactionSwarms.Purging),
         Create<CheckModified>(),
-        Create<LateReadVersion>(),
+        Create<LateReadVersion>(TransactionSwarms.Purging),
         Create<ReadLocked>(),
         Create<PeekLocked>(),
         Create<RangeReadsLocked>(),
@@ -23,21 +23,24 @@ internal static class TransactionMutants
         Create<LockTwice>(),
         Create<PurgeLocked>(),
         Create<RewriteUnlocks>(),
-        Create<ExpireLocked>(),
+        Create<ExpireLocked>(TransactionSwarms.Expiring),
         Create<FinishAny>(),
         Create<SameId>(),
-        Create<AnyDecision>(),
+        Create<AnyDecision>(TransactionSwarms.SlotReuse),
         Create<UnfencedResolve>(),
-        Create<UnfencedAbort>(),
-        Create<DeletedSlotIsAborted>(),
+        Create<UnfencedAbort>(TransactionSwarms.SlotReuse),
+        Create<DeletedSlotIsAborted>(TransactionSwarms.SlotReuse),
         Create<EarlySlotReuse>(),
-        Create<EarlySlotDeletion>(),
-        Create<BlindSlotDeletion>(),
+        Create<EarlySlotDeletion>(TransactionSwarms.SlotReuse),
+        Create<BlindSlotDeletion>(TransactionSwarms.SlotReuse),
     ];
 
     private static Mutant Create<T>(Swarm? swarm = null)
         where T : TransactionRules, new() =>
-        new(typeof(T).Name, () => new Rules { Transactions = new T() }) { PreferredSwarm = swarm ?? TransactionSwarms.StalledClients };
+        new(typeof(T).Name, () => new Rules { Transactions = new T() })
+        {
+            PreferredSwarm = swarm ?? TransactionSwarms.StalledClients,
+        };
 
     private sealed class EarlyCheck : TransactionRules
     {
@@ -61,23 +64,26 @@ internal static class TransactionMutants
 
     private sealed class AbsentIsAbsent : TransactionRules
     {
-        public override bool PassesCheck(Record latest, RecordVersion readVersion) => latest.IsTombstone || base.PassesCheck(latest, readVersion);
+        public override bool PassesCheck(Record latest, RecordVersion readVersion) =>
+            latest.IsTombstone || base.PassesCheck(latest, readVersion);
     }
 
     private sealed class CheckIgnoresPurgeWatermark : TransactionRules
     {
-        public override bool PassesCheck(Record latest, RecordVersion readVersion) => !latest.Exists || base.PassesCheck(latest, readVersion);
+        public override bool PassesCheck(Record latest, RecordVersion readVersion) =>
+            !latest.Exists || base.PassesCheck(latest, readVersion);
     }
 
     private sealed class CheckModified : TransactionRules
     {
-        public override bool PassesCheck(Record latest, RecordVersion readVersion) => (latest.Exists && latest.Modified <= readVersion) || base.PassesCheck(latest, readVersion);
+        public override bool PassesCheck(Record latest, RecordVersion readVersion) =>
+            (latest.Exists && latest.Modified <= readVersion) || base.PassesCheck(latest, readVersion);
     }
 
-    // Simulates a read version that is assigned only after the owner has executed three more writes.
+    // Simulates a read version that is assigned only after the owner has executed ten more writes.
     private sealed class LateReadVersion : TransactionRules
     {
-        public override RecordVersion GetReadVersion(RecordVersion assigned) => new(assigned.Ballot, assigned.Sequence + 3);
+        public override RecordVersion GetReadVersion(RecordVersion assigned) => new(assigned.Ballot, assigned.Sequence + 10);
     }
 
     private sealed class ReadLocked : TransactionRules
@@ -87,7 +93,8 @@ internal static class TransactionMutants
 
     private sealed class PeekLocked : TransactionRules
     {
-        public override bool IsBlocked(Record record, Operation operation) => record.Lock is not null && operation.Kind != OperationKind.Peek;
+        public override bool IsBlocked(Record record, Operation operation) =>
+            record.Lock is not null && operation.Kind != OperationKind.Peek;
     }
 
     private sealed class RangeReadsLocked : TransactionRules
@@ -107,12 +114,16 @@ internal static class TransactionMutants
 
     private sealed class PurgeLocked : TransactionRules
     {
-        public override TransactionLock? GetStoredLock(Record latest, TransactionLock requested) => latest.Value is null ? null : requested;
+        public override TransactionLock? GetStoredLock(Record latest, TransactionLock requested) =>
+            latest.Value is null ? null : requested;
     }
 
     private sealed class RewriteUnlocks : TransactionRules
     {
-        public override Record Rewrite(Record record, RecordVersion version) => record.Lock is null ? base.Rewrite(record, version) : record.Unlock(version, TransactionStep.CreateFinish(default, null));
+        public override Record Rewrite(Record record, RecordVersion version) =>
+            record.Lock is null
+                ? base.Rewrite(record, version)
+                : record.Unlock(version, TransactionStep.CreateFinish(default, null));
     }
 
     private sealed class ExpireLocked : TransactionRules

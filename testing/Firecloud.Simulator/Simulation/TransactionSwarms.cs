@@ -3,9 +3,10 @@ namespace Firecloud.Simulator.Simulation;
 /// <summary>Defines the swarms (simulation profiles) with transactions. A run uses them only if it names them.</summary>
 internal static class TransactionSwarms
 {
-    /// <summary>Gets the swarm that adds a few transactions to a short run of another swarm, so that every fault occurs.</summary>
-    public static Swarm AllFaults { get; } =
-        new("transactions", (options, r) =>
+    /// <summary>
+    /// Gets the swarm that adds a few transactions to a short run of another swarm, so that every fault occurs.
+    /// </summary>
+    public static Swarm AllFaults { get; } = new("transactions", (options, r) =>
         {
             var swarm = r.Next(8) switch
             {
@@ -27,8 +28,7 @@ internal static class TransactionSwarms
         }) { VariesVotes = false };
 
     /// <summary>Gets the swarm that adds transactions to a long run of another swarm, which may have a watcher.</summary>
-    public static Swarm LongHistories { get; } =
-        new("transactions-long", (options, r) =>
+    public static Swarm LongHistories { get; } = new("transactions-long", (options, r) =>
         {
             var focused = WithTransactions(r.Pick([.. Swarms.WithoutRangeReads]).Focus(options.WithExpiry(r.NextUInt64()), r), r);
             return focused with
@@ -39,7 +39,9 @@ internal static class TransactionSwarms
             };
         });
 
-    /// <summary>Gets the swarm in which clients often stall or stop, so that owners resolve locks and slots are deleted.</summary>
+    /// <summary>
+    /// Gets the swarm in which clients often stall or stop, so that owners resolve locks and slots are deleted.
+    /// </summary>
     public static Swarm StalledClients { get; } =
         new("transaction-stalls", (options, r) =>
             WithTransactions(Swarms.StaleOwners.Focus(options, r), r) with
@@ -61,7 +63,10 @@ internal static class TransactionSwarms
                 LockTimeoutMs = 40,
                 VerifiesEveryEndpoint = false,
             }
-        ) { VariesVotes = false };
+        )
+        {
+            VariesVotes = false,
+        };
 
     /// <summary>Gets the fault-free swarm, in which transactions contend for two keys and no lock may time out.</summary>
     public static Swarm Healthy { get; } =
@@ -73,7 +78,62 @@ internal static class TransactionSwarms
             }
         );
 
-    public static IReadOnlyList<Swarm> All { get; } = [AllFaults, LongHistories, StalledClients, Healthy];
+    /// <summary>Gets the swarm in which one client reuses its commit slots while the slot cleaner deletes them.</summary>
+    public static Swarm SlotReuse { get; } =
+        CreateRaces("transaction-slots", (options, r) =>
+            options with
+            {
+                Weights = [3, 2, 0, 0, 0, 0, 0, 2],
+                MeanCallIntervalMs = r.Pick(60, 150),
+                EndpointAffinity = 1,
+                CommitCleanupRate = r.Pick(0, 0.7, 0.7),
+            }
+        );
+
+    /// <summary>Gets the swarm in which keys are deleted and purged between the steps of a transaction.</summary>
+    public static Swarm Purging { get; } =
+        CreateRaces("transaction-purges", (options, _) =>
+            options with
+            {
+                Weights = [0, 1, 0, 1, 0, 0, 0, 0],
+                Operations = 24,
+                TransactionRate = 0.2,
+                Proposer = options.Proposer with { TombstonePurgeDelayMs = 0 },
+            }
+        );
+
+    /// <summary>Gets the swarm in which values expire while they are locked, and replicas report the locks.</summary>
+    public static Swarm Expiring { get; } =
+        CreateRaces("transaction-expiration", (options, _) =>
+            options with
+            {
+                Operations = 5,
+                MeanCallIntervalMs = 1500, // A replica reports a lock only about a second after it has become overdue.
+                TickIntervalMs = 50,
+                AntiEntropyIntervalMs = 400,
+                ExpirationRate = 0.6,
+                MaxTimeToLiveMs = 200,
+            }
+        );
+
+    public static IReadOnlyList<Swarm> All { get; } =
+    [AllFaults, LongHistories, StalledClients, Healthy, SlotReuse, Purging, Expiring];
+
+    // Only the hosts are faulty, so that most transactions get far enough to reach a rare race.
+    private static Swarm CreateRaces(string name, Func<SimOptions, SimRandom, SimOptions> focus) => new(name, (_, r) => focus(
+                new SimOptions
+                {
+                    Votes = [1, 1, 1],
+                    Keys = 2,
+                    Clients = 1,
+                    MaxDelayMs = 2,
+                    AnnounceIntervalMs = 50,
+                    TransactionRate = 0.8,
+                    TransactionStopRate = 0.06,
+                    LockTimeoutMs = 40,
+                },
+                r
+            )) { VariesVotes = false };
 
     private static SimOptions WithTransactions(SimOptions options, SimRandom r)
     {
@@ -85,7 +145,10 @@ internal static class TransactionSwarms
             RangeReadRate = r.Pick(0, 0, 0, 0.3),
             AnnounceIntervalMs = 50, // An idle node has no tick before its next announcement, and so no lock would time out.
             // The gateway must admit all requests of one phase.
-            Gateway = options.Gateway with { MaxPending = options.Gateway.MaxPending + 2 },
+            Gateway = options.Gateway with
+            {
+                MaxPending = options.Gateway.MaxPending + 2,
+            },
         };
         // A request can wait for a lock, so it takes longer than in a run without transactions.
         if (options.FaultFreeLatencyLimitMs > 0)

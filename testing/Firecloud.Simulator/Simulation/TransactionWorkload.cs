@@ -38,7 +38,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
     {
         var options = simulation.Options;
         if (_random.Chance(options.SlotCleanupRate))
-            Schedule(_random.Next(4 * options.LockTimeoutMs), CleanSlot);
+            Schedule(_random.Next(4 * options.LockTimeoutMs), () => CleanSlot(null));
         if (_lastEndpoint is null || !_random.Chance(options.EndpointAffinity))
             _lastEndpoint = _random.Pick(simulation.Endpoints);
         if (!_lastEndpoint.IsUp || !_random.Chance(options.TransactionRate))
@@ -72,9 +72,11 @@ internal sealed class TransactionWorkload(Simulation simulation)
     /// <summary>Describes work that is unfinished although the cluster has healed, or returns null.</summary>
     public string? FindLivenessViolation() =>
         _finalFailure
-        ?? (FindLockedKey() is { } key ? $"Key {key} is still locked, although a quorum is healthy."
+        ?? (
+            FindLockedKey() is { } key ? $"Key {key} is still locked, although a quorum is healthy."
             : IsFinished ? null
-            : "A transaction did not finish, although a quorum is healthy.");
+            : "A transaction did not finish, although a quorum is healthy."
+        );
 
     /// <summary>Describes a lock that timed out in a fault-free run, which only a deadlock can cause, or returns null.</summary>
     public string? FindDeadlock() =>
@@ -82,10 +84,12 @@ internal sealed class TransactionWorkload(Simulation simulation)
             ? "A transaction lock timed out in a run without faults."
             : null;
 
-    // Replicas report overdue locks only in runs with anti-entropy. In other runs, a lock stays until a request meets it.
+    // Replicas report overdue locks only in runs with anti-entropy, and an owner ignores the reports while its call table is half
+    // full. The retransmissions to a member that stays down can fill a tiny table. A lock then stays until a request meets it.
     private Key? FindLockedKey()
     {
-        if (simulation.Options.AntiEntropyIntervalMs == 0)
+        var limits = simulation.Options.Proposer;
+        if (simulation.Options.AntiEntropyIntervalMs == 0 || limits.MaxRetransmitBacklog >= limits.MaxInFlightCalls / 2)
             return null;
         var voters = simulation.Nodes.Where(n => simulation.Workload.Healthy[n.Id] && n.HasCompleteState).ToList();
         foreach (var key in simulation.Keys)
@@ -123,25 +127,29 @@ internal sealed class TransactionWorkload(Simulation simulation)
 
         // An operation inside a transaction cannot refer to a version.
         Operation Choose() =>
-            simulation.Workload.ChooseOperation(endpoint.Id) is { IsGet: false, Kind: not OperationKind.CompareVersionAndSet } write
+            simulation.Workload.ChooseOperation(endpoint.Id)
+                is { IsGet: false, Kind: not OperationKind.CompareVersionAndSet } write
                 ? write
                 : Operation.Put(simulation.Workload.NewValue());
     }
 
     private Phase TrackSlot(Phase phase)
     {
-        if (phase.Requests is [var (key, _)] && TransactionKeys.IsSlot(key.Span))
-            _slots.Add(key);
+        if (phase.Requests is not [var (key, operation)] || !TransactionKeys.IsSlot(key.Span))
+            return phase;
+        _slots.Add(key);
+        if (CommitRecord.IsCommit(operation.Value) && _random.Chance(simulation.Options.CommitCleanupRate))
+            Schedule(_random.OneIn(2) ? 0 : _random.Next(simulation.Options.LockTimeoutMs), () => CleanSlot(key));
         return phase;
     }
 
     // Deleting a slot must be safe at any time, so the simulated cleaner prefers the slots that are in use.
-    private void CleanSlot()
+    private void CleanSlot(Key? target)
     {
         var node = _random.Pick(simulation.Nodes);
         if (_slots.Count == 0 || !node.IsUp || simulation.IsHealed)
             return;
-        var slot = _slots[Math.Max(0, _slots.Count - 1 - _random.Next(4))];
+        var slot = target ?? _slots[Math.Max(0, _slots.Count - 1 - _random.Next(4))];
         if (GetRecord(node, slot).VisibleVersion is not { IsNone: false } version)
             return;
         var phases = SlotCleaner.Delete(slot, version, Limits.MaxValueBytes, simulation.Rules).GetEnumerator();
@@ -152,7 +160,11 @@ internal sealed class TransactionWorkload(Simulation simulation)
     {
         if (_contexts.TryGetValue((endpoint.Id, endpoint.Incarnation), out var context))
             return context;
-        return _contexts[(endpoint.Id, endpoint.Incarnation)] = new(() => simulation.NowMs, () => _random.NextUInt64(), () => Limits)
+        return _contexts[(endpoint.Id, endpoint.Incarnation)] = new(
+            () => simulation.NowMs,
+            () => _random.NextUInt64(),
+            () => Limits
+        )
         {
             Rules = simulation.Rules,
             LockTimeoutMs = simulation.Options.LockTimeoutMs,
