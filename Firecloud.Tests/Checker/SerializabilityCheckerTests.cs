@@ -105,7 +105,9 @@ public sealed class SerializabilityCheckerTests
             1 => Operation.CompareAndSet(0, key, value, null).At(0, 0, Response.Swapped()),
             _ => Write(key, value),
         };
-        return operation.At(call, call + random.Next(10), random.Next(4) == 0 ? Response.Unknown : operation.Response);
+        var version = random.Next(2) == 0 ? HistoryVersion.Of((ulong)(1 + call / 4)) : default(HistoryVersion?);
+        var response = random.Next(4) == 0 ? Response.Unknown : operation.Response with { Version = version };
+        return operation.At(call, call + random.Next(10), response);
     }
 
     private static Operation Read(string key, string? value) => Operation.Get(0, key).At(0, 0, Response.Read(value));

@@ -95,7 +95,10 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
     /// </summary>
     public static SimResult Evaluate(Simulation simulation, IReadOnlyList<ClientOperation> operations)
     {
-        var verdict = SimHistory.Check(simulation, operations, NoShrinking).Verdict;
+        // The search over all keys of a run with transactions is expensive, so it always uses the reduced history below.
+        var verdict = simulation.Transactions is null
+            ? SimHistory.Check(simulation, operations, NoShrinking).Verdict
+            : Verdict.Undecided;
         if (verdict == Verdict.Undecided)
         {
             // The checker gave up, because operations with an unknown outcome enlarge its search. Some of these operations never

@@ -97,6 +97,8 @@ public sealed class SerializabilityChecker
         {
             if (Contains(position.Ordered, i))
                 continue;
+            if (IsOvertaken(_done[i], position.Keys))
+                return false;
             earliestReturn = Math.Min(earliestReturn, _done[i].Return);
             if (Apply(_done[i], position.Keys) is not { } keys)
                 continue;
@@ -120,6 +122,10 @@ public sealed class SerializabilityChecker
         }
         return false;
     }
+
+    // Versions only increase, so a transaction that reported a lower version than a key already has can never be ordered.
+    private bool IsOvertaken(HistoryTransaction transaction, RegisterState[] keys) =>
+        transaction.Operations.Any(o => o.ReportedVersion is { } version && !keys[_keyIndexes[o.Key]].CanBeAt(version));
 
     // A visit can find nothing new if an earlier visit had all the same unknown transactions available.
     private bool TryVisit(Position position, BigInteger usedUnknown)
