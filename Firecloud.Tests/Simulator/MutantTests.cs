@@ -37,6 +37,7 @@ public sealed class MutantTests(ITestOutputHelper output)
         ["LockTwice"] = 21,
         ["RewriteUnlocks"] = 118,
         ["FinishAny"] = 12,
+        ["ExpireLocked"] = 137,
         ["SameId"] = 413,
         ["AnyDecision"] = 3083,
         ["DeletedSlotIsAborted"] = 473,
