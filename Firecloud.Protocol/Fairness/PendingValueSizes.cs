@@ -4,6 +4,13 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Fairness;
 
 /// <summary>
+/// What a request has added to <see cref="PendingValueSizes"/>. A forwarded request no longer has its operation.
+/// </summary>
+/// <param name="GrowthBytes">The number of bytes that the request can add to the value.</param>
+/// <param name="IsKeyTracked">True if the request is counted for its key.</param>
+internal readonly record struct PendingSize(int GrowthBytes, bool IsKeyTracked);
+
+/// <summary>
 /// Predicts the size that the outstanding requests can give a value, which the store does not know yet. Keys are tracked only
 /// while the outstanding requests can create a large value.
 /// </summary>
@@ -30,31 +37,31 @@ internal sealed class PendingValueSizes
             : storedBytes;
 
     /// <summary>Records an outstanding request.</summary>
-    /// <returns>True if the key is tracked for this request. The result must be passed to <see cref="Remove"/>.</returns>
-    public bool Add(Key key, Operation operation)
+    /// <returns>The value to pass to <see cref="Remove"/>.</returns>
+    public PendingSize Add(Key key, Operation operation)
     {
         var growthBytes = GetGrowthBytes(operation);
         var writtenBytes = GetPaddedBytes(operation) + (operation.Value?.Length ?? 0);
         if (writtenBytes + (growthBytes > 0 ? _untrackedGrowthBytes : 0) < LargeValueSizes.MinBytes)
         {
             _untrackedGrowthBytes += growthBytes;
-            return false;
+            return new PendingSize(growthBytes, IsKeyTracked: false);
         }
         ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_keys, key, out _);
         entry = (entry.Count + 1, Math.Max(entry.LargestBytes, writtenBytes - growthBytes), entry.GrowthBytes + growthBytes);
-        return true;
+        return new PendingSize(growthBytes, IsKeyTracked: true);
     }
 
     /// <summary>Forgets a request that has ended.</summary>
-    public void Remove(Key key, Operation operation, bool isTracked)
+    public void Remove(Key key, PendingSize size)
     {
-        if (!isTracked)
+        if (!size.IsKeyTracked)
         {
-            _untrackedGrowthBytes -= GetGrowthBytes(operation);
+            _untrackedGrowthBytes -= size.GrowthBytes;
             return;
         }
         ref var entry = ref CollectionsMarshal.GetValueRefOrNullRef(_keys, key);
-        entry.GrowthBytes -= GetGrowthBytes(operation);
+        entry.GrowthBytes -= size.GrowthBytes;
         if (--entry.Count == 0)
             _keys.Remove(key);
     }

@@ -23,8 +23,8 @@ internal interface IScheduledRequest
 /// <summary>The capacity that a started request holds. The default value holds none.</summary>
 /// <param name="Bytes">The estimated number of bytes that the request moves.</param>
 /// <param name="IsFromReserve">True if the bytes count towards the principal's reserve instead of the shared window.</param>
-/// <param name="IsKeyTracked">The result of <see cref="PendingValueSizes.Add"/>, which a waiting request also has.</param>
-internal readonly record struct Charge(int Bytes, bool IsFromReserve, bool IsKeyTracked);
+/// <param name="Size">The result of <see cref="PendingValueSizes.Add"/>, which a waiting request also has.</param>
+internal readonly record struct Charge(int Bytes, bool IsFromReserve, PendingSize Size);
 
 /// <summary>Limits the bytes of the requests in flight, and shares that capacity fairly among principals.</summary>
 /// <typeparam name="T">The type of the requests.</typeparam>
@@ -120,7 +120,7 @@ internal sealed class RequestScheduler<T>(
             return false;
         _waiting.TryDequeue(out _);
         OnDequeued(request = next);
-        ChargeWindow(request, bytes, request.Charge.IsKeyTracked);
+        ChargeWindow(request, bytes, request.Charge.Size);
         return true;
     }
 
@@ -159,19 +159,19 @@ internal sealed class RequestScheduler<T>(
     private bool HasCapacityFor(T request, int bytes) =>
         _windowUsedBytes < windowBytes && pacer?.MayStart(request.Flow, bytes) != false;
 
-    private bool Track(T request) => _pendingSizes.Add(request.Key, request.Operation);
+    private PendingSize Track(T request) => _pendingSizes.Add(request.Key, request.Operation);
 
     private void Untrack(T request)
     {
-        _pendingSizes.Remove(request.Key, request.Operation, request.Charge.IsKeyTracked);
+        _pendingSizes.Remove(request.Key, request.Charge.Size);
         request.Charge = default;
     }
 
-    private void ChargeWindow(T request, int bytes, bool isKeyTracked)
+    private void ChargeWindow(T request, int bytes, PendingSize size)
     {
         _windowUsedBytes += bytes;
         pacer?.OnStarted(request.Flow, bytes);
-        request.Charge = new Charge(bytes, IsFromReserve: false, isKeyTracked);
+        request.Charge = new Charge(bytes, IsFromReserve: false, size);
     }
 
     private void OnDequeued(T request)

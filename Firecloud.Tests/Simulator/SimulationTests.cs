@@ -30,6 +30,14 @@ public sealed class SimulationTests
         Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
     }
 
+    // Regression test: a node kept counting the bytes of an append that it had forwarded to the shard owner.
+    [Fact]
+    public void Simulation_releases_every_charge_when_a_node_forwards_an_append()
+    {
+        var result = new Simulation(107174, TransactionSwarms.AllFaults).Run();
+        Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+    }
+
     [Fact]
     public void Same_seed_replays_the_same_run()
     {
