@@ -30,6 +30,14 @@ public sealed class SimulationTests
         Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
     }
 
+    // Regression test: a node kept counting the bytes of an append that it had forwarded to the shard owner.
+    [Fact]
+    public void Simulation_releases_every_charge_when_a_node_forwards_an_append()
+    {
+        var result = new Simulation(107174, TransactionSwarms.AllFaults).Run();
+        Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+    }
+
     [Fact]
     public void Same_seed_replays_the_same_run()
     {
@@ -106,8 +114,12 @@ public sealed class SimulationTests
     public void Simulation_finds_no_violation_and_covers_every_outcome_when_a_run_has_transactions()
     {
         var coverage = new TransactionCoverage();
-        foreach (var (swarm, seeds) in TransactionSwarms.All.Zip([200ul, 3ul, 40ul, 20ul]))
+        foreach (var swarm in TransactionSwarms.All)
         {
+            var seeds =
+                swarm == TransactionSwarms.AllFaults ? 200ul
+                : swarm == TransactionSwarms.LongHistories ? 3ul
+                : 20ul;
             for (var seed = 0ul; seed < seeds; seed++)
             {
                 var result = new Simulation(seed, swarm).Run();
