@@ -97,7 +97,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
     // The name of a slot is never logged, because whoever knows it can forge the outcome of a transaction.
     private (string Name, Key[] Keys)? DescribeSlotWrite(RemoteRequest remote, Reply? reply, string principal, bool isRefused)
     {
-        var commit = CommitRecord.Decode(remote.Operation.Value, int.MaxValue);
+        var commit = CommitRecord.Decode(remote.Operation.Value);
         Key[] keys = [.. commit?.Writes.Select(write => write.Key) ?? []];
         if (isRefused)
             return (TransactionName, keys);

@@ -14,6 +14,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Common;
 using Firecloud.Transport.Management;
@@ -369,7 +370,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private string? Validate(Key key, Operation operation, bool allowReservedKeys) =>
         allowReservedKeys && key == ConfigurationRecord.Key
             ? null
-            : _node.Settings.Limits.ValidateRequest(key, operation, allowReservedKeys);
+            : _node.Settings.Limits.ValidateRequest(key, operation, allowReservedKeys)
+                ?? (
+                    TransactionKeys.IsSlot(key.Span) ? CommitRecord.ValidateValues(operation.Value, _node.Settings.Limits) : null
+                );
 
     private bool HasQuorum =>
         _membershipView is { State: not NodeState.Waiting } view && _node.Configuration.Votes.IsQuorum(view.Usable);

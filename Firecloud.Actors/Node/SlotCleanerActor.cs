@@ -99,7 +99,7 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
 
     private async ValueTask DeleteAsync(RangeEntry slot)
     {
-        foreach (var phase in SlotCleaner.Delete(slot.Key, slot.Version, node.Settings.Limits.MaxValueBytes, Rules.Protocol))
+        foreach (var phase in SlotCleaner.Delete(slot.Key, slot.Version, Rules.Protocol))
         {
             if (_isStopped)
                 return;

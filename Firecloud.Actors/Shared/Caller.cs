@@ -117,7 +117,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     {
         if (Principal.Prefixes.Count == 0 || !TransactionKeys.IsSlot(request.Key.Span))
             return null;
-        foreach (var write in CommitRecord.Decode(request.Operation.Value, int.MaxValue)?.Writes ?? [])
+        foreach (var write in CommitRecord.Decode(request.Operation.Value)?.Writes ?? [])
         {
             if (GetDenial(AccessLevel.Write, GetKeyOrLockName(write.Key.Bytes)) is { } denial)
                 return denial;

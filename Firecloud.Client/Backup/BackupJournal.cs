@@ -15,10 +15,7 @@ internal sealed class BackupJournal(Guid backupId, SizeLimits limits)
     /// <summary>Adds the writes in the value of a commit slot, if the commit was recorded for this backup.</summary>
     public void Add(byte[] slotValue)
     {
-        if (
-            CommitRecord.Decode(slotValue, limits.MaxValueBytes) is not { } commit
-            || !RunningBackup.HasRecorded(backupId, commit)
-        )
+        if (CommitRecord.Decode(slotValue) is not { } commit || !RunningBackup.HasRecorded(backupId, commit))
             return;
         // A backup omits reserved keys. Clients write the slots, so a key may also be one that a restore would refuse.
         foreach (var write in commit.Writes)

@@ -56,7 +56,8 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
             ? $"The transaction writes {bytes} bytes, including its keys and about 30 bytes for each key, but the limit is {limit} (twice firecloud.limits.value). Split it into smaller ones."
             : null;
 
-    private string? ValidateValue(int valueLength) =>
+    /// <summary>Checks the length of a value, in bytes.</summary>
+    internal string? ValidateValue(int valueLength) =>
         valueLength > MaxValueBytes
             ? $"The value has {valueLength} bytes, but the limit is {MaxValueBytes} (firecloud.limits.value). Split the value, or raise the limit on every node."
             : null;

@@ -101,7 +101,7 @@ internal sealed class Coordinator
         _admission = new Admission(Proposer);
         Gateway = new Gateway(configuration, self, _gatewayId, limits.Gateway, jitter, _rules);
         _clientRequests = new ClientRequestQueue(limits.Gateway, _rules, Start, r => _admission.RefuseAsBusy(r));
-        _resolver = new LockResolver(Gateway, limits.Proposer.MaxValueBytes, _context.TransactionCounters, _rules);
+        _resolver = new LockResolver(Gateway, _context.TransactionCounters, _rules);
         _gateways = new GatewayTable(limits.MaxGateways);
         _forwardedRequests = new ForwardedRequests(
             limits.Proposer.MaxInFlightCalls,

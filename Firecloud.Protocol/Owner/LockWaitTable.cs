@@ -22,9 +22,15 @@ internal sealed class LockQueue(TransactionExecutor executor, KeyState state)
 /// <summary>Bounds the number, the memory and the waiting time of the requests that wait for locks at one coordinator.</summary>
 internal sealed class LockWaitTable(ProposerLimits limits)
 {
+    /// <summary>The maximum length of one queue. It bounds the cost of a Finish, which visits every waiting request.</summary>
+    public const int MaxWaitersPerKey = 1024;
+
+    private const long MaxResumedBytesPerTick = 8 << 20;
+
     private readonly HashSet<LockQueue> _queues = [];
     private int _count;
     private long _bytes;
+    private long _resumedBytes;
 
     public bool IsFull => _count >= limits.MaxInFlightCalls || _bytes >= limits.MaxMemoryBytes / 8;
 
@@ -62,8 +68,24 @@ internal sealed class LockWaitTable(ProposerLimits limits)
         queue.State.LockQueue = null;
     }
 
+    /// <summary>
+    /// Counts the value that a request reads or copies when it stops waiting. The request is no longer charged to a window, so
+    /// nothing else limits the size of the replies that the removal of one lock causes.
+    /// </summary>
+    /// <returns>False if the request must be refused as busy, so that it is charged again when its gateway resends it.</returns>
+    public bool TryResume(Operation operation, Record record)
+    {
+        if (operation.Kind == OperationKind.Lock)
+            return true; // The others wait again, so only one Lock executes.
+        if (_resumedBytes >= MaxResumedBytesPerTick)
+            return false;
+        _resumedBytes += record.Value?.Length ?? 0;
+        return true;
+    }
+
     public void OnTick(long nowMs)
     {
+        _resumedBytes = 0;
         if (_queues.Count == 0)
             return;
         foreach (var queue in _queues.ToArray())

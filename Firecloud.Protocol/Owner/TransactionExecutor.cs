@@ -42,7 +42,9 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         var (latest, operation) = (state.Latest!, pending.Request.Operation);
         // The attempt may have given up a Lock that still waits here. Nobody would remove that lock before its timeout.
         if (state.LockQueue is { } waiting)
-            context.LockWaits.Take(waiting, (other, _) => other.Request.Operation.Step?.Lock?.Id == operation.Step!.Id && ReplyConflict(other));
+            context.LockWaits.Take(waiting, (other, _) =>
+                other.Request.Operation.Step?.Lock?.Id == operation.Step!.Id && ReplyConflict(other)
+            );
         if (latest.Lock is not { } held || !context.Rules.Transactions.IsLockOf(held, operation.Step!.Id))
         {
             // The reply permits the reuse of the slot, so it must wait until the record without the lock is known to be chosen.
@@ -65,9 +67,11 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         var held = state.Latest!.Lock!;
         if (TryRejectAsConflict(pending, held))
             return true;
-        if (context.LockWaits.IsFull)
+        if (context.LockWaits.IsFull || state.LockQueue is { Waiters.Count: >= LockWaitTable.MaxWaitersPerKey })
         {
-            context.LockWaits.Overdue.Add((state.Key, held)); // No waiting request will ever trigger the resolution.
+            // No waiting request will trigger the resolution. A recent lock is spared, because any client can fill the table.
+            if (state.LockQueue is null && context.WallMs >= held.OverdueAt)
+                context.LockWaits.Overdue.Add((state.Key, held));
             Reply(pending, ReplyStatus.Busy);
             return true;
         }
@@ -110,7 +114,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             // A retry of the Lock that has just succeeded must receive that result instead of a conflict with itself.
             if (state.Latest!.Lock is { } held)
                 return owner.TryReplyToRetry(state, pending, confirmed: false) || TryRejectAsConflict(pending, held);
-            if (context.Calls.IsFull)
+            if (context.Calls.IsFull || !context.LockWaits.TryResume(pending.Request.Operation, state.Latest))
                 return Reply(pending, ReplyStatus.Busy);
             owner.ExecuteCached(state, pending);
             return true;

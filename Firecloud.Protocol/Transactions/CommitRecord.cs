@@ -27,11 +27,19 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     /// <summary>Returns true if the value of a slot is a commit that stores values, and so requires free disk space.</summary>
     public static bool StoresValues(byte[]? slotValue) => slotValue is not (null or [NoCommit] or [OnlyDeletes, ..]);
 
-    /// <summary>Decodes the value of a slot. Clients write slots, so an invalid value counts as an abort.</summary>
+    /// <summary>Returns an error if a commit stores a value above the size limit, or null if it does not.</summary>
+    public static string? ValidateValues(byte[]? slotValue, SizeLimits limits) =>
+        slotValue?.Length > limits.MaxValueBytes && Decode(slotValue) is { Writes: [_, ..] writes }
+            ? limits.ValidateValue(writes.Max(write => write.Value?.Length ?? 0))
+            : null;
+
+    /// <summary>
+    /// Decodes the value of a slot. Clients write slots, so an invalid value counts as an abort. The result must not depend on
+    /// the settings of a node, because all nodes must agree on the outcome.
+    /// </summary>
     /// <param name="slotValue">The value of the slot, or null if the slot does not exist.</param>
-    /// <param name="maxValueBytes">The maximum length of a written value, in bytes.</param>
     /// <returns>The commit, or null if the slot holds none.</returns>
-    public static CommitRecord? Decode(byte[]? slotValue, int maxValueBytes)
+    public static CommitRecord? Decode(byte[]? slotValue)
     {
         if (!IsCommit(slotValue))
             return null;
@@ -55,10 +63,8 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
             return null;
         }
 
-        bool IsValid(TransactionWrite write) =>
-            write.Key.Length <= MaxKeyBytes
-            && (write.Value?.Length ?? 0) <= maxValueBytes
-            && TransactionStep.CreateFinish(default, write).ValidationError is null;
+        static bool IsValid(TransactionWrite write) =>
+            write.Key.Length <= MaxKeyBytes && TransactionStep.CreateFinish(default, write).ValidationError is null;
     }
 
     /// <summary>Returns the value of the slot.</summary>

@@ -10,10 +10,9 @@ namespace Firecloud.Protocol.Transactions;
 /// aborts any other. Resolving a lock is safe at any time, so a wrong timeout can only cause a needless abort.
 /// </summary>
 /// <param name="gateway">The gateway of the node that owns the locked keys.</param>
-/// <param name="maxValueBytes">The maximum length of a value, in bytes.</param>
 /// <param name="counters">The counters of the node.</param>
 /// <param name="rules">The protocol's safety rules.</param>
-internal sealed class LockResolver(Gateway gateway, int maxValueBytes, TransactionCounters counters, Rules rules)
+internal sealed class LockResolver(Gateway gateway, TransactionCounters counters, Rules rules)
 {
     private const int MaxPending = 1024;
     private const int TimeoutMs = 5000;
@@ -53,8 +52,11 @@ internal sealed class LockResolver(Gateway gateway, int maxValueBytes, Transacti
         if (!fence.IsDone)
             yield break;
         counters.Resolved++;
-        var commit = CommitRecord.Decode(fence.Value, maxValueBytes);
+        var commit = CommitRecord.Decode(fence.Value);
         var hasCommitted = commit is not null && rules.Transactions.IsCommitOf(commit.Attempt, held.Id);
-        yield return CommitRecord.CreateFinish(held.Id, keys, hasCommitted ? commit : null, TimeoutMs);
+        // Only the overdue keys are finished. A client could otherwise make one lock cost the node a request for every key that
+        // it has listed in its slot.
+        var writes = hasCommitted ? commit!.Writes.Where(write => keys.Contains(write.Key)).DistinctBy(write => write.Key) : [];
+        yield return CommitRecord.CreateFinish(held.Id, keys, new CommitRecord(held.Id.Attempt, [.. writes], null), TimeoutMs);
     }
 }

@@ -13,22 +13,28 @@ internal static class SlotCleaner
     /// </summary>
     /// <param name="slot">The key of the slot.</param>
     /// <param name="idleVersion">The version that the slot has had for some time.</param>
-    /// <param name="maxValueBytes">The maximum length of a value, in bytes.</param>
     /// <param name="rules">The protocol's safety rules.</param>
-    public static IEnumerable<Phase> Delete(Key slot, RecordVersion idleVersion, int maxValueBytes, Rules rules)
+    public static IEnumerable<Phase> Delete(Key slot, RecordVersion idleVersion, Rules rules)
     {
         var read = new Phase([(slot, Operation.Get)], TimeoutMs);
         yield return read;
         if (!read.IsDone || read.Results[0].Version != idleVersion)
             yield break;
-        if (CommitRecord.Decode(read.Results[0].Value, maxValueBytes) is { } commit && rules.Transactions.FinishesBeforeDeletion)
+        if (CommitRecord.Decode(read.Results[0].Value) is { } commit && rules.Transactions.FinishesBeforeDeletion)
         {
             var id = new TransactionId(TransactionKeys.GetSlotName(slot), commit.Attempt);
             var finish = CommitRecord.CreateFinish(id, [], commit, TimeoutMs);
             yield return finish;
-            // An invalid key cannot be locked, so it must not keep the slot forever.
-            if (Array.Exists(finish.Results, r => r is not ({ Kind: ResultKind.Done } or { Reason: RefusalCode.BadRequest })))
-                yield break;
+            if (!finish.IsDone)
+            {
+                // A node refuses a Finish whose value exceeds its limit. A get completes only after the owner has resolved the
+                // lock. An invalid key cannot be locked, so it must not keep the slot forever.
+                var unfinished = finish.Requests.Where((_, i) => finish.Results[i].Kind != ResultKind.Done);
+                var gets = new Phase([.. unfinished.Select(request => (request.Key, Operation.Get))], TimeoutMs);
+                yield return gets;
+                if (Array.Exists(gets.Results, r => r is not ({ Kind: ResultKind.Done } or { Reason: RefusalCode.BadRequest })))
+                    yield break;
+            }
             if (commit.Backups is not null)
             {
                 var backups = new Phase([(TransactionKeys.RunningBackups, Operation.Get)], TimeoutMs);

@@ -315,7 +315,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
                     + "is. Read the keys before retrying."
             );
         }
-        else if (CommitRecord.Decode(fence.Value, int.MaxValue) is { } found && Rules.IsCommitOf(found.Attempt, _lock.Id))
+        else if (CommitRecord.Decode(fence.Value) is { } found && Rules.IsCommitOf(found.Attempt, _lock.Id))
         {
             (_commit, Result) = (commit, Done);
         }

@@ -126,7 +126,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
         var commit = new CommitRecord(1, [], RunningBackup.Encode([backup]));
         var list = RunningBackup.Encode([new RunningBackup(runs ? backup.Id : Guid.NewGuid(), !runs, 1)]);
         var hasDeleted = false;
-        foreach (var phase in SlotCleaner.Delete(TransactionKeys.ForSlot(1), default, 100, Rules.Protocol))
+        foreach (var phase in SlotCleaner.Delete(TransactionKeys.ForSlot(1), default, Rules.Protocol))
         {
             hasDeleted |= phase.Requests.Any(request => request.Operation.DeletesKey);
             phase.Results =

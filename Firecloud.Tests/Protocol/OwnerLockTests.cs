@@ -84,6 +84,46 @@ public sealed class OwnerLockTests
         Assert.False(owner.Proposer.Context.LockWaits.IsFull);
     }
 
+    [Theory, InlineData(249, 0), InlineData(250, 1)]
+    public void Owner_resolves_only_an_overdue_lock_when_requests_for_another_key_fill_the_table(int ageMs, int resolved)
+    {
+        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxInFlightCalls = 5 }).BecomeOwner();
+        var other = new Key("other");
+        owner.Submit(1, Lock(50), other);
+        owner.Run(2, Lock(Holder));
+        for (var n = 3ul; n < 8; n++)
+            owner.Submit(n, Get, other);
+        owner.Proposer.Context.WallMs += ageMs;
+
+        Assert.Equal(ReplyStatus.Busy, owner.Run(10, Get).Status);
+        Assert.Equal(resolved, owner.Proposer.Context.LockWaits.Overdue.Count);
+    }
+
+    [Fact]
+    public void Owner_refuses_a_request_as_busy_when_too_many_wait_for_its_key()
+    {
+        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxInFlightCalls = 10_000 }).BecomeOwner();
+        owner.Run(1, Lock(Holder));
+
+        for (var n = 0ul; n <= LockWaitTable.MaxWaitersPerKey; n++)
+            owner.Submit(2 + n, Get);
+
+        Assert.Equal([ReplyStatus.Waiting, ReplyStatus.Busy], owner.Replies.TakeLast(2).Select(reply => reply.Status));
+    }
+
+    [Fact]
+    public void Owner_limits_the_size_of_the_replies_when_many_requests_have_waited_for_a_large_value()
+    {
+        _owner.Run(1, Lock(Holder));
+        for (var n = 2ul; n < 902; n++)
+            _owner.Submit(n, Get);
+
+        _owner.Run(1000, Finish(Holder, new string('v', 1 << 20)));
+
+        Assert.Equal(8 << 20, _owner.Replies.Sum(reply => reply.Value?.Length ?? 0));
+        Assert.Equal(892, _owner.Replies.Count(reply => reply.Status == ReplyStatus.Busy));
+    }
+
     [Fact]
     public void Owner_redirects_waiting_requests_when_it_loses_the_shard()
     {

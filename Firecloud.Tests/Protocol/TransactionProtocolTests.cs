@@ -3,6 +3,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 using Firecloud.Tests.Wire;
@@ -18,13 +19,17 @@ public sealed class TransactionProtocolTests
 
     private static readonly Key[] Keys = [new("a"), new("b"), new("c")];
 
-    private readonly VirtualTimeCluster _cluster = new(new(GatewayHarness.Limits, OwnerHarness.Limits, 100, 48 << 10), Shards);
+    private readonly VirtualTimeCluster _cluster = new(
+        new(GatewayHarness.Limits, OwnerHarness.Limits with { MaxValueBytes = MaxValueBytes }, 100, 48 << 10),
+        Shards
+    );
     private readonly TransactionContext _context;
+    private SizeLimits _clientLimits = new(100, MaxValueBytes);
 
     public TransactionProtocolTests()
     {
         var slotName = UInt128.Zero;
-        _context = new TransactionContext(() => _cluster.NowMs, () => ++slotName, () => new SizeLimits(100, MaxValueBytes));
+        _context = new TransactionContext(() => _cluster.NowMs, () => ++slotName, () => _clientLimits);
         Assert.All(Keys, key => Assert.Equal(ResultKind.Done, Call(key, Make.Put("old")).Kind));
     }
 
@@ -61,6 +66,53 @@ public sealed class TransactionProtocolTests
         Assert.All(Keys.Select(key => _cluster.Stores[3].Get(key.Shard(Shards), key).Record), record =>
             Assert.Equal((null, hasCommitted ? "new" : "old"), (record.Lock, Make.Text(record.Value)))
         );
+    }
+
+    [Fact]
+    public void Owner_applies_a_commit_when_a_value_exceeds_its_own_size_limit()
+    {
+        _clientLimits = new SizeLimits(100, 2 * MaxValueBytes);
+
+        var result = Run([Keys[0]], Operation.Put(new byte[MaxValueBytes + 1]), stopBefore: OperationKind.Finish);
+
+        Assert.Equal(ResultKind.Done, result?.Kind);
+        Assert.Equal(MaxValueBytes + 1, Call(Keys[0], Operation.Get).Value?.Length);
+    }
+
+    [Fact]
+    public void SlotCleaner_waits_for_the_resolution_of_a_lock_when_its_finish_is_refused()
+    {
+        Run([Keys[0]], Make.Put("new"), stopBefore: OperationKind.Finish);
+        var slot = TransactionKeys.ForSlot(1);
+
+        foreach (var phase in SlotCleaner.Delete(slot, Call(slot, Operation.Get).Version, Rules.Protocol))
+        {
+            phase.Results =
+            [
+                .. phase.Requests.Select(r =>
+                    r.Operation.Kind == OperationKind.Finish
+                        ? OperationResult.Refused(RefusalCode.BadRequest, "The value is too large.")
+                        : Call(r.Key, r.Operation)
+                ),
+            ];
+        }
+
+        Assert.Null(Call(slot, Operation.Get).Value);
+        Assert.Equal(["new", "old", "old"], ReadAll());
+    }
+
+    [Fact]
+    public void Owner_finishes_only_the_overdue_key_when_a_forged_commit_names_many_others()
+    {
+        var keys = Enumerable.Range(1, Transaction.MaxKeys - 1).Select(i => new Key($"{i}")).Append(Keys[0]);
+        TransactionWrite[] writes = [.. keys.Select(key => new TransactionWrite(key, default, [1], ValueKind.String, 0, 0))];
+        Call(TransactionKeys.ForSlot(1), Operation.Put(new CommitRecord(1, writes, null).Encode()));
+        Call(Keys[0], TransactionStep.CreateLock(new(new(1, 1), default, Priority: 1, TimeoutMs: 1), waitPriority: 1));
+
+        Assert.Equal([1], Call(Keys[0], Operation.Get).Value);
+        _cluster.RunUntil(_cluster.NowMs + 1000);
+
+        Assert.Equal(Keys.Length + 1, _cluster.Nodes.Sum(node => node.Proposer.CachedKeyCount));
     }
 
     [Fact]
@@ -101,7 +153,7 @@ public sealed class TransactionProtocolTests
         var (valid, codec) = (new CommitRecord(1, writes, [1]).Encode(), new Codec(4, Shards));
         for (var i = 0; i < 5000; i++)
         {
-            var commit = CommitRecord.Decode(Corrupt(valid, random, from: 0), MaxValueBytes);
+            var commit = CommitRecord.Decode(Corrupt(valid, random, from: 0));
             foreach (var (key, finish) in CommitRecord.CreateFinish(default, [], commit, 1).Requests)
             {
                 var decoded = (RequestBatch)
