@@ -67,9 +67,11 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         var held = state.Latest!.Lock!;
         if (TryRejectAsConflict(pending, held))
             return true;
-        if (context.LockWaits.IsFull)
+        if (context.LockWaits.IsFull || state.LockQueue is { Waiters.Count: >= LockWaitTable.MaxWaitersPerKey })
         {
-            context.LockWaits.Overdue.Add((state.Key, held)); // No waiting request will ever trigger the resolution.
+            // No waiting request will trigger the resolution. A recent lock is spared, because any client can fill the table.
+            if (state.LockQueue is null && context.WallMs >= held.OverdueAt)
+                context.LockWaits.Overdue.Add((state.Key, held));
             Reply(pending, ReplyStatus.Busy);
             return true;
         }
@@ -112,7 +114,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             // A retry of the Lock that has just succeeded must receive that result instead of a conflict with itself.
             if (state.Latest!.Lock is { } held)
                 return owner.TryReplyToRetry(state, pending, confirmed: false) || TryRejectAsConflict(pending, held);
-            if (context.Calls.IsFull)
+            if (context.Calls.IsFull || !context.LockWaits.TryResume(pending.Request.Operation, state.Latest))
                 return Reply(pending, ReplyStatus.Busy);
             owner.ExecuteCached(state, pending);
             return true;
