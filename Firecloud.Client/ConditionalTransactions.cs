@@ -3,6 +3,14 @@ using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Client;
 
+/// <summary>The restrictions under which a server executes a transaction for one of its users.</summary>
+/// <param name="MayLock">False if the user may only read.</param>
+/// <param name="Filter">The filter for the reads.</param>
+/// <param name="BeforeCommit">
+/// Receives the result of each evaluation. If it throws, nothing is written. It must throw if the filter has discarded a value.
+/// </param>
+internal sealed record TxnRestrictions(bool MayLock, ReadFilter Filter, Action<TxnResult> BeforeCommit);
+
 /// <summary>Executes the transactions whose keys are known in advance.</summary>
 internal static class ConditionalTransactions
 {
@@ -19,19 +27,17 @@ internal static class ConditionalTransactions
     }
 
     public static Task<TxnResult> ExecuteAsync(FirecloudClient client, Txn txn, CancellationToken cancellationToken) =>
-        ExecuteAsync(client, txn, beforeCommit: null, cancellationToken);
+        ExecuteAsync(client, txn, restrictions: null, cancellationToken);
 
     /// <summary>Executes a transaction whose result a server must approve.</summary>
     /// <param name="client">The client that executes the transaction.</param>
     /// <param name="txn">The transaction.</param>
-    /// <param name="beforeCommit">
-    /// Receives the size of the values that an attempt has read, in bytes, and its result. If it throws, nothing is written.
-    /// </param>
+    /// <param name="restrictions">The restrictions of the server, or null.</param>
     /// <param name="cancellationToken">A token that cancels the transaction, unless its commit has been sent.</param>
     public static async Task<TxnResult> ExecuteAsync(
         FirecloudClient client,
         Txn txn,
-        Action<long, TxnResult>? beforeCommit,
+        TxnRestrictions? restrictions,
         CancellationToken cancellationToken
     )
     {
@@ -45,7 +51,8 @@ internal static class ConditionalTransactions
         var keys = mayWrite.ToDictionary(pair => pair.Key, pair => new TransactionKey(pair.Key, pair.Value));
         var (succeeded, entries) = (false, new List<Entry?>());
         using var call = new TransactionCall(client, cancellationToken);
-        await call.RunAsync([.. keys.Values], Evaluate).ConfigureAwait(false);
+        await call.RunAsync([.. keys.Values], Evaluate, restrictions?.Filter, restrictions?.MayLock ?? true)
+            .ConfigureAwait(false);
         return new TxnResult(succeeded, entries);
 
         ValueTask Evaluate(Transaction transaction)
@@ -62,7 +69,7 @@ internal static class ConditionalTransactions
                 }
                 entries.Add(step.Operation.IsGet || step.Operation.DeletesKey ? before : GetEntry(key, maxValueBytes));
             }
-            beforeCommit?.Invoke(keys.Values.Sum(key => (long)(key.Read.Value?.Length ?? 0)), new TxnResult(succeeded, entries));
+            restrictions?.BeforeCommit(new TxnResult(succeeded, entries));
             return ValueTask.CompletedTask;
         }
     }

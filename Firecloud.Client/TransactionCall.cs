@@ -34,12 +34,17 @@ internal sealed class TransactionCall(FirecloudClient client, CancellationToken 
     }
 
     /// <summary>Runs a transaction in the remaining time, and throws if it fails.</summary>
-    public async Task<OperationResult> RunAsync(TransactionKey[] keys, Func<Transaction, ValueTask> evaluate)
+    public async Task<OperationResult> RunAsync(
+        TransactionKey[] keys,
+        Func<Transaction, ValueTask> evaluate,
+        ReadFilter? filter = null,
+        bool mayLock = true
+    )
     {
         (_kind, _failure) = (Array.Exists(keys, key => key.MayWrite) ? OperationKind.Update : OperationKind.Get, null);
         return ThrowIfFailed(
             await client
-                .Transactions.RunAsync(keys, evaluate, RequireTime(), client.Flow, cancellationToken, _priority)
+                .Transactions.RunAsync(keys, evaluate, RequireTime(), client.Flow, cancellationToken, _priority, filter, mayLock)
                 .ConfigureAwait(false)
         );
     }

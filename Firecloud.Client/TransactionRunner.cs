@@ -50,6 +50,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     /// <param name="cancellationToken">A token that refuses the transaction unless its commit has been sent.</param>
     /// <param name="priority">The priority of an earlier transaction that this one repeats, or null.</param>
     /// <param name="filter">The filter for the reads, or null to keep all values.</param>
+    /// <param name="mayLock">False if a server runs the transaction for a user who may only read. No key is then locked.</param>
     /// <returns>A result that is done, refused or unknown for the transaction as a whole.</returns>
     public Task<OperationResult> RunAsync(
         TransactionKey[] keys,
@@ -58,12 +59,13 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         Flow? flow,
         CancellationToken cancellationToken,
         long? priority = null,
-        ReadFilter? filter = null
+        ReadFilter? filter = null,
+        bool mayLock = true
     )
     {
         var transaction = new Transaction(_context, keys, (int)timeout.TotalMilliseconds, priority ?? CreatePriority())
         {
-            MayLockReads = !connection.Rights.IsReadOnly,
+            MayLockReads = mayLock && !connection.Rights.IsReadOnly,
         };
         var result = new TaskCompletionSource<OperationResult>(TaskCreationOptions.RunContinuationsAsynchronously);
         _ = RunAsync(transaction, evaluate, flow, filter, result, cancellationToken);

@@ -55,10 +55,11 @@ internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, We
         {
             if (!await AuthorizeAsync(context, txn, mayWrite))
                 return;
-            var cover = await ReserveAsync(RequestAccount.Of(context), txn, bodyBytes);
+            var size = EstimateSize(txn);
+            await RequestAccount.Of(context).GrowToAsync(GetMemoryBytes(txn, bodyBytes, size), bodyBytes);
             if (mayWrite)
                 RequestAccount.Of(context).BeginWrite();
-            var result = await ExecuteAsync(cover);
+            var result = await ExecuteAsync(size);
             await RespondAsync(context, txn, result);
         }
         catch (FirecloudException e)
@@ -76,12 +77,11 @@ internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, We
         }
 
         // The entry is written before the response, whose transfer the client can delay.
-        async Task<TxnResult> ExecuteAsync(Action<long, TxnResult> cover)
+        async Task<TxnResult> ExecuteAsync(TxnSize size)
         {
-            var view = RequestAccount.Of(context).CreateView(client);
             try
             {
-                var result = await ConditionalTransactions.ExecuteAsync(view, txn, cover, context.RequestAborted);
+                var result = await RunAsync(context, txn, bodyBytes, size);
                 (outcome, written) = (AuditWriter.Ran, GetWrittenKeys(txn.GetBranch(result.Succeeded)));
                 return result;
             }
@@ -153,25 +153,59 @@ internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, We
         return true;
     }
 
-    // Reserves the expected memory. The returned function covers the actual size before the commit, so that a transaction never
-    // commits without the memory for its response.
-    private async Task<Action<long, TxnResult>> ReserveAsync(RequestAccount account, Txn txn, long bodyBytes)
+    private TxnSize EstimateSize(Txn txn)
     {
-        var (limits, keys) = (node.Settings.Limits, GetKeys(txn).Select(element => element.Key).ToList());
-        var (requestBytes, distinctKeys) = (BodyCopies * bodyBytes + BytesPerElement * keys.Count, keys.ToHashSet());
-        if (Transaction.ValidateKeyCount(distinctKeys.Count) is { } refusal)
+        var keys = GetKeys(txn).Select(element => element.Key).ToHashSet();
+        if (Transaction.ValidateKeyCount(keys.Count) is { } refusal)
             throw ResultConverter.GetException(refusal, CancellationToken.None)!;
-        var expected = TxnSize.Estimate(txn, distinctKeys, node.LargeValues);
-        expected.Validate(limits);
-        var smallValueBytes = distinctKeys.Count * LargeValueSizes.MinBytes;
-        await account.GrowToAsync(requestBytes + expected.MemoryBytes + smallValueBytes, bodyBytes);
-        return (readBytes, result) =>
-        {
-            var actual = new TxnSize(readBytes, TxnSize.GetReturned(txn, result).Sum(entry => (long)entry.Value.Length));
-            actual.Validate(limits);
-            account.GrowTo(requestBytes + actual.MemoryBytes);
-        };
+        var expected = TxnSize.Estimate(txn, keys, node.LargeValues);
+        expected.Validate(node.Settings.Limits);
+        return expected with { ReadBytes = expected.ReadBytes + keys.Count * LargeValueSizes.MinBytes };
     }
+
+    // The transaction keeps only the values that its reservation covers. If they outgrow it, the transaction is aborted and runs
+    // once more with the largest reservation. It never commits without the memory for its response.
+    private async Task<TxnResult> RunAsync(HttpContext context, Txn txn, long bodyBytes, TxnSize reserved)
+    {
+        var (account, limits) = (RequestAccount.Of(context), node.Settings.Limits);
+        var mayLock = AccessPolicy.Authorize(WebAccess.GetUser(context), AccessLevel.Write) == AccessDecision.Allowed;
+        var (reads, hasOutgrown) = (new TxnReads(reserved.ReadBytes), false);
+        try
+        {
+            var restrictions = new TxnRestrictions(mayLock, reads.OnRead, BeforeCommit);
+            return await ConditionalTransactions.ExecuteAsync(
+                account.CreateView(client),
+                txn,
+                restrictions,
+                context.RequestAborted
+            );
+        }
+        catch (FirecloudRefusedException) when (hasOutgrown && reserved.ReadBytes < TxnSize.GetReadLimit(limits))
+        {
+            reserved = reserved with { ReadBytes = TxnSize.GetReadLimit(limits) };
+        }
+        await account.GrowToAsync(GetMemoryBytes(txn, bodyBytes, reserved), bodyBytes);
+        return await RunAsync(context, txn, bodyBytes, reserved);
+
+        void BeforeCommit(TxnResult result)
+        {
+            var actual = new TxnSize(reads.Bytes, TxnSize.GetReturned(txn, result).Sum(entry => (long)entry.Value.Length));
+            actual.Validate(limits);
+            hasOutgrown = reads.HasLostValue;
+            if (hasOutgrown)
+            {
+                throw new FirecloudRefusedException(
+                    RefusalReason.Busy,
+                    $"The values of the transaction's keys temporarily exceeded {reserved.ReadBytes} bytes. Nothing was written. "
+                        + "Try again, or split the transaction."
+                );
+            }
+            account.GrowTo(GetMemoryBytes(txn, bodyBytes, actual));
+        }
+    }
+
+    private static long GetMemoryBytes(Txn txn, long bodyBytes, TxnSize size) =>
+        BodyCopies * bodyBytes + BytesPerElement * GetKeys(txn).Count() + size.MemoryBytes;
 
     private static Task RespondAsync(HttpContext context, Txn txn, TxnResult result)
     {

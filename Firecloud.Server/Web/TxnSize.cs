@@ -31,6 +31,9 @@ internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
                 .Sum(steps => (long)sizes.Get(steps.Key) * steps.TakeWhile(step => step.Operation.IsGet).Count());
     }
 
+    /// <summary>Returns the limit of <see cref="ReadBytes"/>.</summary>
+    public static long GetReadLimit(SizeLimits limits) => ReadLimitFactor * GetReturnedLimit(limits);
+
     /// <summary>Returns the entries that the response contains in full.</summary>
     public static IEnumerable<Entry> GetReturned(Txn txn, TxnResult result) =>
         result.Entries.Where((_, i) => txn.GetBranch(result.Succeeded)[i].Operation.IsGet).OfType<Entry>();
@@ -41,9 +44,8 @@ internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
     /// <exception cref="FirecloudRefusedException">A limit is exceeded.</exception>
     public void Validate(SizeLimits limits)
     {
-        var returnedLimit = Math.Max(2L * limits.MaxValueBytes, MinReturnedLimitBytes);
-        Check(ReturnedBytes, returnedLimit, "The gets of the transaction return");
-        Check(ReadBytes, ReadLimitFactor * returnedLimit, "The current values of the transaction's keys have");
+        Check(ReturnedBytes, GetReturnedLimit(limits), "The gets of the transaction return");
+        Check(ReadBytes, GetReadLimit(limits), "The current values of the transaction's keys have");
 
         static void Check(long bytes, long limit, string subject)
         {
@@ -57,4 +59,6 @@ internal readonly record struct TxnSize(long ReadBytes, long ReturnedBytes)
             }
         }
     }
+
+    private static long GetReturnedLimit(SizeLimits limits) => Math.Max(2L * limits.MaxValueBytes, MinReturnedLimitBytes);
 }

@@ -1,6 +1,8 @@
 // Tests the atomicity, order and limits of Redis commands and transactions with several keys. The responses to individual
 // commands are tested in scenario.txt.
 using System.Globalization;
+using Firecloud.Actors.Settings;
+using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 
@@ -179,6 +181,77 @@ public sealed class MultiKeyTransactionTests
         pool.Release(flow.Principal, pool.Capacity / 2);
         Assert.Matches("^\\[:1, ", (await client.PipelineAsync(transaction))[^1]);
         Assert.Equal("\"1\"", await client.ExecuteAsync("GET", "n"));
+    }
+
+    [Fact]
+    public async Task EXEC_aborts_when_its_client_has_seen_a_watched_key_that_was_created_and_deleted_again()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var client = await cluster.ConnectAsync();
+        await using var other = await cluster.ConnectAsync();
+        foreach (var (read, written) in new[] { ("GET job", "job"), ("MGET job x", "claimed"), ("EXISTS job", "claimed") })
+        {
+            await client.ExecuteAsync("WATCH", "job");
+            await other.ExecuteAsync("SET", "job", "1");
+            await client.ExecuteAsync(read.Split(' '));
+            await other.ExecuteAsync("DEL", "job");
+            Assert.Equal("nil", await RunAsync($"MULTI, SET {written} 1, EXEC"));
+        }
+        Assert.Equal("nil", await RunAsync("WATCH job, SET job 1, DEL job, MULTI, SET x 1, EXEC"));
+        Assert.Equal("[+OK]", await RunAsync("SET job 1, DEL job, WATCH job, GET job, DEL job, MULTI, SET x 1, EXEC"));
+        Assert.Equal("[+OK]", await RunAsync("WATCH job, SET job 1, UNWATCH, MULTI, SET x 1, EXEC"));
+        Assert.Equal("[+OK]", await RunAsync("WATCH job, SET job 2, RESET, MULTI, SET x 1, EXEC"));
+
+        async Task<string> RunAsync(string commands) =>
+            (await client.PipelineAsync([.. commands.Split(", ").Select(command => command.Split(' '))]))[^1];
+    }
+
+    [Fact]
+    public async Task Contended_snapshot_locks_keys_only_when_its_user_may_write()
+    {
+        var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
+            $"users = [\"reader {hash} read\", \"writer {hash} write\"]",
+            "firecloud.http.listen = \"127.0.0.1:0\"",
+            [1]
+        );
+        using var browser = new HttpClient { BaseAddress = new Uri($"http://{(await cluster.StartWebServerAsync(0)).Address}") };
+        browser.DefaultRequestHeaders.Authorization = new("Basic", Convert.ToBase64String("reader:sesame"u8));
+        browser.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
+        await using var client = await cluster.ConnectAsync();
+
+        // A transaction creates a commit slot before it locks a key, and DBSIZE counts the slots.
+        await client.ExecuteAsync("AUTH", "reader", "sesame");
+        Assert.Equal(":1", await CountRecordsAfterConflictsAsync(MGetAsync));
+        Assert.Equal(":1", await CountRecordsAfterConflictsAsync(PostAsync));
+        await client.ExecuteAsync("AUTH", "writer", "sesame");
+        Assert.NotEqual(":1", await CountRecordsAfterConflictsAsync(MGetAsync));
+
+        async Task MGetAsync() => Assert.StartsWith("[", await client.ExecuteAsync("MGET", "hot", "b"), StringComparison.Ordinal);
+
+        async Task PostAsync()
+        {
+            using var body = new StringContent("""{"then":[{"op":"get","key":"hot"},{"op":"get","key":"b"}]}""");
+            using var response = await browser.PostAsync(TxnEndpoint.Path, body);
+            response.EnsureSuccessStatusCode();
+        }
+
+        async Task<string> CountRecordsAfterConflictsAsync(Func<Task> read)
+        {
+            var counters = cluster.Node(0).Counters.Transactions;
+            var target = counters.Conflicts + 5;
+            var reading = ReadAsync();
+            while (counters.Conflicts < target && !reading.IsCompleted)
+                await cluster.PutAsync(0, "hot", "v");
+            await reading;
+            return await client.ExecuteAsync("DBSIZE");
+
+            async Task ReadAsync()
+            {
+                while (counters.Conflicts < target)
+                    await read();
+            }
+        }
     }
 
     private static string[] Keys(int count) => [.. Enumerable.Range(0, count).Select(i => $"k{i}")];

@@ -1,5 +1,7 @@
 using System.Text.Json.Nodes;
 using Firecloud.Client;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Model;
 using Firecloud.Server.Web;
 using Firecloud.Tests.Resp;
 using Xunit;
@@ -105,6 +107,33 @@ public sealed class WebTxnTests(RangeServerFixture servers) : IDisposable
         var stored = await PostAsync(400, $"{{'then':[{string.Join(',', deletes)}]}}");
         Assert.Contains("have 9437184 bytes", (string?)stored["error"], StringComparison.Ordinal);
         await PostAsync(200, $"{{'then':[{string.Join(',', deletes[1..])}]}}");
+    }
+
+    [Fact]
+    public async Task Txn_is_applied_once_or_refused_when_its_large_values_were_not_expected()
+    {
+        var conditions = Enumerable.Range(0, 9).Select(i => $"{{'check':'exists','key':'@{i}'}}").ToArray();
+        for (var i = 0; i < conditions.Length; i++)
+        {
+            var key = new Key($"{_prefix}{i}");
+            await Client.PutAsync($"{_prefix}{i}", Enumerable.Repeat((byte)'v', 1 << 20).ToArray());
+            await servers.Cluster.UntilAsync(0, _ => servers.Cluster.Node(0).LargeValues.Get(key) > 0);
+            servers.Cluster.Node(0).LargeValues.Set(key, 0, LargeValueSizes.MinBytes);
+        }
+        const string Then = "'then':[{'op':'increment','key':'@n'},{'op':'get','key':'@1'}]";
+        var refused = await PostAsync(400, $"{{'if':[{string.Join(',', conditions)}],{Then}}}");
+        Assert.Contains("have 9437184 bytes", (string?)refused["error"], StringComparison.Ordinal);
+        var results = (await PostAsync(200, $"{{'if':[{string.Join(',', conditions[..3])}],{Then}}}"))["results"]!;
+        Assert.Equal((1, 1 << 20), ((int)results[0]!["number"]!, ((string)results[1]!["value"]!).Length));
+    }
+
+    [Fact]
+    public void TxnReads_discards_the_values_that_exceed_the_reservation()
+    {
+        var (reads, result) = (new TxnReads(15), new OperationResult(ResultKind.Done) { Value = new byte[10] });
+        string[] keys = ["a", "a", "b"];
+        Assert.Equal([10, 10, 0], keys.Select(key => reads.OnRead(new Key(key), result).Value!.Length).ToArray());
+        Assert.Equal((20, true), (reads.Bytes, reads.HasLostValue));
     }
 
     [Fact]

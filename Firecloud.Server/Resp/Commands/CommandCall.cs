@@ -102,6 +102,7 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
         {
             Flow = Session.Flow,
             CreateOperation = create,
+            Watched = Session.Watched?.Find(name),
         };
         if (violation is not null)
             request.Refuse(violation);

@@ -5,6 +5,7 @@
 // Keys are never locked during a wait for memory. If the responses outgrow their reservation, a transaction on several keys is
 // aborted and starts again with a larger one.
 using System.Diagnostics;
+using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -116,6 +117,7 @@ internal sealed class CommandTransaction(CommandCall call, List<PlannedCommand> 
             return CreateSizeRefusal("read", _wantedBytes);
         var (runner, timeout) = (Server.Transactions, TimeSpan.FromMilliseconds(Server.Node.Settings.RequestTimeoutMs));
         var priority = runner.CreatePriority();
+        var mayLock = AccessPolicy.Authorize(call.Session.User, AccessLevel.Write) == AccessDecision.Allowed;
         while (!NeedsReservation || await TryReserveAsync())
         {
             foreach (var key in keys.Keys)
@@ -128,7 +130,8 @@ internal sealed class CommandTransaction(CommandCall call, List<PlannedCommand> 
                     call.Session.Flow,
                     Connection.Terminated,
                     priority,
-                    keys.OnRead
+                    keys.OnRead,
+                    mayLock
                 )
                 .WaitAsync(Connection.Terminated)
                 .WaitAsync(Server.Stopping);

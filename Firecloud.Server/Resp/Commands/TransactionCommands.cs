@@ -126,7 +126,7 @@ internal static class TransactionCommands
             Summary = "Watches keys, so that the next EXEC aborts if any of them has changed.",
             Atomicity = "Each key is watched from some point between the request and the response.",
             Differences =
-                $"At most {Transaction.MaxKeys} keys can be watched at a time. If WATCH fails, the next EXEC aborts unless UNWATCH is sent first. A key that is missing at both WATCH and EXEC counts as unchanged, even if it existed in between.",
+                $"At most {Transaction.MaxKeys} keys can be watched at a time. If WATCH fails, the next EXEC aborts unless UNWATCH is sent first. A key that is missing at both WATCH and EXEC counts as unchanged even if it existed in between, unless a command of this connection read or wrote that value.",
             Plan = Watch,
         },
         new("UNWATCH", 1, CommandFlags.Fast)
@@ -158,15 +158,12 @@ internal static class TransactionCommands
         return writer => writer.Ok();
     }
 
-    // Clears the watched keys when the response is written, not when the command is parsed. WATCH does the same, so pipelined
-    // WATCH and UNWATCH commands take effect in order.
-    private static ResponseWriter Unwatch(RespSession session) =>
-        writer =>
-        {
-            session.Watched?.Release();
-            session.Watched = null;
-            writer.Ok();
-        };
+    private static ResponseWriter Unwatch(RespSession session)
+    {
+        session.Watched?.Release();
+        session.Watched = null;
+        return writer => writer.Ok();
+    }
 
     private static ResponseWriter Watch(CommandCall call)
     {
@@ -174,13 +171,7 @@ internal static class TransactionCommands
         if (session.Transaction is not null)
             return Fail("ERR WATCH inside MULTI is not allowed");
         var gets = call.Arguments[1..].Select(key => call.Submit(key, Operation.Get)).ToArray();
-        return writer =>
-        {
-            if ((session.Watched ??= new WatchedKeys(call.Connection.MemoryAccount)).Add(gets) is { } error)
-                writer.Error(error);
-            else
-                writer.Ok();
-        };
+        return (session.Watched ??= new WatchedKeys(call.Connection.MemoryAccount)).Add(gets);
     }
 
     private static async Task<ResponseWriter> ExecuteAsync(CommandCall call)

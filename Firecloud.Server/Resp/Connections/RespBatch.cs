@@ -50,7 +50,19 @@ internal sealed class RespRequest : PendingRequest
     }
 
     /// <summary>Gets the result of the operation. The result is valid after the batch has completed.</summary>
-    public OperationResult Result { get; private set; }
+    public OperationResult Result
+    {
+        get;
+        private set
+        {
+            field = value;
+            if (Watched is not null && (value.Value is not null || !value.Version.IsNone))
+                Watched.WasFound = true;
+        }
+    }
+
+    /// <summary>Gets the state of the key if an earlier WATCH applies to it, or null.</summary>
+    public WatchedKey? Watched { get; init; }
 
     /// <summary>True if the operation completed and was applied.</summary>
     public bool Applied => Result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
