@@ -132,8 +132,8 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                     await EvaluateAsync().ConfigureAwait(false);
                     continue;
                 }
-                // The locks of a closed flow must still be removed, so the last phase is charged to a new flow of its principal.
-                var phaseFlow = transaction.Result is not null && flow is not null ? new Flow(flow.Principal) : flow;
+                // The locks of a closed flow must still be removed, so their removal uses a new flow of the principal.
+                var phaseFlow = flow is not null && phase.Requests[0].Operation.Kind == OperationKind.Finish ? new Flow(flow.Principal) : flow;
                 var sending = SendAsync(phase, phaseFlow, filter, phase.IsCancellable ? cancellationToken : default);
                 // The caller continues only now, so that its next request follows the removal of the locks.
                 if (transaction.Result is { } early)
