@@ -133,7 +133,10 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                     continue;
                 }
                 // The locks of a closed flow must still be removed, so their removal uses a new flow of the principal.
-                var phaseFlow = flow is not null && phase.Requests[0].Operation.Kind == OperationKind.Finish ? new Flow(flow.Principal) : flow;
+                var phaseFlow =
+                    flow is not null && phase.Requests[0].Operation.Kind == OperationKind.Finish
+                        ? new Flow(flow.Principal)
+                        : flow;
                 var sending = SendAsync(phase, phaseFlow, filter, phase.IsCancellable ? cancellationToken : default);
                 // The caller continues only now, so that its next request follows the removal of the locks.
                 if (transaction.Result is { } early)

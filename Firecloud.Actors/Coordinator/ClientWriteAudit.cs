@@ -94,7 +94,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
         return (LockNames.IsLockKey(key.Span) ? $"Lock.{name}" : name, [key]);
     }
 
-    // The name of a slot is never logged, because whoever knows it can forge the outcome of a transaction.
+    // The name of a slot is never logged, because a client that knows it can forge the outcome of a transaction.
     private (string Name, Key[] Keys)? DescribeSlotWrite(RemoteRequest remote, Reply? reply, string principal, bool isRefused)
     {
         var commit = CommitRecord.Decode(remote.Operation.Value);

@@ -40,7 +40,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     public void Finish(KeyState state, PendingOperation pending, bool confirmed)
     {
         var (latest, operation) = (state.Latest!, pending.Request.Operation);
-        // The attempt may have given up a Lock that still waits here. Nobody would remove that lock before its timeout.
+        // The attempt may have given up a Lock that still waits here. That lock would otherwise remain until its timeout.
         if (state.LockQueue is { } waiting)
             context.LockWaits.Take(waiting, (other, _) =>
                 other.Request.Operation.Step?.Lock?.Id == operation.Step!.Id && ReplyConflict(other)
@@ -104,7 +104,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     public void Abandon(LockQueue queue, ReplyStatus status) =>
         context.LockWaits.Take(queue, (pending, _) => Reply(pending, status));
 
-    // Executes the waiting requests until one of them locks the key again. The others must be older than the new holder to go on
+    // Executes the waiting requests until one of them locks the key again. The others must be older than the new holder to keep
     // waiting, unless they hold no locks.
     private void Resume(LockQueue queue)
     {

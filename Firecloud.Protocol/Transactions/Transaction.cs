@@ -2,7 +2,6 @@
 // compare-and-set of its commit slot. It takes effect at the instant between the last read and the first check. See
 // docs/internals/transactions.md. Locking followed by validation is from Silo (Tu et al. 2013), and the lazy resolution of locks
 // is from Percolator (Peng and Dabek 2010).
-using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 

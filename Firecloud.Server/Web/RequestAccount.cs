@@ -140,7 +140,7 @@ internal sealed class RequestAccount
         _memory.Release(Flow.Principal, excessBytes);
     }
 
-    // If the addition does not fit, the total is requested anew, because a user who holds nothing can always run one request.
+    // If the addition does not fit, the total is requested instead, because a user who holds nothing can always run one request.
     // After a failure, the request holds nothing.
     private bool TryGrowTo(long bytes)
     {

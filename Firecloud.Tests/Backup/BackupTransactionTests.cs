@@ -5,7 +5,6 @@ using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;

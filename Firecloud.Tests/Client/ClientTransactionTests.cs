@@ -165,7 +165,7 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
                 if (run == cancelledRun)
                     await cancellation.CancelAsync();
             },
-            cancellation.Token
+            token: cancellation.Token
         );
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => transaction);
         Assert.Equal("changed - -", await ReadAsync());
@@ -337,7 +337,7 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     private async Task<string> ReadAsync() => Describe(await Other.GetManyAsync([A, B, C]));
 
     // Another client changes A after the first run has read it, so the second run starts while the written keys are locked.
-    private Task RunTwiceAsync(Func<ITransaction, int, Task> function, CancellationToken token = default, bool remote = true)
+    private Task RunTwiceAsync(Func<ITransaction, int, Task> function, bool remote = true, CancellationToken token = default)
     {
         var runs = 0;
         return GetClient(remote)

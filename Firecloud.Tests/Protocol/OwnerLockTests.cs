@@ -1,5 +1,4 @@
 // Tests how a shard owner, a coordinator and a gateway treat requests that meet a transaction lock.
-using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;

@@ -1,7 +1,6 @@
 // Runs whole transactions on four coordinators in virtual time, with clients that stop, full disks and hostile input.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;

@@ -3,7 +3,7 @@
 // docs/internals/transactions.md. In both cases, the commands are evaluated again after a conflict.
 //
 // Keys are never locked during a wait for memory. If the responses outgrow their reservation, a transaction on several keys is
-// aborted and starts again with a larger one.
+// aborted and retried with a larger one.
 using System.Diagnostics;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Messages;

@@ -58,7 +58,7 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
             {
                 var original = request;
                 Schedule(NextStallMs(), () => original.Complete(OperationResult.Unknown("The simulator lost the reply.")));
-                request = new UnansweredRequest(request.Key, request.Operation, phases.Current.TimeoutMs);
+                request = new AbandonedRequest(request.Key, request.Operation, phases.Current.TimeoutMs);
                 delayMs = random.OneIn(2) ? NextStallMs() : 0;
             }
             if (delayMs > 0)
@@ -83,8 +83,7 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
             step();
     }
 
-    private sealed class UnansweredRequest(Key key, Operation operation, int timeoutMs)
-        : PendingRequest(key, operation, timeoutMs)
+    private sealed class AbandonedRequest(Key key, Operation operation, int timeoutMs) : PendingRequest(key, operation, timeoutMs)
     {
         public override void Complete(in OperationResult result) { }
     }

@@ -1,5 +1,4 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Simulator.Simulation;
