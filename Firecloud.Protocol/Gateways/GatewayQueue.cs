@@ -36,7 +36,7 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         // A full gateway still serves the principals that have not filled it, up to a hard limit.
         var fullReason = GetFullReason(1);
         var canStart = (fullReason is null || _scheduler.WaitingCount > 0) && _scheduler.TryStart(request);
-        if (!canStart && fullReason is not null && !MayExceedLimits(request.Flow))
+        if (!canStart && fullReason is not null && !MayExceedLimits(request))
         {
             refuse(request, FailureResults.Busy(fullReason));
             return;
@@ -137,7 +137,9 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
         Refuse(request, refusal);
     }
 
-    private bool MayExceedLimits(Flow flow) => _scheduler.HasSmallShare(flow.Principal) && GetFullReason(2) is null;
+    // An urgent request may remove the lock for which the requests that have filled the gateway are waiting.
+    private bool MayExceedLimits(PendingRequest request) =>
+        (request.IsUrgent || _scheduler.HasSmallShare(request.Flow.Principal)) && GetFullReason(2) is null;
 
     private string? GetFullReason(int factor) =>
         Count / factor >= limits.MaxPending

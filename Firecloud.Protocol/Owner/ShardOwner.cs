@@ -442,6 +442,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             var remainingMs = latest.LeaseMs - (context.NowMs - state.KnownSinceMs);
             Accept(state, latest.WithVersion(NextVersion(), context.WallMs + remainingMs), null, default);
         }
+        else if (latest.DueAt == 0 && latest.Version.Ballot != Ballot)
+        {
+            // The replica has an incomplete write of an earlier owner, which it would report forever unless it is superseded.
+            Rewrite(state, latest);
+        }
     }
 
     private Decision Decide(Operation operation, Record effective) =>

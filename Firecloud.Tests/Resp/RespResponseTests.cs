@@ -55,15 +55,28 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         Assert.StartsWith("-BUSY MSET: ", response, StringComparison.Ordinal);
         var keys = Enumerable.Range(0, 20).Select(i => $"k{i}").ToArray();
         foreach (var key in keys)
-            Assert.Equal(":0", await client.ExecuteAsync("EXISTS", key));
+            Assert.Equal(":0", await ExistsAsync(key));
         Assert.StartsWith("-BUSY DEL: ", await client.ExecuteAsync(["DEL", "k", .. keys]), StringComparison.Ordinal);
-        Assert.Equal(":1", await client.ExecuteAsync("EXISTS", "k"));
+        foreach (var key in keys.Prepend("k"))
+            Assert.Equal(key == "k" ? ":1" : ":0", await ExistsAsync(key));
         Assert.StartsWith("-BUSY MGET: ", await client.ExecuteAsync(["MGET", .. keys]), StringComparison.Ordinal);
         Assert.StartsWith("-BUSY EXISTS: ", await client.ExecuteAsync(["EXISTS", .. keys]), StringComparison.Ordinal);
         // Pipelined single-key commands that exceed the limit on pending requests are rejected individually with BUSY.
         var responses = await client.PipelineAsync([.. keys.Select(k => new[] { "INCR", k })]);
         Assert.InRange(responses.Count(a => a == ":1"), 8, 19);
         Assert.All(responses.Where(a => a != ":1"), a => Assert.StartsWith("-BUSY INCR: ", a, StringComparison.Ordinal));
+
+        // A refused transaction removes its locks in the background, which can keep this small gateway full for a moment.
+        async Task<string> ExistsAsync(string key)
+        {
+            using var deadline = new CancellationTokenSource(TimeSpan.FromSeconds(10));
+            while (true)
+            {
+                var exists = await client.ExecuteAsync("EXISTS", key);
+                if (!exists.StartsWith("-BUSY", StringComparison.Ordinal) || deadline.IsCancellationRequested)
+                    return exists;
+            }
+        }
     }
 
     [Fact]

@@ -38,6 +38,17 @@ public sealed class SimulationTests
         Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
     }
 
+    // In the first run, all replicas hold an incomplete Lock that the owner has not seen. In the second, requests that wait for a
+    // lock fill the gateway through which the owner resolves it.
+    [Theory]
+    [InlineData(86920)]
+    [InlineData(95617)]
+    public void Simulation_removes_a_lock_that_its_transaction_has_abandoned(ulong seed)
+    {
+        var result = new Simulation(seed, TransactionSwarms.AllFaults).Run();
+        Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+    }
+
     [Fact]
     public void Same_seed_replays_the_same_run()
     {

@@ -152,7 +152,7 @@ public class DatagramLayoutTests
         Assert.Equal(new VersionRange(200, 200), read.Versions);
         // Each case corrupts one byte. The first makes the length too small, the second makes it too large, and the third makes
         // the minimum version exceed the maximum version.
-        foreach (var (offset, value) in new[] { (47, 43), (47, 250), (46, 6) })
+        foreach (var (offset, value) in new[] { (47, 43), (47, 250), (46, 250) })
         {
             var bad = bytes[..length];
             bad[offset] = (byte)value;

@@ -303,9 +303,14 @@ internal sealed partial class Simulation
             )
             : null;
 
-    /// <summary>Describes a charge that was never released although the cluster has healed, or returns null.</summary>
+    /// <summary>
+    /// Describes a charge that was never released although the cluster has healed, or returns null. A membership change that
+    /// commits after the healing can remove the quorum, and requests without a deadline then rightly keep their charges.
+    /// </summary>
     public string? FindLeakedCharge() =>
-        _faults.CanMakeProgress && FindCharged() is { } endpoint ? $"Endpoint {endpoint.Id} never released its window." : null;
+        _faults.CanMakeProgress && HasHealthyQuorum && FindCharged() is { } endpoint
+            ? $"Endpoint {endpoint.Id} never released its window."
+            : null;
 
     private bool Step()
     {
