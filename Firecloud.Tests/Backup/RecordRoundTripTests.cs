@@ -23,11 +23,13 @@ public sealed class RecordRoundTripTests : IDisposable
     private const long RestoredAtMs = 1_800_000_000_000;
 
     // The properties that are not expected to survive a restore. The restored cluster assigns new versions, and deduplication
-    // state is valid only in the original cluster.
+    // state is valid only in the original cluster. A backup reads a locked key only after its transaction has ended.
     private static readonly string[] ClusterSpecificProperties =
     [
         nameof(Record.Version),
         nameof(Record.Modified),
+        nameof(Record.Acquired),
+        nameof(Record.Lock),
         nameof(Record.RecentRequests),
         nameof(Record.DedupWatermark),
         nameof(Record.PackedDedupList),
