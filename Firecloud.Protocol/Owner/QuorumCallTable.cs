@@ -178,8 +178,12 @@ internal sealed class QuorumCallTable(
         var backlogCount = 0;
         foreach (var call in _calls.Values)
         {
-            var unresponsive = (members & call.Recipients) - call.Tally.Responded;
-            if (unresponsive.IsEmpty || call.SentMs > sentUntilMs)
+            if (call.SentMs > sentUntilMs)
+                continue;
+            // The response of a member that has since lost its state does not count, so an unfinished call needs a new one.
+            var responded = call.IsDone ? call.Tally.Responded : call.Tally.GetCountedMembers(configuration.Votes);
+            var unresponsive = (members & call.Recipients) - responded;
+            if (unresponsive.IsEmpty)
                 continue;
             if (call is AcceptCall { IsInBacklog: true } && ++backlogCount > MaxBacklogRetransmitsPerTick)
                 continue;

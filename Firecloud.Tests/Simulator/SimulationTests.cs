@@ -49,6 +49,14 @@ public sealed class SimulationTests
         Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
     }
 
+    // Regression test: a Prepare call waited forever after two members had responded and then lost their state.
+    [Fact]
+    public void Simulation_retransmits_a_call_to_members_whose_responses_no_longer_count()
+    {
+        var result = new Simulation(564684, TransactionSwarms.AllFaults).Run();
+        Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+    }
+
     [Fact]
     public void Same_seed_replays_the_same_run()
     {
