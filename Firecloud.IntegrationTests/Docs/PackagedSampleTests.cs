@@ -198,7 +198,8 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         await WaitForLogAsync(node, "This node is an initial member");
         var put = Command.Program(firecloud, "put", "greeting", "hello");
         put.Environment["FIRECLOUD_NODES"] = address;
-        Assert.Equal(0, (await Command.RunAsync(put)).ExitCode);
+        var result = await Command.RunAsync(put);
+        Assert.True(result.ExitCode == 0, $"{result}\n{node.LogTail}");
     }
 
     private static async Task WaitForLogAsync(ServerProcess process, string expectedText)

@@ -1,7 +1,7 @@
 // A command with several distinct keys runs as a transaction after the batch's operations on single keys. A later command on one
 // of these keys must therefore wait for the next batch.
 //
-// Small pipelined commands with the same name, such as a run of MGETs, share one transaction. They are evaluated in the client's
+// Small pipelined reads with the same name, such as a run of MGETs, share one transaction. They are evaluated in the client's
 // order, take effect at one instant and share their outcome, like coalesced operations on one key.
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Commands;
@@ -42,8 +42,8 @@ internal sealed class MultiKeyBatch(CommandCall first)
     {
         if (!HasSeveralKeys(call))
             return call.Spec.Keys.GetKeys(call.Arguments).Any(_keys.Contains);
-        // The size of what RENAME and COPY write is unknown. Only commands that take any number of keys share a transaction.
-        if (!ReferenceEquals(call.Spec, first.Spec) || call.Spec.Keys.Last > 0)
+        // Writes never share a transaction, because the conflicts between clients grow with the square of its size.
+        if (!ReferenceEquals(call.Spec, first.Spec) || call.Spec.Keys.Last > 0 || call.Spec.Flags.HasFlag(CommandFlags.Write))
             return true;
         var (keys, bytes) = GetSizeWith(call);
         return keys > Math.Min(MaxSharedKeys, call.Server.Settings.MaxPipeline) || bytes > MaxSharedBytes;

@@ -152,9 +152,10 @@ public class DatagramLayoutTests
         Assert.Equal(new VersionRange(200, 200), read.Versions);
         // Each case corrupts one byte. The first makes the length too small, the second makes it too large, and the third makes
         // the minimum version exceed the maximum version.
-        foreach (var (offset, value) in new[] { (47, 43), (47, 250), (46, 250) })
+        foreach (var (offset, value) in new[] { (47, 43), (47, 250), (46, 7) })
         {
             var bad = bytes[..length];
+            bad[45] = 6; // The length is checked only if the maximum version is supported.
             bad[offset] = (byte)value;
             Assert.False(Hello.TryRead(bad, out _));
         }
