@@ -28,6 +28,9 @@ internal sealed class Flow(string principal)
     /// <summary>Gets a hash of <see cref="Principal"/>, which is the same on every member.</summary>
     public ulong PrincipalId { get; } = XxHash3.HashToUInt64(MemoryMarshal.AsBytes(principal.AsSpan()));
 
+    /// <summary>Gets a short form of <see cref="PrincipalId"/> that is never 0. Requests carry it to the shard owner.</summary>
+    public ushort PrincipalTag => (ushort)(1 + (PrincipalId % ushort.MaxValue));
+
     /// <summary>Gets a value indicating whether the work that has not started should be discarded.</summary>
     public bool IsClosed => _isClosed;
 

@@ -372,6 +372,7 @@ internal sealed class Gateway
                 )
                 {
                     TraceParent = pending.TraceParent,
+                    PrincipalTag = _self < 0 ? default : pending.Flow.PrincipalTag,
                 }
             );
     }

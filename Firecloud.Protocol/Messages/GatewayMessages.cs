@@ -35,6 +35,12 @@ internal sealed record Request(
     public string? TraceParent { get; init; }
 
     /// <summary>
+    /// Gets the <see cref="Fairness.Flow.PrincipalTag"/> of the principal for which a member sends the request, or 0. A node
+    /// ignores the value in the request of a client.
+    /// </summary>
+    public ushort PrincipalTag { get; init; }
+
+    /// <summary>
     /// Gets the human-readable reason why the decoded request cannot be executed, or null if the request is valid. This property
     /// is not serialized.
     /// </summary>

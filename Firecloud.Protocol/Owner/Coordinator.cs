@@ -398,7 +398,11 @@ internal sealed class Coordinator
             QueueReply(remote.Gateway, reply);
             return;
         }
-        var request = remote.Request with { Mode = (remote.Request.Mode | RequestMode.AsOwner) & ~RequestMode.Forward };
+        var request = remote.Request with
+        {
+            Mode = (remote.Request.Mode | RequestMode.AsOwner) & ~RequestMode.Forward,
+            PrincipalTag = remote.PrincipalTag,
+        };
         // Clear the ballot and the minimum version before forwarding a get, which needs neither. This node has not validated
         // these fields, and the shard owner would trust them.
         if (request.Operation.IsRead)

@@ -1,4 +1,6 @@
+using System.Runtime.InteropServices;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -25,20 +27,44 @@ internal sealed class LockWaitTable(ProposerLimits limits)
     /// <summary>The maximum length of one queue. It bounds the cost of a Finish, which visits every waiting request.</summary>
     public const int MaxWaitersPerKey = 1024;
 
+    // A principal that uses less than this fraction of each limit may exceed the limits twofold, because others have filled them.
+    private const int SmallShareDivisor = 32;
+
     private const long MaxResumedBytesPerTick = 8 << 20;
 
     private readonly HashSet<LockQueue> _queues = [];
+    private readonly Dictionary<ushort, (int Count, long Bytes)> _byPrincipal = [];
     private int _count;
     private long _bytes;
     private long _resumedBytes;
-
-    public bool IsFull => _count >= limits.MaxInFlightCalls || _bytes >= limits.MaxMemoryBytes / 8;
 
     /// <summary>Gets a value indicating whether no request waits and no lock must be resolved.</summary>
     public bool IsIdle => _count == 0 && Overdue.Count == 0;
 
     /// <summary>Gets the locks that must be resolved. The coordinator removes them.</summary>
-    public List<(Key Key, TransactionLock Lock)> Overdue { get; } = [];
+    public List<OverdueLock> Overdue { get; } = [];
+
+    /// <summary>Returns true if a request may wait in a queue, which is null if no request waits for the key yet.</summary>
+    public bool CanAdd(LockQueue? queue, PendingOperation pending)
+    {
+        var queueLength = queue?.Waiters.Count ?? 0;
+        var (count, bytes) = _byPrincipal.GetValueOrDefault(pending.PrincipalTag);
+        var countInQueue = queueLength < MaxWaitersPerKey ? 0 : count;
+        return IsWithinLimits(_count, _bytes, queueLength)
+            || (
+                IsWithinLimits(_count / 2, _bytes / 2, queueLength / 2)
+                && IsWithinLimits((long)count * SmallShareDivisor, bytes * SmallShareDivisor, countInQueue * SmallShareDivisor)
+            );
+    }
+
+    /// <summary>
+    /// Requests the resolution of a queue's lock for the waiting principal that has the fewest waiting requests.
+    /// </summary>
+    public void ReportOverdue(LockQueue queue, TransactionLock held)
+    {
+        var tag = queue.Waiters.Select(waiter => waiter.Pending.PrincipalTag).MinBy(each => _byPrincipal[each].Count);
+        Overdue.Add(new OverdueLock(queue.State.Key, held, tag));
+    }
 
     public void Add(LockQueue queue, PendingOperation pending, long nowMs)
     {
@@ -92,9 +118,16 @@ internal sealed class LockWaitTable(ProposerLimits limits)
             queue.Executor.OnTick(queue, nowMs);
     }
 
-    private void Count(PendingOperation pending, int sign) =>
-        (_count, _bytes) = (
-            _count + sign,
-            _bytes + (sign * (pending.Request.Operation.SizeInBytes + pending.Request.Key.Length))
-        );
+    private bool IsWithinLimits(long count, long bytes, int queueLength) =>
+        count < limits.MaxInFlightCalls && bytes < limits.MaxMemoryBytes / 8 && queueLength < MaxWaitersPerKey;
+
+    private void Count(PendingOperation pending, int sign)
+    {
+        var bytes = sign * (pending.Request.Operation.SizeInBytes + pending.Request.Key.Length);
+        (_count, _bytes) = (_count + sign, _bytes + bytes);
+        ref var used = ref CollectionsMarshal.GetValueRefOrAddDefault(_byPrincipal, pending.PrincipalTag, out _);
+        used = (used.Count + sign, used.Bytes + bytes);
+        if (used.Count == 0)
+            _byPrincipal.Remove(pending.PrincipalTag);
+    }
 }

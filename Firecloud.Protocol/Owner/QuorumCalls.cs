@@ -13,7 +13,11 @@ namespace Firecloud.Protocol.Owner;
 /// True if this is the request's first attempt and it executes under the ballot that the gateway expected. Only such an attempt
 /// may skip reading the current record, or report that a conditional write failed without storing that result.
 /// </param>
-internal readonly record struct PendingOperation(Request Request, IRequestOrigin Origin, bool IsFirstAttempt);
+internal readonly record struct PendingOperation(Request Request, IRequestOrigin Origin, bool IsFirstAttempt)
+{
+    /// <inheritdoc cref="RemoteRequest.PrincipalTag"/>
+    public ushort PrincipalTag => Origin is RemoteRequest remote ? remote.PrincipalTag : Request.PrincipalTag;
+}
 
 /// <summary>One operation that a coordinator sends to the replicas and that completes when a quorum has responded.</summary>
 internal abstract class QuorumCall(ulong id, int shard, ShardOwner? owner, long startedMs)

@@ -24,6 +24,9 @@ internal sealed class RemoteRequest(GatewayPeer gateway, Request request, long a
 
     public Flow Flow => gateway.Flow;
 
+    /// <summary>Gets the tag of the principal to which the request is charged. Only a member may name the principal.</summary>
+    public ushort PrincipalTag => gateway.From.Principal is null ? request.PrincipalTag : Flow.PrincipalTag;
+
     public Key Key => request.Key;
 
     public Operation Operation => request.Operation;

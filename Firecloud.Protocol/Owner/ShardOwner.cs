@@ -432,7 +432,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         state.NeedsExpiryCheck = false;
         var (rules, latest) = (context.Rules, state.Latest!);
         if (latest.Lock is { } held && rules.Transactions.SuspendsExpiration)
-            context.LockWaits.Overdue.Add((state.Key, held));
+            context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, PrincipalTag: 0));
         else if (rules.Expiration.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))
             Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
         else if (latest.LeaseMs > 0 && latest.EffectiveExpiresAt <= context.WallMs)

@@ -4,6 +4,7 @@
 // A request that waits for a lock has not been executed. Waiting is therefore equivalent to network delay.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -67,11 +68,11 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         var held = state.Latest!.Lock!;
         if (TryRejectAsConflict(pending, held))
             return true;
-        if (context.LockWaits.IsFull || state.LockQueue is { Waiters.Count: >= LockWaitTable.MaxWaitersPerKey })
+        if (!context.LockWaits.CanAdd(state.LockQueue, pending))
         {
             // No waiting request will trigger the resolution. A recent lock is spared, because any client can fill the table.
             if (state.LockQueue is null && context.WallMs >= held.OverdueAt)
-                context.LockWaits.Overdue.Add((state.Key, held));
+                context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, pending.PrincipalTag));
             Reply(pending, ReplyStatus.Busy);
             return true;
         }
@@ -92,7 +93,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         }
         if (nowMs >= queue.ResolveAtMs)
         {
-            context.LockWaits.Overdue.Add((queue.State.Key, held));
+            context.LockWaits.ReportOverdue(queue, held);
             queue.ResolveAtMs = nowMs + held.TimeoutMs;
         }
         context.LockWaits.Take(queue, (pending, arrivedMs) =>

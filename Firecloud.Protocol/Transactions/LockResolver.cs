@@ -5,6 +5,12 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Transactions;
 
+/// <summary>A lock that must be resolved.</summary>
+/// <param name="Key">The locked key.</param>
+/// <param name="Lock">The lock.</param>
+/// <param name="PrincipalTag">The principal to which the work is charged, or 0 if no request waits for the lock.</param>
+internal readonly record struct OverdueLock(Key Key, TransactionLock Lock, ushort PrincipalTag);
+
 /// <summary>
 /// Removes the locks of transactions whose clients have stopped. It applies the writes of a transaction that has committed, and
 /// aborts any other. Resolving a lock is safe at any time, so a wrong timeout can only cause a needless abort.
@@ -14,41 +20,45 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="rules">The protocol's safety rules.</param>
 internal sealed class LockResolver(Gateway gateway, TransactionCounters counters, Rules rules)
 {
-    private const int MaxPending = 1024;
+    // One principal can fill only its own part of the table, so its locks cannot keep other locks from being resolved.
+    private const int MaxPendingPerPrincipal = 1024;
+    private const int MaxPending = 8 * MaxPendingPerPrincipal;
     private const int TimeoutMs = 5000;
 
-    private static readonly Flow Flow = new("(transactions)");
-
-    // The keys of each attempt whose outcome is being determined. The slot version is part of the identity, because a client
-    // could otherwise lock keys with different versions.
-    private readonly Dictionary<(TransactionId, RecordVersion), HashSet<Key>> _fencing = [];
+    private readonly Dictionary<ushort, Share> _shares = [];
+    private int _pending;
 
     /// <summary>Starts to resolve the given locks. The owner reports a lock again if its resolution fails.</summary>
-    public void Resolve(List<(Key Key, TransactionLock Lock)> overdue)
+    public void Resolve(List<OverdueLock> overdue)
     {
-        foreach (var (key, held) in overdue)
+        foreach (var (key, held, tag) in overdue)
         {
-            if (_fencing.TryGetValue((held.Id, held.SlotVersion), out var keys))
+            var share = _shares.GetValueOrDefault(tag) ?? new Share(tag);
+            if (share.Fencing.TryGetValue((held.Id, held.SlotVersion), out var keys))
                 keys.Add(key);
-            else if (_fencing.Count < MaxPending)
-                Advance(Run(key, held).GetEnumerator());
+            else if (share.Fencing.Count < (_pending < MaxPending ? MaxPendingPerPrincipal : 1))
+                Advance(Run(share, key, held).GetEnumerator(), share.Flow);
         }
         overdue.Clear();
     }
 
-    private void Advance(IEnumerator<Phase> phases)
+    private void Advance(IEnumerator<Phase> phases, Flow flow)
     {
         if (phases.MoveNext())
-            phases.Current.Start(gateway.Submit, Flow, () => Advance(phases));
+            phases.Current.Start(gateway.Submit, flow, () => Advance(phases, flow));
     }
 
-    private IEnumerable<Phase> Run(Key key, TransactionLock held)
+    private IEnumerable<Phase> Run(Share share, Key key, TransactionLock held)
     {
-        var keys = _fencing[(held.Id, held.SlotVersion)] = [key];
+        var keys = share.Fencing[(held.Id, held.SlotVersion)] = [key];
+        (_shares[share.Tag], _pending) = (share, _pending + 1);
         var fence = new SlotFence(held.Id.Slot, held.SlotVersion);
         foreach (var phase in fence.Run(() => TimeoutMs, rules.Transactions.FencesOverdueLock))
             yield return phase;
-        _fencing.Remove((held.Id, held.SlotVersion));
+        _pending--;
+        share.Fencing.Remove((held.Id, held.SlotVersion));
+        if (share.Fencing.Count == 0)
+            _shares.Remove(share.Tag);
         if (!fence.IsDone)
             yield break;
         counters.Resolved++;
@@ -58,5 +68,17 @@ internal sealed class LockResolver(Gateway gateway, TransactionCounters counters
         // it has listed in its slot.
         var writes = hasCommitted ? commit!.Writes.Where(write => keys.Contains(write.Key)).DistinctBy(write => write.Key) : [];
         yield return CommitRecord.CreateFinish(held.Id, keys, new CommitRecord(held.Id.Attempt, [.. writes], null), TimeoutMs);
+    }
+
+    // The resolutions for which one principal waits. They have their own flow, so the gateway schedules them fairly.
+    private sealed class Share(ushort tag)
+    {
+        public ushort Tag => tag;
+
+        public Flow Flow { get; } = new($"(transactions {tag})");
+
+        // The keys of each attempt whose outcome is being determined. The slot version is part of the identity, because a client
+        // could otherwise lock keys with different versions.
+        public Dictionary<(TransactionId, RecordVersion), HashSet<Key>> Fencing { get; } = [];
     }
 }

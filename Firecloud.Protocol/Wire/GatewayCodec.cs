@@ -26,7 +26,8 @@ internal static class GatewayCodec
     private const byte OperationFlags =
         HasInitialExpiry | ReturnsOld | ReturnsExpiry | ReturnsNew | ExpiresFromNow | IsLease | FailsOnHash;
 
-    // The flag that marks a request with a trace context. It is stored in the same byte as the RequestMode flags.
+    // The flags that mark the optional fields of a request. They are stored in the same byte as the RequestMode flags.
+    private const byte HasPrincipalTag = 64;
     private const byte HasTrace = 128;
 
     // The length of a W3C traceparent header in version 00. Later versions of the header only append fields.
@@ -128,13 +129,16 @@ internal static class GatewayCodec
         writer.WriteRequestId(request.Id);
         Invariant.That(request.Attempt >= 1);
         writer.WriteInt32(request.Attempt);
-        writer.WriteByte((byte)((byte)request.Mode | (request.TraceParent is null ? 0 : HasTrace)));
+        var fields = (request.TraceParent is null ? 0 : HasTrace) | (request.PrincipalTag == 0 ? 0 : HasPrincipalTag);
+        writer.WriteByte((byte)((byte)request.Mode | fields));
         writer.WriteBallot(request.FirstAttemptBallot);
         writer.WriteVersion(request.Floor);
         writer.WriteKey(request.Key);
         Write(writer, request.Operation);
         if (request.TraceParent is not null)
             writer.WriteString(request.TraceParent);
+        if (request.PrincipalTag != 0)
+            writer.WriteVarint(request.PrincipalTag);
     }
 
     private static Request ReadRequest(ref ByteReader reader)
@@ -150,7 +154,7 @@ internal static class GatewayCodec
             ? null
             : "The request contains a ballot or a minimum version that is out of range for this cluster.";
         validationError ??=
-            (mode & ~(SupportedModes | HasTrace)) == 0
+            (mode & ~(SupportedModes | HasTrace | HasPrincipalTag)) == 0
                 ? null
                 : $"Request mode {mode} is not supported by this node. The client may be a newer version.";
         var trace = (mode & HasTrace) != 0 ? reader.ReadString() : null;
@@ -162,6 +166,7 @@ internal static class GatewayCodec
         return new Request(id, key, operation, (int)attempt, firstAttemptBallot, floor, (RequestMode)(mode & SupportedModes))
         {
             TraceParent = trace,
+            PrincipalTag = (mode & HasPrincipalTag) != 0 ? (ushort)reader.ReadVarint() : default,
             ValidationError = validationError,
         };
     }

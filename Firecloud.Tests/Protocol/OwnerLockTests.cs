@@ -1,8 +1,10 @@
 // Tests how a shard owner, a coordinator and a gateway treat requests that meet a transaction lock.
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Watch;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -80,7 +82,67 @@ public sealed class OwnerLockTests
             Enumerable.Range(2, 6).Select(n => owner.Run((ulong)n, Get).Status)
         );
         Assert.Equal(ReplyStatus.Done, owner.Run(10, Finish(Holder, "v")).Status);
-        Assert.False(owner.Proposer.Context.LockWaits.IsFull);
+        Assert.True(owner.Proposer.Context.LockWaits.IsIdle);
+    }
+
+    [Theory, InlineData(320, 10), InlineData(100_000, 32)]
+    public void Owner_lets_a_principal_wait_when_another_has_filled_the_table_or_the_queue(int limit, int admitted)
+    {
+        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxInFlightCalls = limit }).BecomeOwner();
+        owner.Run(1, Lock(Holder));
+        var next = 2ul;
+
+        Assert.Equal(Math.Min(limit, LockWaitTable.MaxWaitersPerKey), CountWaiting(principalTag: 7, 2000));
+        Assert.Equal(admitted, CountWaiting(principalTag: 8, 100));
+        owner.Proposer.OnTick(250);
+        Assert.Equal(8, Assert.Single(owner.Proposer.Context.LockWaits.Overdue).PrincipalTag);
+
+        int CountWaiting(ushort principalTag, int count)
+        {
+            owner.Replies.Clear();
+            for (var i = 0; i < count; i++)
+                owner.Submit(Make.Request(next++, Get, owner.Ballot) with { PrincipalTag = principalTag });
+            return owner.Replies.Count(reply => reply.Status == ReplyStatus.Waiting);
+        }
+    }
+
+    [Theory, InlineData("user", false), InlineData(null, true)]
+    public void Owner_accepts_the_principal_tag_of_a_request_only_from_a_member(string? principal, bool isAccepted)
+    {
+        var peer = new GatewayTable(10).GetOrAdd(7, new Requester("sender", principal, IsTrusted: true), new("sender"), 0);
+
+        var request = new RemoteRequest(peer, Make.Request(1, Get) with { PrincipalTag = 5 }, 0);
+
+        Assert.Equal(isAccepted ? 5 : new Flow("user").PrincipalTag, request.PrincipalTag);
+    }
+
+    [Fact]
+    public void Resolver_starts_the_resolution_of_a_principal_when_another_has_a_backlog()
+    {
+        var harness = new GatewayHarness(
+            limits: GatewayHarness.Limits with
+            {
+                MaxPending = 10_000,
+                WindowBytes = 1,
+                ReserveBytes = 0,
+            }
+        );
+        var resolver = new LockResolver(harness.Gateway, new TransactionCounters(), Rules.Protocol);
+        resolver.Resolve([.. Enumerable.Range(1, 5000).Select(attempt => CreateOverdue(slot: 1, attempt, principalTag: 7))]);
+
+        resolver.Resolve([CreateOverdue(slot: 2, attempt: 1, principalTag: 8)]);
+
+        var fenced = new List<Key>();
+        while (fenced.Count < 6)
+        {
+            var sent = Assert.Single(harness.TakeAllRequests());
+            fenced.Add(sent.Request.Key);
+            harness.ReplyDone(sent);
+        }
+        Assert.Contains(TransactionKeys.ForSlot(2), fenced);
+
+        static OverdueLock CreateOverdue(UInt128 slot, int attempt, ushort principalTag) =>
+            new(new Key($"{slot}/{attempt}"), new(new(slot, (ulong)attempt), Make.Version(1, 1), 1, 250), principalTag);
     }
 
     [Theory, InlineData(249, 0), InlineData(250, 1)]

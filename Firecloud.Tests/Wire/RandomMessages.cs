@@ -332,6 +332,7 @@ internal sealed class RandomMessages(Random random)
         new(Id(), Key(), Operation(), random.Next(1, int.MaxValue), Ballot(), Version(), (RequestMode)random.Next(16))
         {
             TraceParent = NextBool() ? "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" : null,
+            PrincipalTag = NextBool() ? (ushort)random.Next(ushort.MaxValue + 1) : default,
         };
 
     private Operation Operation() =>
