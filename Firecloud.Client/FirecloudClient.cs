@@ -462,7 +462,8 @@ public sealed class FirecloudClient : IFirecloudClient
     internal StoreKey CheckCall(StoreKey key)
     {
         ObjectDisposedException.ThrowIf(!IsOpen, this);
-        return key.Bytes is { Length: > 0 } ? key : throw new ArgumentException(key.ValidationError, nameof(key));
+        key.RequireBytes();
+        return key;
     }
 
     private Task<CompareAndSetResult> CompareAsync(StoreKey key, Operation operation, CancellationToken cancellationToken) =>

@@ -1,10 +1,10 @@
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Server.Web;
+namespace Firecloud.Server.Shared;
 
-/// <summary>Measures the values that a transaction reads, and discards those for which no memory is reserved.</summary>
-/// <param name="maxBytes">The memory that is reserved for the values, in bytes.</param>
-internal sealed class TxnReads(long maxBytes)
+/// <summary>Measures the values that a transaction reads, and discards those for which there is no memory.</summary>
+/// <param name="tryCharge">Receives the total size of the values in bytes, and returns false if they do not fit.</param>
+internal sealed class TransactionReads(Func<long, bool> tryCharge)
 {
     private readonly Dictionary<Key, int> _sizes = [];
 
@@ -21,7 +21,7 @@ internal sealed class TxnReads(long maxBytes)
         {
             var bytes = result.Value?.Length ?? 0;
             (Bytes, _sizes[key]) = (Bytes + bytes - _sizes.GetValueOrDefault(key), bytes);
-            HasLostValue |= Bytes > maxBytes;
+            HasLostValue = HasLostValue || !tryCharge(Bytes);
             return HasLostValue && result.Value is not null ? result with { Value = [] } : result;
         }
     }

@@ -7,6 +7,7 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Access;
+using Firecloud.Server.Shared;
 using Microsoft.AspNetCore.Http;
 
 namespace Firecloud.Server.Web;
@@ -169,7 +170,8 @@ internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, We
     {
         var (account, limits) = (RequestAccount.Of(context), node.Settings.Limits);
         var mayLock = AccessPolicy.Authorize(WebAccess.GetUser(context), AccessLevel.Write) == AccessDecision.Allowed;
-        var (reads, hasOutgrown) = (new TxnReads(reserved.ReadBytes), false);
+        var maxReadBytes = reserved.ReadBytes;
+        var (reads, hasOutgrown) = (new TransactionReads(bytes => bytes <= maxReadBytes), false);
         try
         {
             var restrictions = new TxnRestrictions(mayLock, reads.OnRead, BeforeCommit);

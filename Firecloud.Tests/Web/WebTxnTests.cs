@@ -2,6 +2,7 @@ using System.Text.Json.Nodes;
 using Firecloud.Client;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
+using Firecloud.Server.Shared;
 using Firecloud.Server.Web;
 using Firecloud.Tests.Resp;
 using Xunit;
@@ -128,9 +129,12 @@ public sealed class WebTxnTests(RangeServerFixture servers) : IDisposable
     }
 
     [Fact]
-    public void TxnReads_discards_the_values_that_exceed_the_reservation()
+    public void TransactionReads_discards_the_values_that_exceed_the_reservation()
     {
-        var (reads, result) = (new TxnReads(15), new OperationResult(ResultKind.Done) { Value = new byte[10] });
+        var (reads, result) = (
+            new TransactionReads(bytes => bytes <= 15),
+            new OperationResult(ResultKind.Done) { Value = new byte[10] }
+        );
         string[] keys = ["a", "a", "b"];
         Assert.Equal([10, 10, 0], keys.Select(key => reads.OnRead(new Key(key), result).Value!.Length).ToArray());
         Assert.Equal((20, true), (reads.Bytes, reads.HasLostValue));

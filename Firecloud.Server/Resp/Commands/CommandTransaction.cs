@@ -146,7 +146,7 @@ internal sealed class CommandTransaction(CommandCall call, List<PlannedCommand> 
             keys.BeginEvaluation();
             var abort =
                 watched is not null && Array.Exists(keys.Keys, key => watched.HasChanged(key.Key, key.Read)) ? WatchedKeyChanged
-                : keys.HasLostValue ? CreateSizeRefusal("read", Math.Max(keys.ReadBytes, MaxBytes + 1))
+                : keys.Reads.HasLostValue ? CreateSizeRefusal("read", Math.Max(keys.Reads.Bytes, MaxBytes + 1))
                 : await EvaluateAsync(keys.Run, keys);
             if (abort is { } result)
                 transaction.Abort(result);
@@ -165,7 +165,7 @@ internal sealed class CommandTransaction(CommandCall call, List<PlannedCommand> 
             var bytes = _responseBytes += await commands[i].EvaluateAsync(run);
             if (bytes > MaxBytes)
                 return CreateSizeRefusal("return", bytes);
-            var (readBytes, writtenBytes) = (lockedKeys?.ReadBytes ?? 0, lockedKeys?.WrittenBytes ?? 0);
+            var (readBytes, writtenBytes) = (lockedKeys?.Reads.Bytes ?? 0, lockedKeys?.WrittenBytes ?? 0);
             if (Server.Node.Limits.ValidateCommit((int)Math.Min(writtenBytes, int.MaxValue)) is { } error)
                 return OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.");
             // Most responses refer to the values that were read, so these are not counted twice.

@@ -1,6 +1,7 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Shared;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -11,7 +12,6 @@ internal sealed class TransactionKeySet
 {
     private readonly RespConnection _connection;
     private readonly Dictionary<Key, Entry> _entries = [];
-    private readonly Lock _lock = new();
 
     /// <param name="connection">The connection that is charged for the values.</param>
     /// <param name="uses">
@@ -20,6 +20,9 @@ internal sealed class TransactionKeySet
     public TransactionKeySet(RespConnection connection, IEnumerable<(Key Key, bool MayWrite, bool NeedsValue)> uses)
     {
         _connection = connection;
+        Reads = new TransactionReads(bytes =>
+            bytes <= connection.Server.Settings.MaxOutputBytes && connection.ChargeRetainedBytes(bytes)
+        );
         foreach (var (key, mayWrite, needsValue) in uses)
         {
             if (!_entries.TryGetValue(key, out var entry))
@@ -34,14 +37,11 @@ internal sealed class TransactionKeySet
     /// <summary>Gets the distinct keys.</summary>
     public TransactionKey[] Keys { get; }
 
-    /// <summary>Gets the size of the values that have been read and are needed, in bytes.</summary>
-    public long ReadBytes { get; private set; }
+    /// <summary>Gets the values that have been read and are needed.</summary>
+    public TransactionReads Reads { get; }
 
     /// <summary>Gets the size of the values that the current evaluation has written, in bytes.</summary>
     public long WrittenBytes { get; private set; }
-
-    /// <summary>True if a needed value was discarded for lack of memory, so that the transaction must not be evaluated.</summary>
-    public bool HasLostValue { get; private set; }
 
     /// <summary>Returns the size of the needed values that are known to be large, in bytes.</summary>
     public long EstimateReadBytes() =>
@@ -50,25 +50,10 @@ internal sealed class TransactionKeySet
             .Sum(entry => (long)_connection.Server.Node.LargeValues.Get(entry.Key.Key));
 
     /// <summary>Charges a value that has been read, or replaces it with an empty one. This method is thread-safe.</summary>
-    public OperationResult OnRead(Key key, OperationResult result)
-    {
-        var entry = _entries[key];
-        if (entry.NeedsValue)
-        {
-            lock (_lock)
-            {
-                var bytes = result.Value?.Length ?? 0;
-                (ReadBytes, entry.ReadBytes) = (ReadBytes + bytes - entry.ReadBytes, bytes);
-                HasLostValue =
-                    HasLostValue
-                    || ReadBytes > _connection.Server.Settings.MaxOutputBytes
-                    || !_connection.ChargeRetainedBytes(ReadBytes);
-                if (!HasLostValue)
-                    return result;
-            }
-        }
-        return result.Value is null ? result : result with { Value = [] };
-    }
+    public OperationResult OnRead(Key key, OperationResult result) =>
+        _entries[key].NeedsValue ? Reads.OnRead(key, result)
+        : result.Value is null ? result
+        : result with { Value = [] };
 
     /// <summary>Forgets the writes of the previous attempt.</summary>
     public void BeginEvaluation()
@@ -96,8 +81,6 @@ internal sealed class TransactionKeySet
         public required TransactionKey Key { get; set; }
 
         public bool NeedsValue { get; set; }
-
-        public int ReadBytes { get; set; }
 
         public int WrittenBytes { get; set; }
     }
