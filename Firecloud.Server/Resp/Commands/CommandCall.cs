@@ -20,6 +20,12 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     /// </summary>
     public List<RespRequest>? TransactionRequests { get; init; }
 
+    /// <summary>
+    /// The list that collects the command's effects outside the store during a transaction or a script. They run once, after the
+    /// commit. Null outside a transaction.
+    /// </summary>
+    public List<Action>? CommitActions { get; init; }
+
     /// <summary>True if the command was rejected before it was planned, so that it has changed nothing.</summary>
     public bool IsRejected { get; set; }
 

@@ -62,7 +62,7 @@ internal static class CommandRules
 
     // Handlers decode, copy and compare their options, so the length is bounded here for all of them.
     private static bool HasOnlyOptions(CommandSpec spec) =>
-        spec.Keys.First == 0
+        spec.Keys.IsEmpty
         && spec.Name is not ("PING" or "ECHO")
         && spec.Group is not ("scripting" or "pubsub" or UnsupportedCommands.Group);
 

@@ -52,15 +52,26 @@ internal readonly record struct KeyPositions(int First, int Last, int Step)
     /// <summary>Gets the key positions of a command whose arguments are key-value pairs.</summary>
     public static KeyPositions Pairs => new(1, -1, 2);
 
+    /// <summary>
+    /// Gets the position of an argument that holds the number of further keys, which follow it. The value is 0 if the command has
+    /// no such argument. An invalid number counts as no keys, so the handler must reject it.
+    /// </summary>
+    public int CountAt { get; init; }
+
+    /// <summary>Gets a value indicating whether the command has no keys.</summary>
+    public bool IsEmpty => First == 0 && CountAt == 0;
+
     /// <summary>Extracts the keys from a command's arguments.</summary>
     /// <param name="arguments">The command name followed by its arguments.</param>
     public IEnumerable<byte[]> GetKeys(byte[][] arguments)
     {
-        if (First == 0)
-            yield break;
         var last = Last < 0 ? arguments.Length + Last : Math.Min(Last, arguments.Length - 1);
-        for (var i = First; i <= last; i += Step)
+        for (var i = First; First > 0 && i <= last; i += Step)
             yield return arguments[i];
+        if (CountAt == 0 || !RespNumber.TryParse(arguments[CountAt], out var count) || count >= arguments.Length - CountAt)
+            yield break;
+        for (var i = 1; i <= count; i++)
+            yield return arguments[CountAt + i];
     }
 }
 
@@ -172,5 +183,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
             yield return "no_auth";
         if (Flags.HasFlag(CommandFlags.Fast))
             yield return "fast";
+        if (Keys.CountAt > 0)
+            yield return "movablekeys";
     }
 }

@@ -18,7 +18,7 @@ internal sealed class PlannedCommand
     public PlannedCommand(CommandCall call)
     {
         Call = call;
-        _planned = call.Spec.Plan!(call with { TransactionRequests = Requests });
+        _planned = call.Spec.Plan!(call with { TransactionRequests = Requests, CommitActions = CommitActions });
         // One invalid key or value fails the whole command.
         if (Requests.Find(request => request.Result.Kind == ResultKind.Refused)?.Failure is { } error)
         {
@@ -31,6 +31,9 @@ internal sealed class PlannedCommand
     public CommandCall Call { get; }
 
     public List<RespRequest> Requests { get; } = [];
+
+    /// <inheritdoc cref="CommandCall.CommitActions"/>
+    public List<Action> CommitActions { get; } = [];
 
     public ResponseWriter Response { get; private set; }
 

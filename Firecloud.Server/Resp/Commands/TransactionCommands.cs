@@ -199,7 +199,11 @@ internal static class TransactionCommands
             cpu.Charge(startedAt);
         }
         var abortResponse = await new CommandTransaction(call, commands, watched).RunAsync(reportedRequests: 1);
-        return abortResponse ?? (writer => WriteResponses(writer, call.Connection, commands));
+        if (abortResponse is not null)
+            return abortResponse;
+        foreach (var action in commands.SelectMany(command => command.CommitActions))
+            action();
+        return writer => WriteResponses(writer, call.Connection, commands);
     }
 
     private static void WriteResponses(RespWriter writer, RespConnection connection, List<PlannedCommand> commands)

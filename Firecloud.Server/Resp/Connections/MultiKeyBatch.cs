@@ -26,6 +26,8 @@ internal sealed class MultiKeyBatch(CommandCall first)
     public static bool HasSeveralKeys(CommandCall call)
     {
         var (positions, arguments) = (call.Spec.Keys, call.Arguments);
+        if (positions.CountAt > 0)
+            return positions.GetKeys(arguments).Distinct(BytesComparer.Instance).Skip(1).Any();
         if (positions.First == positions.Last || call.Spec.Name == "WATCH")
             return false;
         var last = positions.Last < 0 ? arguments.Length + positions.Last : positions.Last;

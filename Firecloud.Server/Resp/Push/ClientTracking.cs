@@ -140,7 +140,7 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
         if (transaction is null && !call.Spec.Flags.HasFlag(CommandFlags.Write))
             return;
         var writes = (transaction ?? [call]).Where(c => c.Spec.Flags.HasFlag(CommandFlags.Write)).ToArray();
-        if (Array.Exists(writes, c => c.Spec.Keys.First == 0))
+        if (Array.Exists(writes, c => c.Spec.Keys.IsEmpty))
         {
             WriteInvalidation(writer, null);
             return;
