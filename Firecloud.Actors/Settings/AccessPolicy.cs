@@ -49,6 +49,9 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
     /// <summary>True if the client has not authenticated as a user.</summary>
     public bool IsAnonymous { get; init; }
 
+    /// <summary>True if the client may run Lua scripts, whose commands have the client's other rights.</summary>
+    public bool MayRunScripts { get; init; } = true;
+
     /// <summary>Gets the keys that a range read may return. The caller must check the level.</summary>
     public RangeScope Scope { get; } = Prefixes.Count == 0 ? RangeScope.Unrestricted : new RangeScope(Prefixes);
 
@@ -60,7 +63,10 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
                 : user.CanWrite ? AccessLevel.Write
                 : AccessLevel.Read,
             [.. user.Prefixes.Select(Encoding.UTF8.GetBytes)]
-        );
+        )
+        {
+            MayRunScripts = user.MayRunScripts,
+        };
 
     /// <summary>Returns true if a scan or a notification may reveal the key to this principal.</summary>
     public bool CanSeeKey(byte[] key) => AccessPolicy.Authorize(this, AccessLevel.Read, key) == AccessDecision.Allowed;

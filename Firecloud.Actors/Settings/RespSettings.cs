@@ -29,7 +29,11 @@ internal sealed record RespUserSettings(
     bool CanWrite,
     bool IsAdmin,
     IReadOnlyList<string> Prefixes
-);
+)
+{
+    /// <summary>Gets a value indicating whether the user may run Lua scripts.</summary>
+    public bool MayRunScripts { get; init; } = true;
+}
 
 /// <summary>Contains the settings of a node's Redis protocol (RESP) listener, from the <c>firecloud.resp</c> section.</summary>
 internal sealed class RespSettings
@@ -59,6 +63,12 @@ internal sealed class RespSettings
                 "the user name appears twice. Each user must have a unique name."
             );
         }
+        Scripts = new ScriptSettings(
+            reader.ReadBoolean("scripts.enabled"),
+            reader.ReadInt("scripts.max-instructions", 10_000, int.MaxValue),
+            reader.ReadMilliseconds("scripts.max-time", 200, 60_000),
+            reader.ReadBytes("scripts.max-memory", 4 * MiB, 1 << 30)
+        );
         AllowsFlush = reader.ReadBoolean("allow-flushall");
         Audit = reader.ReadString("audit") switch
         {
@@ -104,6 +114,9 @@ internal sealed class RespSettings
 
     /// <summary>Gets the address of the RESP listener, or null if the listener is disabled.</summary>
     public ListenAddress? Listen { get; }
+
+    /// <summary>Gets the limits of Lua scripts.</summary>
+    public ScriptSettings Scripts { get; }
 
     /// <summary>Gets the maximum number of concurrent client connections.</summary>
     public int MaxClients { get; }
@@ -192,12 +205,18 @@ internal sealed class RespSettings
             );
         if (!PasswordHash.TryParse(parts[1], out var password) && parts[1] != "-")
             throw InvalidUser("the second field is not a password hash. Run 'firecloud hash-password' to create a hash.");
-        if (parts[2] is not ("read" or "write" or "admin"))
-            throw InvalidUser($"'{parts[2]}' is not a valid access level. Use read, write or admin.");
+        var rights = parts[2].Split('/');
+        if (rights is not (["read" or "write" or "admin"] or ["read" or "write" or "admin", "no-scripts"]))
+            throw InvalidUser(
+                $"'{parts[2]}' is not a valid access level. Use read, write or admin, optionally followed by /no-scripts."
+            );
         if (parts[3..].Any(prefix => PasswordHash.TryParse(prefix, out _)))
             throw InvalidUser("the entry contains a second password hash. Separate users with commas.");
         password ??= PasswordHash.CreateUnmatchable();
-        return new RespUserSettings(name, password, parts[2] != "read", parts[2] == "admin", parts[3..]);
+        return new RespUserSettings(name, password, rights[0] != "read", rights[0] == "admin", parts[3..])
+        {
+            MayRunScripts = rights.Length == 1,
+        };
 
         ConfigurationException InvalidUser(string remedy) => reader.InvalidSetting("users", $"\"{name} …\"", remedy);
     }

@@ -62,6 +62,18 @@ internal sealed class KeyTransaction
         }
     }
 
+    /// <summary>Returns the current state, which <see cref="Restore"/> can bring back.</summary>
+    public KeyTransaction Save() => (KeyTransaction)MemberwiseClone();
+
+    /// <summary>Undoes the operations since a call of <see cref="Save"/>.</summary>
+    public void Restore(KeyTransaction saved) =>
+        (_record, _hasWrites, _expiry, _expiryOperation) = (
+            saved._record,
+            saved._hasWrites,
+            saved._expiry,
+            saved._expiryOperation
+        );
+
     /// <summary>Evaluates the next operation against the transaction's local state.</summary>
     /// <param name="operation">
     /// The operation to evaluate. It must not refer to a version, because intermediate states have no version.

@@ -19,6 +19,12 @@ internal sealed class TransactionKey(Key key, bool mayWrite)
     /// <summary>Gets the version that the key's value receives if the transaction writes it.</summary>
     public RecordVersion NewVersion => Read.Chosen;
 
+    /// <summary>Gets the transaction's copy of the key, on which operations are evaluated.</summary>
+    public KeyTransaction Changes => _changes ??= new KeyTransaction(Read);
+
+    /// <summary>Gets the owner's time at the read, in Unix milliseconds. Relative expirations count from it.</summary>
+    public long WallMs => Read.Number;
+
     /// <summary>Gets the key's change, or null if the operations have left it unchanged.</summary>
     public TransactionWrite? Write =>
         _changes is { HasChanges: true, Current: var record }
@@ -36,11 +42,11 @@ internal sealed class TransactionKey(Key key, bool mayWrite)
     /// <summary>Evaluates an operation against the key's state, including the changes of earlier operations.</summary>
     /// <param name="operation">The operation, which must be a get unless <see cref="MayWrite"/> is true.</param>
     /// <param name="maxValueBytes">The maximum length of the resulting value, in bytes.</param>
-    /// <returns>The result, which has no version. Relative expirations count from the owner's time at the read.</returns>
+    /// <returns>The result, which has no version.</returns>
     public OperationResult Run(Operation operation, int maxValueBytes)
     {
         Invariant.That(mayWrite || operation.IsGet);
-        return (_changes ??= new KeyTransaction(Read)).Run(operation, maxValueBytes, wallMs: Read.Number);
+        return Changes.Run(operation, maxValueBytes, WallMs);
     }
 
     internal void Reset(in OperationResult read) => (Read, _changes) = (read, null);

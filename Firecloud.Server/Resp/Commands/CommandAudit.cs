@@ -34,7 +34,7 @@ internal static class CommandAudit
         if (!IsAudited(call))
             return;
         var auditsAllArguments = call.IsAdmin || call.Spec.IsAlwaysAudited || call.Spec.AdminSubcommands.Count > 0;
-        var auditedArguments = auditsAllArguments ? [.. call.Arguments.Skip(1)] : call.Spec.Keys.GetKeys(call.Arguments).ToList();
+        var auditedArguments = auditsAllArguments ? [.. call.Arguments.Skip(1)] : call.ChangedKeys!.ToList();
         // A rejected command has certainly not run, even if its connection closed before the response was sent.
         var outcome = call.IsRejected ? AuditWriter.WasRefused : DescribeOutcome(error);
         call.Server.Audit.LogCommand(call.Session.User, call.Session.RemoteEndPoint, call.Spec.Name, auditedArguments, outcome);
@@ -45,11 +45,12 @@ internal static class CommandAudit
         && (
             call.IsAdmin
             || call.Spec.IsAlwaysAudited
-            || (call.Server.Audit.Kind == AuditKind.Writes && call.Spec.Flags.HasFlag(CommandFlags.Write))
+            || (call.Server.Audit.Kind == AuditKind.Writes && call.ChangedKeys is not null)
         );
 
-    // These commands are not audited themselves, but a login and the commands of a transaction are.
-    private static bool CausesOtherEntries(CommandCall call) => call.Spec.Name is "AUTH" or "HELLO" or "EXEC";
+    // These commands are not audited themselves, but a login and the writes of a transaction or a script are.
+    private static bool CausesOtherEntries(CommandCall call) =>
+        call.Spec.Name is "AUTH" or "HELLO" or "EXEC" || ScriptCommands.RunsScript(call.Spec);
 
     private static string DescribeOutcome(string? error) =>
         error is null ? AuditWriter.Ran

@@ -1,5 +1,4 @@
 using System.Text;
-using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
@@ -28,6 +27,18 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
 
     /// <summary>True if the command was rejected before it was planned, so that it has changed nothing.</summary>
     public bool IsRejected { get; set; }
+
+    /// <summary>The keys that a script has written in its latest complete run, or null if there is no such run.</summary>
+    public IReadOnlyList<byte[]>? WrittenKeys { get; set; }
+
+    /// <summary>
+    /// Gets the keys that the command may have written, or null if it does not write. The list is empty if any key may have
+    /// changed.
+    /// </summary>
+    public IEnumerable<byte[]>? ChangedKeys =>
+        Spec.Flags.HasFlag(CommandFlags.Write) ? Spec.Keys.GetKeys(Arguments)
+        : WrittenKeys is { Count: > 0 } ? WrittenKeys
+        : null;
 
     /// <summary>Gets the node's Redis protocol server.</summary>
     public RespServer Server => Connection.Server;
@@ -91,12 +102,7 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     /// <summary>
     /// Runs a single operation outside the connection's batch. Commands that run several operations in sequence use this method.
     /// </summary>
-    public Task<OperationResult> RunAsync(Key key, Operation operation)
-    {
-        var call = new PendingCall(key, operation, Server.Node.Settings.RequestTimeoutMs) { Flow = Session.Flow };
-        Server.Node.Submit(call);
-        return call.Task.WaitAsync(Server.Stopping);
-    }
+    public Task<OperationResult> RunAsync(Key key, Operation operation) => Server.RunAsync(Session.Flow, key, operation);
 
     private RespRequest SubmitOrRefuse(byte[] key, Operation operation, string? violation, Func<Operation?>? create = null)
     {

@@ -51,6 +51,8 @@ internal static class CommandRules
         }
         if (Authorize(call) is { } denied)
             return denied;
+        if (spec.Group == ScriptCommands.Group && !(call.Server.Settings.Scripts.IsEnabled && call.Session.User!.MayRunScripts))
+            return $"NOPERM User {call.Session.User!.Name} has no permissions to run the '{spec.LowerName}' command. Scripts need firecloud.resp.scripts.enabled and a user without /no-scripts.";
         if (spec.Keys.First == 0)
             return null;
         var maxKeys = call.Server.Settings.MaxPipeline;
@@ -64,7 +66,7 @@ internal static class CommandRules
     private static bool HasOnlyOptions(CommandSpec spec) =>
         spec.Keys.IsEmpty
         && spec.Name is not ("PING" or "ECHO")
-        && spec.Group is not ("scripting" or "pubsub" or UnsupportedCommands.Group);
+        && spec.Group is not (ScriptCommands.Group or "pubsub" or UnsupportedCommands.Group);
 
     // Checks the user's rights for a command. Commands inside MULTI and scripts are also checked here, before they are queued or
     // run.

@@ -1,17 +1,15 @@
-// A transaction on one key takes no lock. It reads the key, evaluates the commands locally (see KeyTransaction), and writes the
-// result on the condition that the key has not changed. A transaction on several keys uses the protocol that is described in
+// A transaction on one key uses the KeyCommitQueue. A transaction on several keys uses the protocol that is described in
 // docs/internals/transactions.md. In both cases, the commands are evaluated again after a conflict.
 //
-// Keys are never locked during a wait for memory. If the responses outgrow their reservation, a transaction on several keys is
-// aborted and retried with a larger one.
+// An evaluation never waits for memory, because other transactions may be waiting for its keys. If the responses outgrow their
+// reservation, the transaction is aborted and retried with a larger one.
 using System.Diagnostics;
-using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -19,9 +17,8 @@ namespace Firecloud.Server.Resp.Commands;
 /// <param name="call">The command that errors name.</param>
 /// <param name="commands">The commands, whose keys have been authorized.</param>
 /// <param name="watched">The keys that must not have changed, or null.</param>
-internal sealed class CommandTransaction(CommandCall call, List<PlannedCommand> commands, WatchedKeys? watched)
+internal sealed class CommandTransaction(CommandCall call, List<ITransactionCommand> commands, WatchedKeys? watched)
 {
-    private static readonly Operation GetWithExpiry = Operation.Get with { ReturnsExpiry = true };
     private static readonly OperationResult Committed = new(ResultKind.Done) { Outcome = Outcome.Applied };
     private static readonly OperationResult WatchedKeyChanged = new(ResultKind.Done) { Outcome = Outcome.NotMatched };
     private static readonly OperationResult NoMemory = OperationResult.Refused(RefusalCode.Busy, RespErrors.NoMemoryReason);
@@ -44,10 +41,8 @@ internal sealed class CommandTransaction(CommandCall call, List<PlannedCommand> 
     /// <exception cref="OperationCanceledException">The connection has ended, and the outcome is unknown.</exception>
     public async Task<ResponseWriter?> RunAsync(int reportedRequests)
     {
-        var (keys, startedAt) = (new TransactionKeySet(Connection, GetKeyUses()), Stopwatch.GetTimestamp());
-        if (keys.Keys.Length == 0)
-            return null;
-        var result = keys.Keys is [var only] ? await RunOnOneKeyAsync(only.Key) : await RunOnSeveralKeysAsync(keys);
+        var (keys, startedAt) = (CreateKeySet(), Stopwatch.GetTimestamp());
+        var result = await RunWithReservationAsync(keys);
         if (keys.Keys.Length > 1 && result.Reason != RefusalCode.BadRequest)
         {
             var kind = Array.Exists(keys.Keys, key => key.MayWrite) ? OperationKind.Update : OperationKind.Get;
@@ -63,83 +58,60 @@ internal sealed class CommandTransaction(CommandCall call, List<PlannedCommand> 
 
     private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 
-    private IEnumerable<(Key Key, bool MayWrite, bool NeedsValue)> GetKeyUses()
-    {
-        foreach (var command in commands)
-        {
-            foreach (var request in command.Requests)
-                yield return (
-                    request.Key,
-                    !request.Operation.IsGet,
-                    !request.Operation.IsBlind && !command.Call.Spec.IgnoresValues
-                );
-        }
-        foreach (var key in watched?.Keys ?? [])
-            yield return (key, false, false);
-    }
+    private TransactionKeySet CreateKeySet() =>
+        new(
+            Server,
+            commands.SelectMany(command => command.KeyUses).Concat(watched?.Keys.Select(key => (key, false, false)) ?? []),
+            bytes => bytes <= MaxBytes && Connection.ChargeRetainedBytes(bytes)
+        );
 
-    private async Task<OperationResult> RunOnOneKeyAsync(Key key)
-    {
-        var (settings, time) = (Server.Node.Settings, Server.Time);
-        var startedMs = time.MonotonicMs();
-        for (var current = await call.RunAsync(key, GetWithExpiry); ; )
-        {
-            if (current.Kind != ResultKind.Done)
-                return current;
-            if (watched?.HasChanged(key, current) == true)
-                return WatchedKeyChanged;
-            var transaction = new KeyTransaction(current);
-            if (
-                await EvaluateAsync((_, o) => transaction.Run(o, settings.Limits.MaxValueBytes, time.UnixMs()), null) is
-                { } refusal
-            )
-                return refusal;
-            if (transaction.CommitOperation is not { } write)
-                return Committed;
-            var written = await call.RunAsync(key, write);
-            if (written.Kind != ResultKind.Done || written.Outcome == Outcome.Applied)
-                return written;
-            if (time.MonotonicMs() - startedMs > settings.RequestTimeoutMs)
-                return OperationResult.Refused(
-                    RefusalCode.TimedOut,
-                    "the key kept changing because of concurrent writes. The transaction was not applied and can be retried."
-                );
-            current = written.ValueKnown ? written : await call.RunAsync(key, GetWithExpiry);
-        }
-    }
-
-    private async Task<OperationResult> RunOnSeveralKeysAsync(TransactionKeySet keys)
+    private async Task<OperationResult> RunWithReservationAsync(TransactionKeySet keys)
     {
         if (Transaction.ValidateKeyCount(keys.Keys.Length) is { } tooMany)
             return tooMany;
         _wantedBytes = keys.EstimateReadBytes();
         if (_wantedBytes > MaxBytes)
             return CreateSizeRefusal("read", _wantedBytes);
-        var (runner, timeout) = (Server.Transactions, TimeSpan.FromMilliseconds(Server.Node.Settings.RequestTimeoutMs));
-        var priority = runner.CreatePriority();
-        var mayLock = AccessPolicy.Authorize(call.Session.User, AccessLevel.Write) == AccessDecision.Allowed;
+        var priority = keys.Keys.Length > 1 ? Server.Transactions.CreatePriority() : 0;
         while (!NeedsReservation || await TryReserveAsync())
         {
-            foreach (var key in keys.Keys)
-                Connection.Cpu.CreditOperation(key.Key.Length);
-            var result = await runner
-                .RunAsync(
-                    keys.Keys,
-                    EvaluateOrAbortAsync,
-                    timeout,
-                    call.Session.Flow,
-                    Connection.Terminated,
-                    priority,
-                    keys.OnRead,
-                    mayLock
-                )
-                .WaitAsync(Connection.Terminated)
-                .WaitAsync(Server.Stopping);
-            if (!NeedsReservation)
+            var running = keys.Keys switch
+            {
+                [] => RunWithoutKeysAsync(),
+                [var only] => RunOnOneKeyAsync(only),
+                _ => RunOnSeveralKeysAsync(keys, priority),
+            };
+            var result = await running.WaitAsync(Connection.Terminated).WaitAsync(Server.Stopping);
+            if (!NeedsReservation || result.Reason != NoMemory.Reason)
                 return result;
-            keys = new TransactionKeySet(Connection, GetKeyUses()); // The aborted transaction may still be unlocking its keys.
+            keys = CreateKeySet(); // The aborted transaction may still be unlocking its keys.
         }
         return NoMemory;
+    }
+
+    private async Task<OperationResult> RunWithoutKeysAsync() => await EvaluateAsync((_, _) => default, null) ?? Committed;
+
+    private Task<OperationResult> RunOnOneKeyAsync(TransactionKey key) =>
+        Server.KeyCommits.RunAsync(call.Session.Flow, key.Key, key.MayWrite, async (read, hasChanged, run) =>
+            watched?.Find(key.Key) is not null && (hasChanged || watched.HasChanged(key.Key, read))
+                ? WatchedKeyChanged
+                : await EvaluateAsync(run, null)
+        );
+
+    private Task<OperationResult> RunOnSeveralKeysAsync(TransactionKeySet keys, long priority)
+    {
+        foreach (var key in keys.Keys)
+            Connection.Cpu.CreditOperation(key.Key.Length);
+        return Server.Transactions.RunAsync(
+            keys.Keys,
+            EvaluateOrAbortAsync,
+            TimeSpan.FromMilliseconds(Server.Node.Settings.RequestTimeoutMs),
+            call.Session.Flow,
+            Connection.Terminated,
+            priority,
+            keys.OnRead,
+            call.Session.MayWrite
+        );
 
         async ValueTask EvaluateOrAbortAsync(Transaction transaction)
         {
@@ -155,17 +127,25 @@ internal sealed class CommandTransaction(CommandCall call, List<PlannedCommand> 
 
     /// <summary>Sets the responses. They retain intermediate values, which are charged as they are created.</summary>
     /// <param name="run">Applies an operation to the transaction's copy of a key.</param>
-    /// <param name="lockedKeys">The keys of a transaction that may hold locks, or null for a transaction on one key.</param>
+    /// <param name="keys">The keys of a transaction on several keys, or null.</param>
     /// <returns>The reason why the transaction must not commit, or null.</returns>
-    private async Task<OperationResult?> EvaluateAsync(Func<Key, Operation, OperationResult> run, TransactionKeySet? lockedKeys)
+    private async Task<OperationResult?> EvaluateAsync(Func<Key, Operation, OperationResult> run, TransactionKeySet? keys)
     {
         _responseBytes = 0;
         for (var i = 0; i < commands.Count; i++)
         {
-            var bytes = _responseBytes += await commands[i].EvaluateAsync(run);
+            try
+            {
+                _responseBytes += await commands[i].EvaluateAsync(run);
+            }
+            catch (ScriptStoppedException e)
+            {
+                return e.Result;
+            }
+            var bytes = _responseBytes;
             if (bytes > MaxBytes)
                 return CreateSizeRefusal("return", bytes);
-            var (readBytes, writtenBytes) = (lockedKeys?.Reads.Bytes ?? 0, lockedKeys?.WrittenBytes ?? 0);
+            var (readBytes, writtenBytes) = (keys?.Reads.Bytes ?? 0, keys?.WrittenBytes ?? 0);
             if (Server.Node.Limits.ValidateCommit((int)Math.Min(writtenBytes, int.MaxValue)) is { } error)
                 return OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.");
             // Most responses refer to the values that were read, so these are not counted twice.
@@ -175,8 +155,7 @@ internal sealed class CommandTransaction(CommandCall call, List<PlannedCommand> 
                 continue;
             // Extrapolate from the results so far. If they outgrow the estimate, doubling keeps the number of waits small.
             _wantedBytes = Math.Min(MaxBytes, Math.Max(2 * _reservedBytes, bytes * commands.Count / (i + 1)));
-            if (lockedKeys is not null || !await TryReserveAsync())
-                return NoMemory;
+            return NoMemory;
         }
         return null;
     }

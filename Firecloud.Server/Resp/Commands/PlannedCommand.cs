@@ -7,7 +7,7 @@ using Firecloud.Server.Resp.Wire;
 namespace Firecloud.Server.Resp.Commands;
 
 /// <summary>A command of a transaction, with its operations and its response.</summary>
-internal sealed class PlannedCommand
+internal sealed class PlannedCommand : ITransactionCommand
 {
     private const int MinCompactedBytes = 16 * 1024;
 
@@ -15,17 +15,21 @@ internal sealed class PlannedCommand
 
     private readonly ResponseWriter _planned;
 
-    public PlannedCommand(CommandCall call)
+    /// <param name="call">The command.</param>
+    /// <param name="error">The error that the command returns instead of being planned, or null.</param>
+    public PlannedCommand(CommandCall call, string? error = null)
     {
         Call = call;
-        _planned = call.Spec.Plan!(call with { TransactionRequests = Requests, CommitActions = CommitActions });
+        var planned = error is null
+            ? call.Spec.Plan!(call with { TransactionRequests = Requests, CommitActions = CommitActions })
+            : null;
         // One invalid key or value fails the whole command.
-        if (Requests.Find(request => request.Result.Kind == ResultKind.Refused)?.Failure is { } error)
+        if (Requests.Find(request => request.Result.Kind == ResultKind.Refused)?.Failure is { } failure)
         {
             Requests.Clear();
-            _planned = writer => writer.Error(error);
+            (error, ExceedsSizeLimit) = (failure, true);
         }
-        Response = _planned;
+        Response = _planned = error is null ? planned! : writer => writer.Error(error);
     }
 
     public CommandCall Call { get; }
@@ -37,10 +41,19 @@ internal sealed class PlannedCommand
 
     public ResponseWriter Response { get; private set; }
 
-    /// <summary>Evaluates the command against the state of a transaction and sets <see cref="Response"/>.</summary>
-    /// <param name="run">Applies an operation to the transaction's copy of a key.</param>
-    /// <returns>The number of bytes that the response retains.</returns>
-    /// <exception cref="OperationCanceledException">The connection ended while it waited for processor time.</exception>
+    /// <summary>Gets a value indicating whether the command has failed because of the limits for keys and values.</summary>
+    public bool ExceedsSizeLimit { get; private set; }
+
+    /// <inheritdoc/>
+    public IEnumerable<(Key Key, bool MayWrite, bool NeedsValue)> KeyUses =>
+        Requests.Select(request =>
+            (request.Key, !request.Operation.IsGet, !request.Operation.IsBlind && !Call.Spec.IgnoresValues)
+        );
+
+    /// <summary>Evaluates the command in one step, for a caller that accounts for the time itself.</summary>
+    public void Evaluate(Func<Key, Operation, OperationResult> run) => Requests.ForEach(request => Evaluate(request, run));
+
+    /// <inheritdoc/>
     public async ValueTask<long> EvaluateAsync(Func<Key, Operation, OperationResult> run)
     {
         var (cpu, bytes) = (Call.Connection.Cpu, 0L);
@@ -49,13 +62,19 @@ internal sealed class PlannedCommand
             if (cpu.IsExhausted && !await cpu.TakeTurn(canRefuse: false))
                 throw new OperationCanceledException();
             var startedAt = Stopwatch.GetTimestamp();
-            var operation = request.CreateOperation is { } create ? create() : request.Operation;
-            request.SetResult(operation is null ? Skipped : run(request.Key, operation));
+            Evaluate(request, run);
             if (request == Requests[^1])
                 bytes = PrepareResponse();
             cpu.Charge(startedAt);
         }
         return bytes;
+    }
+
+    private void Evaluate(RespRequest request, Func<Key, Operation, OperationResult> run)
+    {
+        var operation = request.CreateOperation is { } create ? create() : request.Operation;
+        request.SetResult(operation is null ? Skipped : run(request.Key, operation));
+        ExceedsSizeLimit |= request.Result.Outcome == Outcome.TooLarge;
     }
 
     // A short response about a large value, such as that of STRLEN, is encoded immediately, so that the intermediate value does

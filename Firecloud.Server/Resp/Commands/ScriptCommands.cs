@@ -1,122 +1,116 @@
-using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;
 
-/// <summary>Implements EVAL, EVALSHA and SCRIPT for the scripts that <see cref="KnownScripts"/> recognizes.</summary>
+/// <summary>Implements EVAL, EVALSHA, their read-only forms and SCRIPT. See docs/internals/scripts.md.</summary>
 internal static class ScriptCommands
 {
-    private const string Group = "scripting";
-    private const string UnsupportedScriptError =
-        "ERR This script is not supported, because Firecloud does not run server-side code. Use MULTI and EXEC, or a loop of FIRECLOUD.GET and FIRECLOUD.CAS.";
+    /// <summary>The group of the commands, which need the scripting right.</summary>
+    public const string Group = "scripting";
 
-    private const string ScriptDifferences =
-        "Firecloud does not execute Lua. It recognizes only the scripts that common lock libraries use to release or extend a lock, and refuses all others.";
+    private const int HashLength = 40;
 
     public static readonly CommandSpec[] All =
     [
-        new("EVAL", -3, CommandFlags.Write)
+        CreateSpec("EVAL", CommandFlags.None, "Runs a Lua script.") with
         {
-            Syntax = "script 1 key argument …",
-            Group = Group,
-            Since = "2.6.0",
-            Keys = new KeyPositions(3, 3, 1),
-            Summary = "Performs the atomic operation that is equivalent to a recognized lock script.",
-            Differences = ScriptDifferences,
-            Run = call =>
-                KnownScripts.Find(call[1]) is { } known
-                    ? RunAsync(call, known.Script)
-                    : Task.FromResult(Fail(UnsupportedScriptError)),
+            Differences =
+                "Scripts are limited in size, instructions, time and memory, and a script that exceeds a limit writes nothing. The "
+                + "cmsgpack, struct and coroutine libraries and loadstring are missing. See [Lua scripts](../guides/scripts.md).",
         },
-        new("EVALSHA", -3, CommandFlags.Write)
-        {
-            Syntax = "sha1 1 key argument …",
-            Group = Group,
-            Since = "2.6.0",
-            Keys = new KeyPositions(3, 3, 1),
-            Summary = "Acts like EVAL, but takes the SHA-1 hash of a script that was previously sent to this node.",
-            Differences = ScriptDifferences,
-            Run = call =>
-                KnownScripts.FindByHash(call.Text(1)) is { } script
-                    ? RunAsync(call, script)
-                    : Task.FromResult(Fail("NOSCRIPT No matching script. Please use EVAL.")),
-        },
+        CreateSpec("EVAL_RO", CommandFlags.ReadOnly, "Runs a Lua script that must not write."),
+        CreateSpec("EVALSHA", CommandFlags.None, "Runs a cached script, or returns NOSCRIPT if this node does not have it."),
+        CreateSpec("EVALSHA_RO", CommandFlags.ReadOnly, "Runs a cached script that must not write."),
         new("SCRIPT", -2, CommandFlags.None)
         {
-            Syntax = "LOAD script | EXISTS sha1 … | FLUSH",
+            Syntax = "LOAD script | EXISTS sha1 … | FLUSH [ASYNC | SYNC] | KILL",
             Group = Group,
             Since = "2.6.0",
-            Subcommands = ["EXISTS", "FLUSH", "LOAD"],
-            Summary =
-                "Manages this node's script cache. LOAD returns the SHA-1 hash of a recognized script, and EXISTS reports which scripts are cached.",
-            Differences = ScriptDifferences + " FLUSH has no effect.",
-            Plan = Script,
+            Subcommands = ["EXISTS", "FLUSH", "KILL", "LOAD"],
+            Summary = "Manages the script cache. LOAD compiles a script and returns its SHA-1 hash.",
+            Differences =
+                "Each user has a separate cache on each node, which is emptied when it exceeds 4 MiB. KILL always returns NOTBUSY, "
+                + "because a script never blocks the server and ends at its limits.",
+            Plan = Manage,
         },
     ];
 
-    private static ResponseWriter Script(CommandCall call)
+    /// <summary>Returns true for EVAL and its variants.</summary>
+    public static bool RunsScript(CommandSpec spec) => spec.Keys.CountAt > 0 && spec.Group == Group;
+
+    /// <summary>Returns the script of an EVAL or one of its variants if it is in the cache, and otherwise null.</summary>
+    public static Script? FindCached(CommandCall call) =>
+        TakesHash(call.Spec) ? FindByHash(call, 1)
+        : call[1].Length <= Script.MaxBytes ? call.Server.GetScripts(call.Session).Find(Script.ComputeHash(call[1]))
+        : null;
+
+    /// <summary>Plans an EVAL or one of its variants as a part of a MULTI transaction.</summary>
+    public static ITransactionCommand PlanInTransaction(CommandCall call) =>
+        Prepare(call, out var error) ?? (ITransactionCommand)new PlannedCommand(call, error);
+
+    private static bool TakesHash(CommandSpec spec) => spec.Name is "EVALSHA" or "EVALSHA_RO";
+
+    private static Script? FindByHash(CommandCall call, int index) =>
+        call[index].Length == HashLength ? call.Server.GetScripts(call.Session).Find(call.Text(index)) : null;
+
+    // The commands have no write flag, because the rights are checked for each command that the script calls.
+    private static CommandSpec CreateSpec(string name, CommandFlags flags, string summary) =>
+        new(name, -3, flags)
+        {
+            Syntax = $"{(name.Contains("SHA", StringComparison.Ordinal) ? "sha1" : "script")} numkeys [key …] [argument …]",
+            Group = Group,
+            Since = flags == CommandFlags.ReadOnly ? "7.0.0" : "2.6.0",
+            Keys = new KeyPositions { CountAt = 2 },
+            Summary = summary,
+            Atomicity = "Atomic over all keys that the script uses.",
+            Plan = call =>
+                Prepare(call, out var error) is { } invocation
+                    ? ((ScriptBatch)(call.Connection.Batch.Transactions ??= new ScriptBatch(call.Connection))).Add(invocation)
+                    : Fail(error!),
+        };
+
+    private static ScriptInvocation? Prepare(CommandCall call, out string? error)
     {
+        error =
+            !call.TryGetInteger(2, out var keyCount) ? RespErrors.NotAnInteger
+            : keyCount > call.Count - 3 ? "ERR Number of keys can't be greater than number of args"
+            : keyCount < 0 ? "ERR Number of keys can't be negative"
+            : null;
+        var script =
+            error is not null ? null
+            : TakesHash(call.Spec) ? FindByHash(call, 1)
+            : call.Server.GetScripts(call.Session).Load(call[1], out error);
+        if (script is not null)
+            return new ScriptInvocation(call, script, (int)keyCount);
+        error ??= "NOSCRIPT No matching script. Please use EVAL.";
+        return null;
+    }
+
+    private static ResponseWriter Manage(CommandCall call)
+    {
+        var scripts = call.Server.GetScripts(call.Session);
         if (call.Is(1, "LOAD") && call.Count == 3)
-            return KnownScripts.Find(call[2]) is { } known ? writer => writer.Bulk(known.Hash) : Fail(UnsupportedScriptError);
-        if (call.Is(1, "FLUSH") && call.Count <= 3)
+            return scripts.Load(call[2], out var error) is { } script ? writer => writer.Bulk(script.Hash) : Fail(error!);
+        if (call.Is(1, "KILL") && call.Count == 2)
+            return Fail("NOTBUSY No scripts in execution right now.");
+        if (call.Is(1, "FLUSH"))
+        {
+            if (call.Count > 3 || (call.Count == 3 && !call.Is(2, "SYNC") && !call.Is(2, "ASYNC")))
+                return Fail("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
+            scripts.Flush();
             return writer => writer.Ok();
+        }
         if (!call.Is(1, "EXISTS") || call.Count < 3)
             return Subcommands.HandleUnmatched(call);
+        bool[] areCached = [.. Enumerable.Range(2, call.Count - 2).Select(i => FindByHash(call, i) is not null)];
         return writer =>
         {
-            writer.Array(call.Count - 2);
-            for (var i = 2; i < call.Count; i++)
-                writer.Flag(KnownScripts.FindByHash(call.Text(i)) is not null);
+            writer.Array(areCached.Length);
+            Array.ForEach(areCached, writer.Flag);
         };
     }
-
-    private static async Task<ResponseWriter> RunAsync(CommandCall call, KnownScript script)
-    {
-        if (!call.TryGetInteger(2, out var keyCount))
-            return Fail(RespErrors.NotAnInteger);
-        var argumentCount = script == KnownScript.DeleteIfEqual ? 1 : 2;
-        if (keyCount != 1 || call.Count < 4 + argumentCount)
-            return Fail($"ERR This script requires 1 key and {argumentCount} argument(s).");
-        var limits = call.Server.Node.Settings.Limits;
-        if (limits.Validate(call[3], call[4].Length) is { } violation)
-            return Fail($"ERR {call.Spec.Name}: {violation}");
-        var (key, holder) = (new Key(call[3]), call[4]);
-        if (script == KnownScript.DeleteIfEqual)
-            return RespondWithApplied(call, await call.RunAsync(key, Operation.CompareAndSet(holder, null)));
-        if (ExpiryTime.Parse(call, 5, ExpiryFormat.Milliseconds, out var time) is { } timeError)
-            return Fail(timeError);
-        var renew = time.ApplyTo(CreateUpdate(UpdateCondition.ValueEquals, UpdateChange.Keep, null) with { Expected = holder });
-        var set = time.ApplyTo(CreateUpdate(UpdateCondition.Absent, UpdateChange.Set, holder));
-        while (true)
-        {
-            // This loop may run several operations, but the script remains atomic because at most one of them changes the key.
-            // That single operation has the same effect as the whole script.
-            var renewed = await call.RunAsync(key, renew);
-            if (script == KnownScript.ExpireIfEqual || renewed is not { Kind: ResultKind.Done, Outcome: Outcome.NotMatched })
-                return RespondWithApplied(call, renewed);
-            if (renewed.Value is not null)
-                return writer => writer.Integer(-1);
-            var created = await call.RunAsync(key, set);
-            if (created is not { Kind: ResultKind.Done, Outcome: Outcome.NotMatched })
-                return RespondWithApplied(call, created);
-        }
-    }
-
-    private static Operation CreateUpdate(UpdateCondition condition, UpdateChange change, byte[]? value) =>
-        Operation.FromUpdate(
-            new Update
-            {
-                If = condition,
-                Change = change,
-                Expiry = ExpiryRule.At,
-            },
-            value
-        );
-
-    private static ResponseWriter RespondWithApplied(CommandCall call, OperationResult result) =>
-        result.Kind == ResultKind.Done
-            ? writer => writer.Flag(result.Outcome == Outcome.Applied)
-            : Fail(RespErrors.FromResult(call.Spec.Name, result));
 
     private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

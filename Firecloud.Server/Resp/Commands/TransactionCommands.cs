@@ -86,7 +86,7 @@ internal static class TransactionCommands
             Since = "1.2.0",
             Summary = "Starts a transaction. Subsequent commands are queued, and EXEC runs them atomically.",
             Differences =
-                "Commands that operate on a range of keys (such as SCAN), scripts and FIRECLOUD.* commands are refused, and EXEC then aborts the transaction.",
+                "Commands that operate on a range of keys (such as SCAN) and FIRECLOUD.* commands are refused, and EXEC then aborts the transaction. A script must declare all its keys.",
             Plan = Multi,
         },
         // EXEC has no flags, because permissions are checked for each queued command.
@@ -189,13 +189,15 @@ internal static class TransactionCommands
         // The user may have changed since WATCH.
         if (watched is not null && !watched.MayBeReadBy(session.User))
             return Fail("NOPERM No permissions to access a key");
-        var (commands, cpu) = (new List<PlannedCommand>(), call.Connection.Cpu);
+        var (commands, cpu) = (new List<ITransactionCommand>(), call.Connection.Cpu);
         foreach (var queued in transaction.Calls)
         {
             if (cpu.MustWait(queued) && !await cpu.TakeTurn(canRefuse: false))
                 throw new OperationCanceledException();
             var startedAt = Stopwatch.GetTimestamp();
-            commands.Add(new PlannedCommand(queued));
+            commands.Add(
+                ScriptCommands.RunsScript(queued.Spec) ? ScriptCommands.PlanInTransaction(queued) : new PlannedCommand(queued)
+            );
             cpu.Charge(startedAt);
         }
         var abortResponse = await new CommandTransaction(call, commands, watched).RunAsync(reportedRequests: 1);
@@ -206,7 +208,7 @@ internal static class TransactionCommands
         return writer => WriteResponses(writer, call.Connection, commands);
     }
 
-    private static void WriteResponses(RespWriter writer, RespConnection connection, List<PlannedCommand> commands)
+    private static void WriteResponses(RespWriter writer, RespConnection connection, List<ITransactionCommand> commands)
     {
         connection.Session.Executing = null;
         writer.Array(commands.Count);

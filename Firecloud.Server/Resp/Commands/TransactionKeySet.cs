@@ -10,19 +10,23 @@ namespace Firecloud.Server.Resp.Commands;
 /// </summary>
 internal sealed class TransactionKeySet
 {
-    private readonly RespConnection _connection;
+    private readonly RespServer _server;
     private readonly Dictionary<Key, Entry> _entries = [];
 
-    /// <param name="connection">The connection that is charged for the values.</param>
+    /// <param name="server">The server that runs the transaction.</param>
     /// <param name="uses">
     /// The uses of the keys, which the caller has validated and authorized. A key can have several uses.
     /// </param>
-    public TransactionKeySet(RespConnection connection, IEnumerable<(Key Key, bool MayWrite, bool NeedsValue)> uses)
+    /// <param name="tryCharge">
+    /// Receives the total size of the needed values in bytes, and returns false if they do not fit.
+    /// </param>
+    public TransactionKeySet(
+        RespServer server,
+        IEnumerable<(Key Key, bool MayWrite, bool NeedsValue)> uses,
+        Func<long, bool> tryCharge
+    )
     {
-        _connection = connection;
-        Reads = new TransactionReads(bytes =>
-            bytes <= connection.Server.Settings.MaxOutputBytes && connection.ChargeRetainedBytes(bytes)
-        );
+        (_server, Reads) = (server, new TransactionReads(tryCharge));
         foreach (var (key, mayWrite, needsValue) in uses)
         {
             if (!_entries.TryGetValue(key, out var entry))
@@ -45,9 +49,7 @@ internal sealed class TransactionKeySet
 
     /// <summary>Returns the size of the needed values that are known to be large, in bytes.</summary>
     public long EstimateReadBytes() =>
-        _entries
-            .Values.Where(entry => entry.NeedsValue)
-            .Sum(entry => (long)_connection.Server.Node.LargeValues.Get(entry.Key.Key));
+        _entries.Values.Where(entry => entry.NeedsValue).Sum(entry => (long)_server.Node.LargeValues.Get(entry.Key.Key));
 
     /// <summary>Charges a value that has been read, or replaces it with an empty one. This method is thread-safe.</summary>
     public OperationResult OnRead(Key key, OperationResult result) =>
@@ -67,7 +69,7 @@ internal sealed class TransactionKeySet
     public OperationResult Run(Key key, Operation operation)
     {
         var entry = _entries[key];
-        var result = entry.Key.Run(operation, _connection.Server.Node.Settings.Limits.MaxValueBytes);
+        var result = entry.Key.Run(operation, _server.Node.Settings.Limits.MaxValueBytes);
         if (!operation.IsGet)
         {
             var bytes = entry.Key.Write?.Value?.Length ?? 0;

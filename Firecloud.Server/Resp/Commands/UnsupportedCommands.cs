@@ -12,11 +12,7 @@ internal static class UnsupportedCommands
     /// <summary>Gets the categories of unsupported commands, each with a suggested alternative and the command names.</summary>
     public static IReadOnlyList<(string Family, string Alternative, string[] Names)> Families { get; } =
     [
-        (
-            "Functions",
-            "Firecloud does not run server-side code. To update keys atomically, use MULTI and EXEC, or a loop of FIRECLOUD.GET and FIRECLOUD.CAS.",
-            ["EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO", "FUNCTION"]
-        ),
+        ("Functions", "Firecloud does not store function libraries. Use EVAL or EVALSHA.", ["FCALL", "FCALL_RO", "FUNCTION"]),
         (
             "Publishing and monitoring",
             "Firecloud does not relay messages between clients. Write the message to a key and watch that key (SUBSCRIBE, FIRECLOUD.WATCH), or use a message broker.",

@@ -11,23 +11,24 @@ namespace Firecloud.Server.Resp.Connections;
 
 /// <summary>The commands of a <see cref="RespBatch"/> that have several keys.</summary>
 /// <param name="first">The first of the commands.</param>
-internal sealed class MultiKeyBatch(CommandCall first)
+internal sealed class MultiKeyBatch(CommandCall first) : ITransactionBatch
 {
     // Commands share a transaction only while it stays far below every limit, and small enough to make conflicts unlikely.
     private const int MaxSharedKeys = 256;
     private const int MaxSharedBytes = 48 * 1024;
 
-    private readonly List<PlannedCommand> _commands = [];
+    private readonly List<ITransactionCommand> _commands = [];
     private readonly HashSet<byte[]> _keys = new(BytesComparer.Instance);
     private (int Keys, long Bytes) _size;
     private ResponseWriter? _failure;
 
-    /// <summary>Returns true if a command must be atomic over more than one distinct key.</summary>
+    /// <summary>Returns true if a command other than a script must be atomic over more than one distinct key.</summary>
     public static bool HasSeveralKeys(CommandCall call)
     {
         var (positions, arguments) = (call.Spec.Keys, call.Arguments);
         if (positions.CountAt > 0)
-            return positions.GetKeys(arguments).Distinct(BytesComparer.Instance).Skip(1).Any();
+            return !ScriptCommands.RunsScript(call.Spec)
+                && positions.GetKeys(arguments).Distinct(BytesComparer.Instance).Skip(1).Any();
         if (positions.First == positions.Last || call.Spec.Name == "WATCH")
             return false;
         var last = positions.Last < 0 ? arguments.Length + positions.Last : positions.Last;
@@ -39,11 +40,11 @@ internal sealed class MultiKeyBatch(CommandCall first)
         return false;
     }
 
-    /// <summary>Returns true if the batch must complete before a later command is planned.</summary>
+    /// <inheritdoc/>
     public bool MustRunBefore(CommandCall call)
     {
         if (!HasSeveralKeys(call))
-            return call.Spec.Keys.GetKeys(call.Arguments).Any(_keys.Contains);
+            return ScriptCommands.RunsScript(call.Spec) || call.Spec.Keys.GetKeys(call.Arguments).Any(_keys.Contains);
         // Writes never share a transaction, because the conflicts between clients grow with the square of its size.
         if (!ReferenceEquals(call.Spec, first.Spec) || call.Spec.Keys.Last > 0 || call.Spec.Flags.HasFlag(CommandFlags.Write))
             return true;
@@ -63,14 +64,14 @@ internal sealed class MultiKeyBatch(CommandCall first)
         return writer => (_failure ?? command.Response)(writer);
     }
 
-    /// <summary>Runs the commands after the batch's other operations have completed.</summary>
+    /// <inheritdoc/>
     public async Task RunAfterAsync(Task operations)
     {
         await operations;
         _failure = await new CommandTransaction(first, _commands, watched: null).RunAsync(_commands.Count);
     }
 
-    /// <summary>Releases the memory that is charged for the responses.</summary>
+    /// <inheritdoc/>
     public void Release() => first.Connection.ChargeRetainedBytes(0);
 
     private (int Keys, long Bytes) GetSizeWith(CommandCall call)

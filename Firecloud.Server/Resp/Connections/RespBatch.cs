@@ -10,7 +10,7 @@
 // Consecutive increments with the same sign are sent as their sum, and the individual results are derived from the final value.
 // If the sum overflows, each increment is sent separately, because the first few may still succeed.
 //
-// Commands with several keys run after these operations, as a transaction (see MultiKeyBatch).
+// Scripts and commands with several keys run after these operations, as transactions (see ITransactionBatch).
 //
 // The connection builds the batch, the coordinator's thread completes the requests, and the connection reads the results after
 // all requests have completed.
@@ -231,8 +231,8 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
     /// <summary>True if the batch should run before more commands are added, because it will return many bytes.</summary>
     public bool IsLarge => _expectedBytes >= Math.Min(MaxExpectedBytes, maxBytes / 4);
 
-    /// <summary>The commands with several keys, or null if the batch has none.</summary>
-    public MultiKeyBatch? MultiKey { get; set; }
+    /// <summary>The scripts or the commands with several keys, or null if the batch has neither.</summary>
+    public ITransactionBatch? Transactions { get; set; }
 
     /// <summary>Gets the number of operations in the batch.</summary>
     public int Count { get; private set; }
@@ -281,7 +281,7 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
     /// A task that completes when all operations have completed. The task is canceled if the batch is abandoned.
     /// </returns>
     public Task RunAsync(ClientReservations reservations) =>
-        MultiKey is null ? RunRequestsAsync(reservations) : MultiKey.RunAfterAsync(RunRequestsAsync(reservations));
+        Transactions is null ? RunRequestsAsync(reservations) : Transactions.RunAfterAsync(RunRequestsAsync(reservations));
 
     private Task RunRequestsAsync(ClientReservations reservations) =>
         _expectedBytes < ClientReservations.MinBytes ? SubmitAsync() : ReserveAndSubmitAsync(reservations);
@@ -333,8 +333,8 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
     /// <summary>Resets the batch for reuse and releases the memory that was charged for its values.</summary>
     public void Clear()
     {
-        MultiKey?.Release();
-        (Count, MultiKey) = (0, null);
+        Transactions?.Release();
+        (Count, Transactions) = (0, null);
         _initialRequests.Clear();
         _chains.Clear();
         memoryAccount.Adjust(_bytes, 0);

@@ -347,10 +347,10 @@ internal sealed class RespConnection
             }
             else if (spec!.Plan is { } plan)
             {
-                if (Batch.MultiKey?.MustRunBefore(call) == true)
+                if (Batch.Transactions?.MustRunBefore(call) == true)
                     await CompleteBatchAsync();
                 if (MultiKeyBatch.HasSeveralKeys(call))
-                    plan = (Batch.MultiKey ??= new MultiKeyBatch(call)).Add;
+                    plan = ((MultiKeyBatch)(Batch.Transactions ??= new MultiKeyBatch(call))).Add;
                 _responses.Enqueue((call, isMeasured ? Measure(plan, call) : plan(call)));
                 if (Batch.Count >= Server.Settings.MaxPipeline || Batch.IsLarge)
                     await CompleteBatchAsync();

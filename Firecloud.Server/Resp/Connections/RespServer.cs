@@ -12,9 +12,13 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Client;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Shared;
 using Firecloud.Storage;
 using Firecloud.Transport.Timing;
@@ -38,6 +42,7 @@ internal sealed class RespServer : IAsyncDisposable
     private static readonly TimeSpan TimeoutCheckInterval = TimeSpan.FromSeconds(1);
 
     private readonly ConcurrentDictionary<long, RespConnection> _clients = new();
+    private readonly ConcurrentDictionary<string, UserScripts> _scripts = new(StringComparer.Ordinal);
     private readonly CancellationTokenSource _stopping = new();
     private readonly Lazy<FirecloudClient> _client;
     private readonly WebApplication _web;
@@ -87,7 +92,7 @@ internal sealed class RespServer : IAsyncDisposable
         InputReservations = MemoryReservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
         CommandReservations = MemoryReservation.CreatePool(4L * settings.MaxPipeline, Time);
         OutputReservations = MemoryReservation.CreatePool(settings.MemoryBytes / 4, Time);
-        ScanAnchors = new ScanAnchors(node);
+        (ScanAnchors, KeyCommits) = (new ScanAnchors(node), new KeyCommitQueue(this));
         Users = users;
         _client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
         Watches = new KeyWatches(() => _client.Value, Work, Time, new RateLimitedWarning(Log, 315, Time).Log);
@@ -139,6 +144,8 @@ internal sealed class RespServer : IAsyncDisposable
 
     /// <summary>Gets the positions of recent SCAN iterations.</summary>
     public ScanAnchors ScanAnchors { get; }
+
+    public KeyCommitQueue KeyCommits { get; }
 
     public AuditLog Audit { get; }
 
@@ -233,7 +240,21 @@ internal sealed class RespServer : IAsyncDisposable
         Audit.LogRefusalCounts();
         Work.Dispose();
         Watches.Dispose();
+        foreach (var scripts in _scripts.Values)
+            scripts.Close();
         _stopping.Dispose();
+    }
+
+    /// <summary>Returns the scripts of a session's user.</summary>
+    public UserScripts GetScripts(RespSession session) =>
+        _scripts.GetOrAdd(session.User!.Name, static (_, server) => new UserScripts(server.Settings.Scripts, server.Work), this);
+
+    /// <summary>Runs a single operation outside the batch of a connection.</summary>
+    public Task<OperationResult> RunAsync(Flow flow, Key key, Operation operation)
+    {
+        var call = new PendingCall(key, operation, Node.Settings.RequestTimeoutMs) { Flow = flow };
+        Node.Submit(call);
+        return call.Task.WaitAsync(Stopping);
     }
 
     /// <summary>Gives a client slot to a connection, and closes a connection of another user if that is necessary.</summary>

@@ -49,6 +49,9 @@ internal sealed class RespSession(TimeProvider time)
         set => (field, Flow) = (value, null!);
     }
 
+    /// <summary>True if the user has the right to write keys.</summary>
+    public bool MayWrite => AccessPolicy.Authorize(User, AccessLevel.Write) == AccessDecision.Allowed;
+
     /// <summary>Gets the flow to which the connection's work is charged. Before a login, the principal is the address.</summary>
     public Flow Flow
     {

@@ -103,7 +103,7 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
         {
             foreach (var read in transaction?.Calls ?? [call])
             {
-                if (!read.Spec.Flags.HasFlag(CommandFlags.ReadOnly))
+                if (!read.Spec.Flags.HasFlag(CommandFlags.ReadOnly) && !ScriptCommands.RunsScript(read.Spec))
                     continue;
                 foreach (var key in read.Spec.Keys.GetKeys(read.Arguments))
                 {
@@ -137,15 +137,15 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
         if (IsNoLoop || call.IsRejected)
             return;
         var transaction = call.Session.Executing;
-        if (transaction is null && !call.Spec.Flags.HasFlag(CommandFlags.Write))
+        if (transaction is null && call.ChangedKeys is null)
             return;
-        var writes = (transaction ?? [call]).Where(c => c.Spec.Flags.HasFlag(CommandFlags.Write)).ToArray();
+        var writes = (transaction ?? [call]).Where(c => c.ChangedKeys is not null).ToArray();
         if (Array.Exists(writes, c => c.Spec.Keys.IsEmpty))
         {
             WriteInvalidation(writer, null);
             return;
         }
-        foreach (var key in writes.SelectMany(c => c.Spec.Keys.GetKeys(c.Arguments)).Distinct(BytesComparer.Instance))
+        foreach (var key in writes.SelectMany(c => c.ChangedKeys!).Distinct(BytesComparer.Instance))
         {
             lock (_lock)
             {

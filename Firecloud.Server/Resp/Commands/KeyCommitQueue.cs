@@ -1,0 +1,172 @@
+// A transaction on one key normally takes no lock. It reads the key, is evaluated locally (see KeyTransaction), and writes the
+// result on the condition that the key has not changed. The transactions of one user that wait for the same key form a group,
+// which shares the read and the write. All of them started before the read and end after the write, so they may take effect in
+// order at one instant.
+//
+// A group that keeps losing against other nodes or users locks the key instead, because locks are granted oldest first.
+using System.Diagnostics;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Server.Resp.Connections;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>Evaluates a transaction on one key. It is called again after a conflict.</summary>
+/// <param name="read">The state of the key before the transaction's group.</param>
+/// <param name="hasChanged">True if an earlier transaction of the group has written the key.</param>
+/// <param name="run">Applies an operation to the group's copy of the key.</param>
+/// <returns>Null to commit the operations. Otherwise, the result of the transaction, whose operations are then undone.</returns>
+internal delegate ValueTask<OperationResult?> KeyEvaluation(
+    OperationResult read,
+    bool hasChanged,
+    Func<Key, Operation, OperationResult> run
+);
+
+/// <summary>Commits the transactions that use a single key in groups. The class is thread-safe.</summary>
+/// <param name="server">The server whose node executes the operations.</param>
+internal sealed class KeyCommitQueue(RespServer server)
+{
+    /// <summary>The operation that reads the state from which a <see cref="KeyTransaction"/> starts.</summary>
+    public static readonly Operation Read = Operation.Get with { ReturnsExpiry = true };
+
+    private const int MaxGroupSize = 256;
+    private const int MaxOptimisticAttempts = 2;
+
+    private static readonly OperationResult Committed = new(ResultKind.Done) { Outcome = Outcome.Applied };
+
+    // A group ends early after this time, so that its write is unlikely to fail and its lock does not become overdue.
+    private static readonly TimeSpan MaxEvaluationTime = TimeSpan.FromMilliseconds(20);
+
+    // A queue exists for as long as one of its groups is running.
+    private readonly Dictionary<(string Principal, Key Key, bool MayWrite), List<Member>> _queues = [];
+
+    /// <summary>Runs a transaction after the earlier ones of the same user, key and kind.</summary>
+    /// <param name="flow">The flow of the transaction's connection.</param>
+    /// <param name="key">The key.</param>
+    /// <param name="mayWrite">False if the transaction only reads, so that it does not share the failure of a write.</param>
+    /// <param name="evaluate">The evaluation. If it throws, its operations are undone and the task faults.</param>
+    /// <returns>The result of the evaluation if it has one, and otherwise that of the commit.</returns>
+    public Task<OperationResult> RunAsync(Flow flow, Key key, bool mayWrite, KeyEvaluation evaluate)
+    {
+        var (id, member) = ((flow.Principal, key, mayWrite), new Member(flow, evaluate));
+        lock (_queues)
+        {
+            if (_queues.TryGetValue(id, out var waiting))
+            {
+                waiting.Add(member);
+                return member.Completion.Task;
+            }
+            _queues[id] = [];
+        }
+        _ = RunGroupsAsync(id, [member]);
+        return member.Completion.Task;
+    }
+
+    private async Task RunGroupsAsync((string Principal, Key Key, bool MayWrite) id, List<Member> pending)
+    {
+        var flow = new Flow(id.Principal); // The flow of a member closes with its connection.
+        while (true)
+        {
+            var group = pending.GetRange(0, Math.Min(pending.Count, MaxGroupSize));
+            try
+            {
+                var result = await CommitAsync(flow, id.Key, group);
+                group.ForEach(member => member.Complete(result));
+            }
+            catch (Exception e)
+            {
+                group.ForEach(member => member.Completion.TrySetException(e));
+            }
+            pending.RemoveRange(0, group.Count);
+            lock (_queues)
+            {
+                pending.AddRange(_queues[id]);
+                _queues[id].Clear();
+                if (pending.Count == 0 && _queues.Remove(id))
+                    return;
+            }
+        }
+    }
+
+    private async Task<OperationResult> CommitAsync(Flow flow, Key key, List<Member> group)
+    {
+        var read = await server.RunAsync(flow, key, Read);
+        for (var attempt = 1; read.Kind == ResultKind.Done; attempt++)
+        {
+            var copy = new KeyTransaction(read);
+            await EvaluateAsync(group, read, copy, server.Time.GetUtcNow().ToUnixTimeMilliseconds());
+            if (copy.CommitOperation is not { } write)
+                return Committed;
+            var written = await server.RunAsync(flow, key, write);
+            if (written.Kind != ResultKind.Done || written.Outcome == Outcome.Applied)
+                return written;
+            if (attempt == MaxOptimisticAttempts)
+                return await CommitWithLockAsync(flow, key, group);
+            read = written.ValueKnown ? written : await server.RunAsync(flow, key, Read);
+        }
+        return read;
+    }
+
+    private Task<OperationResult> CommitWithLockAsync(Flow flow, Key key, List<Member> group)
+    {
+        var locked = new TransactionKey(key, mayWrite: true);
+        return server.Transactions.RunAsync(
+            [locked],
+            _ => EvaluateAsync(group, locked.Read, locked.Changes, locked.WallMs),
+            TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs),
+            flow,
+            server.Stopping
+        );
+    }
+
+    // Removes the members that it does not reach from the group, which leaves them to the next one.
+    private async ValueTask EvaluateAsync(List<Member> group, OperationResult read, KeyTransaction copy, long wallMs)
+    {
+        var (startedAt, maxValueBytes) = (Stopwatch.GetTimestamp(), server.Node.Settings.Limits.MaxValueBytes);
+        for (var i = 0; i < group.Count; i++)
+        {
+            var savepoint = copy.Save();
+            if (
+                !await group[i]
+                    .TryEvaluateAsync(read, copy.HasChanges, (_, operation) => copy.Run(operation, maxValueBytes, wallMs))
+            )
+                copy.Restore(savepoint);
+            if (Stopwatch.GetElapsedTime(startedAt) > MaxEvaluationTime)
+                group.RemoveRange(i + 1, group.Count - i - 1);
+        }
+    }
+
+    private sealed class Member(Flow flow, KeyEvaluation evaluate)
+    {
+        private OperationResult? _ownResult;
+
+        public TaskCompletionSource<OperationResult> Completion { get; } =
+            new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public async ValueTask<bool> TryEvaluateAsync(
+            OperationResult read,
+            bool hasChanged,
+            Func<Key, Operation, OperationResult> run
+        )
+        {
+            try
+            {
+                if (flow.IsClosed)
+                    Completion.TrySetCanceled();
+                // A refusal is final, so that a script that has exceeded a limit does not delay its group again.
+                return !Completion.Task.IsCompleted
+                    && _ownResult is not { Kind: ResultKind.Refused }
+                    && (_ownResult = await evaluate(read, hasChanged, run)) is null;
+            }
+            catch (Exception e)
+            {
+                Completion.TrySetException(e);
+                return false;
+            }
+        }
+
+        // A member that was undone has written nothing, whatever the outcome of its group is.
+        public void Complete(in OperationResult groupResult) => Completion.TrySetResult(_ownResult ?? groupResult);
+    }
+}

@@ -1,0 +1,197 @@
+-- The redis library, error handling, and the function that runs a script. A script reaches the host only by yielding a request
+-- (see LuaInterpreter.cs). Responses are exchanged as RESP text, so that their conversion is subject to the script's limits.
+local lib = ...
+local globals, truncate = lib.globals, lib.truncate
+local byte, find, format, sub, concat = string.byte, string.find, string.format, string.sub, table.concat
+local yield, type, rawget, tonumber = coroutine.yield, type, rawget, tonumber
+
+-- These numbers are the members of LuaStep.
+local CALL, PROTECTED_CALL, HASH, OUT_OF_MEMORY = 1, 2, 3, 4
+local MAX_REPLY_DEPTH = 1000
+
+local script_protocol -- The RESP version that the script has selected with redis.setresp.
+local client_protocol
+
+-- Converts the RESP value at a position to a Lua value, and returns the position after it.
+local function parse(text, position)
+  local stop = find(text, "\r\n", position, true)
+  local kind, line = sub(text, position, position), sub(text, position + 1, stop - 1)
+  position = stop + 2
+  if kind == ":" then return tonumber(line) * 1.0, position end
+  if kind == "+" then return { ok = line }, position end
+  if kind == "-" then return { err = line }, position end
+  if kind == "," then return { double = globals.tonumber(line) }, position end
+  if kind == "_" then return nil, position end
+  local length, items = tonumber(line), {}
+  if length < 0 then return false, position end
+  if kind == "$" then return sub(text, position, position + length - 1), position + length + 2 end
+  for i = 1, length do
+    local key, value = i, true
+    if kind ~= "*" then key, position = parse(text, position) end
+    if kind ~= "~" then value, position = parse(text, position) end
+    items[key] = value
+  end
+  return kind == "%" and { map = items } or kind == "~" and { set = items } or items, position
+end
+
+local function to_line(text) return lib.escape(text, "[\r\n]", { ["\r"] = " ", ["\n"] = " " }) .. "\r\n" end
+local function to_bulk(text) return "$" .. #text .. "\r\n" .. text .. "\r\n" end
+
+local encode
+
+local function encode_entries(entries, marker, has_values, depth)
+  local parts = {}
+  for key, value in next, entries do
+    parts[#parts + 1] = encode(key, depth) .. (has_values and encode(value, depth) or "")
+  end
+  local header = client_protocol == 3 and marker .. #parts or "*" .. #parts * (has_values and 2 or 1)
+  return header .. "\r\n" .. concat(parts)
+end
+
+local function get_field(value, name, kind)
+  local field = rawget(value, name)
+  return type(field) == kind and field
+end
+
+local function encode_table(value, depth)
+  if depth > MAX_REPLY_DEPTH then return "-ERR reached lua stack limit\r\n" end
+  if get_field(value, "err", "string") then return "-" .. to_line(value.err) end
+  if get_field(value, "ok", "string") then return "+" .. to_line(value.ok) end
+  if get_field(value, "double", "number") then
+    local text = format("%.17g", value.double)
+    return client_protocol == 3 and "," .. text .. "\r\n" or to_bulk(text)
+  end
+  if get_field(value, "big_number", "string") then
+    return client_protocol == 3 and "(" .. to_line(value.big_number) or to_bulk(sub(to_line(value.big_number), 1, -3))
+  end
+  if get_field(value, "map", "table") then return encode_entries(value.map, "%", true, depth + 1) end
+  if get_field(value, "set", "table") then return encode_entries(value.set, "~", false, depth + 1) end
+  local parts = {}
+  for i, item in globals.ipairs(value) do parts[i] = encode(item, depth + 1) end
+  return "*" .. #parts .. "\r\n" .. concat(parts)
+end
+
+-- Converts a Lua value to RESP.
+function encode(value, depth)
+  local kind = type(value)
+  if kind == "number" then return format(":%d\r\n", truncate(value)) end
+  if kind == "string" then return to_bulk(value) end
+  if kind == "table" then return encode_table(value, depth) end
+  if kind == "boolean" and script_protocol == 3 then
+    return client_protocol == 3 and (value and "#t\r\n" or "#f\r\n") or value and ":1\r\n" or ":0\r\n"
+  end
+  return value == true and ":1\r\n" or client_protocol == 3 and "_\r\n" or "$-1\r\n"
+end
+
+local function send(request, ...)
+  local count, arguments = select("#", ...), { ... }
+  if count == 0 then return { err = "ERR Please specify at least one argument for this redis lib call" } end
+  for i = 1, count do
+    local kind = type(arguments[i])
+    if kind == "number" then
+      arguments[i] = format("%.17g", arguments[i])
+    elseif kind ~= "string" then
+      return { err = "ERR Lua redis lib command arguments must be strings or integers" }
+    end
+  end
+  return (parse(yield(request, arguments, script_protocol), 1))
+end
+
+local redis = {
+  LOG_DEBUG = 0.0, LOG_VERBOSE = 1.0, LOG_NOTICE = 2.0, LOG_WARNING = 3.0,
+  REPL_NONE = 0.0, REPL_AOF = 1.0, REPL_SLAVE = 2.0, REPL_REPLICA = 2.0, REPL_ALL = 3.0,
+  REDIS_VERSION = "7.0.0", REDIS_VERSION_NUM = 0x070000 * 1.0,
+}
+globals.redis = lib.protect(redis)
+
+function redis.pcall(...) return send(PROTECTED_CALL, ...) end
+
+function redis.call(...)
+  local reply = send(CALL, ...)
+  if type(reply) == "table" and reply.err then error(reply) end
+  return reply
+end
+
+function redis.error_reply(message)
+  if type(message) ~= "string" then return { err = "ERR wrong number or type of arguments" } end
+  message = byte(message) == 45 and sub(message, 2) or message
+  return { err = find(message, " ", 1, true) and message or "ERR " .. message }
+end
+
+function redis.status_reply(message)
+  return type(message) == "string" and { ok = message } or { err = "ERR wrong number or type of arguments" }
+end
+
+function redis.sha1hex(...)
+  if select("#", ...) ~= 1 then error({ err = "ERR wrong number of arguments" }) end
+  local kind = type((...))
+  return (yield(HASH, { (kind == "string" or kind == "number") and lib.check_string(...) or "" }))
+end
+
+function redis.setresp(version)
+  version = globals.tonumber(version)
+  if version ~= 2 and version ~= 3 then error({ err = "ERR RESP version must be 2 or 3." }) end
+  script_protocol = truncate(version)
+end
+
+-- A script can run several times, so it must not write to the log. Its effects are always replicated.
+function redis.log() end
+function redis.set_repl() end
+function redis.replicate_commands() return true end
+
+-- A script must not survive the failure of an allocation, because it might then commit only a part of its writes.
+local function check_memory(failure)
+  if failure == "not enough memory" then yield(OUT_OF_MEMORY) end
+  return failure
+end
+
+local function finish_pcall(succeeded, ...)
+  if succeeded then return true, ... end
+  local failure = check_memory((...))
+  return false, type(failure) == "table" and get_field(failure, "err", "string") or failure
+end
+
+function globals.pcall(...) return finish_pcall(pcall(...)) end
+
+-- The native xpcall runs its handler where the host cannot interrupt it.
+function globals.xpcall(body, handler)
+  local function finish(succeeded, ...)
+    if succeeded then return true, ... end
+    return false, (select(2, globals.pcall(handler, check_memory((...)))))
+  end
+  return finish(pcall(body))
+end
+
+local environment = lib.protect(globals)
+globals._G = environment
+setmetatable(globals, {
+  __index = function(_, name)
+    lib.fail("Script attempted to access nonexistent global variable '" .. lib.check_string(name, 2, "index") .. "'")
+  end,
+})
+
+local failed_line
+
+local function remember_line(failure)
+  failed_line = lib.current_line()
+  return failure
+end
+
+local function describe(failure, hash)
+  local kind = type(check_memory(failure))
+  local message = kind == "table" and (get_field(failure, "err", "string") or "ERR unknown error")
+    or "ERR " .. (kind == "number" and lib.number_to_text(failure) or tostring(failure))
+  return { err = failed_line and format("%s script: %s, on @user_script:%d.", message, hash, failed_line) or message }
+end
+
+-- Runs a compiled script and returns its response as RESP.
+return function(script, hash, keys, arguments, protocol)
+  if lib.is_seeded then math.randomseed(math.random(0), math.floor(os.clock() * 1e6)) end
+  lib.is_seeded, failed_line, script_protocol, client_protocol = false, nil, 2, protocol
+  globals.KEYS, globals.ARGV, lib.returned = keys, arguments, {}
+  local succeeded, result = xpcall(script, remember_line, environment, lib.join, lib.returned)
+  globals.KEYS, globals.ARGV, lib.returned = nil, nil, nil
+  lib.reset()
+  if not succeeded then result = describe(result, hash) end
+  return encode(result, 1)
+end

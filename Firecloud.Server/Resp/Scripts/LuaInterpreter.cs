@@ -1,0 +1,296 @@
+// Lua reports errors with longjmp, which must never cross a managed frame. No managed code that Lua calls may therefore raise a
+// Lua error. The allocator and the hook are the only callbacks, and a script requests everything else by yielding. The memory
+// limit applies only while Lua code runs, so the calls that the host makes in between cannot fail.
+using System.Diagnostics;
+using System.Runtime.InteropServices;
+using System.Text;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Wire;
+using KeraLua;
+
+namespace Firecloud.Server.Resp.Scripts;
+
+/// <summary>The reason why a script has stopped running. The numbers are also defined in redis.lua.</summary>
+internal enum LuaStep
+{
+    /// <summary>The script has used up its time slice.</summary>
+    Paused = 0,
+
+    /// <summary>The script has called redis.call.</summary>
+    Call = 1,
+
+    /// <summary>The script has called redis.pcall.</summary>
+    ProtectedCall = 2,
+
+    /// <summary>The script has called redis.sha1hex.</summary>
+    Hash = 3,
+
+    /// <summary>An allocation has failed.</summary>
+    OutOfMemory = 4,
+
+    /// <summary>The script has returned its response.</summary>
+    Done = 5,
+}
+
+/// <summary>A sandboxed Lua state, which runs one script at a time in short steps. It is not thread-safe.</summary>
+internal sealed class LuaInterpreter : IDisposable
+{
+    private const int MaxIdleBytes = 2 << 20;
+
+    // An instruction can take time proportional to the size of its operands, so the hook runs more often after large allocations.
+    private const int MaxHookInterval = 256;
+    private const int BytesPerHookInterval = 4 << 20;
+
+    // Each refused allocation causes a full garbage collection, after which Lua tries again.
+    private const int MaxRefusedAllocations = 8;
+
+    // The main thread's stack holds the script thread, the function that runs a script, and the table of compiled scripts.
+    private const int RunnerIndex = 2;
+    private const int CompiledIndex = 3;
+
+    // This hook is native, so it may raise errors. It ends a script that the managed hook cannot suspend.
+    private const string StopHookSource = "debug.sethook(..., function() error('The script was stopped.', 0) end, '', 1)";
+
+    private static readonly TimeSpan Slice = TimeSpan.FromMilliseconds(1);
+    private static readonly string[] LibraryNames = ["base", "patterns", "bit", "cjson", "redis"];
+
+    private readonly ScriptSettings _settings;
+    private readonly LuaAlloc _allocate; // The fields keep the delegates alive while native code refers to them.
+    private readonly LuaHookFunction _hook;
+    private readonly LuaHookFunction _stopHook;
+    private readonly Lua _main;
+    private readonly Lua _thread;
+    private long _instructions;
+    private long _resumedAt;
+    private int _hookInterval;
+    private int _refusedAllocations;
+    private int _pushedValues;
+    private bool _isRunning;
+    private bool _isPaused;
+    private bool _isBroken;
+
+    public LuaInterpreter(ScriptSettings settings)
+    {
+        (_settings, _allocate, _hook) = (settings, Allocate, OnHook);
+        _main = new Lua(_allocate, 0);
+#pragma warning disable CA1816 // Lua's finalizer would call the allocator, whose delegate may already have been collected.
+        GC.SuppressFinalize(_main);
+#pragma warning restore CA1816
+        _main.OpenLibs();
+        _thread = _main.NewThread();
+        Invariant.That(_main.LoadString(StopHookSource) == LuaStatus.OK);
+        _main.PushCopy(1);
+        Invariant.That(_main.PCall(1, 0, 0) == LuaStatus.OK);
+        _stopHook = _thread.Hook;
+        _main.NewTable();
+        foreach (var name in LibraryNames)
+        {
+            _main.SetTop(2);
+            LoadLibrary(name);
+        }
+        _main.Remove(2);
+        _main.NewTable();
+    }
+
+    /// <summary>Gets the memory that the state has allocated, in bytes.</summary>
+    public long MemoryBytes { get; private set; }
+
+    /// <summary>Gets the RESP version in which the script expects the response to its current call.</summary>
+    public int CallProtocol => (int)_thread.ToInteger(-1);
+
+    /// <summary>Returns the error message if a script has a syntax error, and otherwise null.</summary>
+    public string? Compile(Script script)
+    {
+        var error = PushCompiled(script);
+        _main.SetTop(CompiledIndex);
+        return error;
+    }
+
+    /// <summary>Prepares a run of a script that has no syntax error.</summary>
+    /// <param name="script">The script.</param>
+    /// <param name="keys">The contents of KEYS.</param>
+    /// <param name="arguments">The contents of ARGV.</param>
+    /// <param name="protocol">The RESP version of the script's response.</param>
+    /// <exception cref="ScriptStoppedException">The arguments exceed the memory limit.</exception>
+    public void Start(Script script, ReadOnlySpan<byte[]> keys, ReadOnlySpan<byte[]> arguments, int protocol)
+    {
+        (_instructions, _refusedAllocations, _pushedValues) = (0, 0, 5);
+        SetHookInterval(MaxHookInterval);
+        _main.PushCopy(RunnerIndex);
+        Invariant.That(PushCompiled(script) is null);
+        _main.XMove(_thread, 2);
+        _thread.PushString(script.Hash);
+        PushList(keys);
+        PushList(arguments);
+        _thread.PushInteger(protocol);
+    }
+
+    /// <summary>Runs the script until it needs the host, which takes about a millisecond at most.</summary>
+    /// <exception cref="ScriptStoppedException">The script has exceeded the limit for instructions or memory.</exception>
+    public LuaStep Resume()
+    {
+        (_isRunning, _isPaused, _resumedAt) = (true, false, Stopwatch.GetTimestamp());
+        var status = _thread.Resume(null, _pushedValues, out var results);
+        (_isRunning, _pushedValues) = (false, 0);
+        if (_instructions > _settings.MaxInstructions)
+            throw new ScriptStoppedException(
+                $"The script executed more than {_settings.MaxInstructions} instructions (firecloud.resp.scripts.max-instructions). Do less work in each script."
+            );
+        // The runner catches the errors of the script, so it can fail only for lack of memory or stack space.
+        var step = status switch
+        {
+            _ when _refusedAllocations > MaxRefusedAllocations => LuaStep.OutOfMemory,
+            LuaStatus.OK => LuaStep.Done,
+            LuaStatus.Yield => _isPaused ? LuaStep.Paused : (LuaStep)_thread.ToInteger(-results),
+            _ => LuaStep.OutOfMemory,
+        };
+        return step == LuaStep.OutOfMemory ? throw CreateMemoryError(_settings) : step;
+    }
+
+    /// <summary>Returns the arguments of the script's current request.</summary>
+    /// <exception cref="ScriptStoppedException">The arguments, which can repeat one string, exceed the memory limit.</exception>
+    public byte[][] GetRequest()
+    {
+        const int ListIndex = 2;
+        var (arguments, bytes) = (new byte[_thread.RawLen(ListIndex)][], 0L);
+        for (var i = 0; i < arguments.Length; i++)
+        {
+            _thread.RawGetInteger(ListIndex, i + 1);
+            bytes += _thread.RawLen(-1) + RespParser.ArgumentOverheadBytes;
+            arguments[i] =
+                bytes <= _settings.MaxMemoryBytes
+                    ? _thread.ToBuffer(-1, callMetamethod: false)
+                    : throw CreateMemoryError(_settings);
+            _thread.Pop(1);
+        }
+        return arguments;
+    }
+
+    /// <summary>Sets the result of the script's current request.</summary>
+    public void Respond(byte[] response)
+    {
+        _thread.SetTop(0);
+        Push(response);
+        _pushedValues = 1;
+    }
+
+    /// <summary>Returns the response of a script that is done, encoded as RESP.</summary>
+    public byte[] GetResponse() => _thread.ToBuffer(-1, callMetamethod: false);
+
+    /// <summary>Ends the current run, whether or not it is done.</summary>
+    /// <returns>False if the interpreter must be disposed instead of being used again.</returns>
+    public bool TryReset()
+    {
+        if (_isBroken)
+            return false;
+        _thread.ResetThread();
+        _thread.SetTop(0);
+        if (MemoryBytes > MaxIdleBytes)
+            _main.GarbageCollector(LuaGC.Collect, 0);
+        return MemoryBytes <= MaxIdleBytes / 2;
+    }
+
+    public void Dispose() => _main.Dispose();
+
+    /// <summary>Returns the exception for a script that needs more memory than it may use.</summary>
+    public static ScriptStoppedException CreateMemoryError(ScriptSettings settings) =>
+        new(
+            $"The script needs more than {settings.MaxMemoryBytes} bytes of memory (firecloud.resp.scripts.max-memory). Process less data in each script."
+        );
+
+    // Each library receives the table that the libraries share, and the value of cjson.null.
+    private void LoadLibrary(string name)
+    {
+        using var stream = typeof(LuaInterpreter).Assembly.GetManifestResourceStream($"lua/{name}.lua")!;
+        var source = new byte[stream.Length];
+        stream.ReadExactly(source);
+        var status = _main.LoadBuffer(source, $"={name}", "t");
+        if (status == LuaStatus.OK)
+        {
+            _main.PushCopy(2);
+            _main.PushLightUserData(0);
+            status = _main.PCall(2, 1, 0);
+        }
+        if (status != LuaStatus.OK)
+            throw new InvariantViolationException($"The Lua library {name} failed to load: {_main.ToString(-1, false)}");
+    }
+
+    private string? PushCompiled(Script script)
+    {
+        if (_main.GetField(CompiledIndex, script.Hash) == LuaType.Function)
+            return null;
+        _main.Pop(1);
+        // The text mode rejects bytecode, which Lua does not verify.
+        if (_main.LoadBuffer(script.Source, "@user_script", "t") != LuaStatus.OK)
+            return Encoding.UTF8.GetString(_main.ToBuffer(-1, callMetamethod: false));
+        _main.PushCopy(-1);
+        _main.SetField(CompiledIndex, script.Hash);
+        return null;
+    }
+
+    private void PushList(ReadOnlySpan<byte[]> items)
+    {
+        _thread.CreateTable(items.Length, 0);
+        for (var i = 0; i < items.Length; i++)
+        {
+            Push(items[i]);
+            _thread.RawSetInteger(-2, i + 1);
+        }
+    }
+
+    private void Push(byte[] value)
+    {
+        if (MemoryBytes + value.Length > _settings.MaxMemoryBytes && ++_refusedAllocations <= MaxRefusedAllocations)
+            _main.GarbageCollector(LuaGC.Collect, 0);
+        if (MemoryBytes + value.Length > _settings.MaxMemoryBytes)
+            throw CreateMemoryError(_settings);
+        _thread.PushBuffer(value);
+    }
+
+    private nint Allocate(nint userData, nint block, nuint oldSize, nuint newSize)
+    {
+        // For a new block, Lua passes the type of the object as the old size.
+        var growth = (long)Math.Min(newSize, int.MaxValue) - (block == 0 ? 0 : (long)oldSize);
+        if (_isRunning && growth > 0 && MemoryBytes + growth > _settings.MaxMemoryBytes)
+        {
+            _refusedAllocations++;
+            SetHookInterval(1);
+            return 0;
+        }
+        MemoryBytes += growth;
+        if (newSize == 0)
+        {
+            Marshal.FreeHGlobal(block);
+            return 0;
+        }
+        if (_hookInterval > 1 && (long)newSize * _hookInterval > 2 * BytesPerHookInterval)
+            SetHookInterval(Math.Max(1, BytesPerHookInterval / (int)newSize));
+        return block == 0 ? Marshal.AllocHGlobal((nint)newSize) : Marshal.ReAllocHGlobal(block, (nint)newSize);
+    }
+
+    private void SetHookInterval(int instructions)
+    {
+        if (!_isBroken && instructions != _hookInterval)
+            _thread.SetHook(_hook, LuaHookMask.Count, _hookInterval = instructions);
+    }
+
+    // Inside a hook, a yield only marks the thread as suspended and returns normally.
+    private void OnHook(nint state, nint activation)
+    {
+        _instructions += _hookInterval;
+        var mustStop = _instructions > _settings.MaxInstructions || _refusedAllocations > MaxRefusedAllocations;
+        if (!mustStop && Stopwatch.GetElapsedTime(_resumedAt) < Slice)
+            return;
+        if (_thread.IsYieldable)
+        {
+            _isPaused = true;
+            _thread.Yield(0);
+        }
+        else if (mustStop)
+        {
+            _isBroken = true;
+            _thread.SetHook(_stopHook, LuaHookMask.Count, 1);
+        }
+    }
+}

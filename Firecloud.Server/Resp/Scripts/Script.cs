@@ -1,0 +1,100 @@
+using System.Security.Cryptography;
+using System.Text;
+using System.Text.RegularExpressions;
+
+namespace Firecloud.Server.Resp.Scripts;
+
+/// <summary>A script of a client, translated from Lua 5.1 to Lua 5.4. See docs/internals/scripts.md.</summary>
+internal sealed partial class Script
+{
+    /// <summary>The maximum length of a script, in bytes. The compiler cannot be interrupted.</summary>
+    public const int MaxBytes = 64 * 1024;
+
+    // The compiler's time grows with the square of the number of jumps in one expression or block.
+    private const int MaxBranches = 2048;
+
+    // The runner passes the globals, the operand that formats numbers in concatenations, and a table for the line of the latest
+    // return statement (see base.lua). A local _ENV keeps a script from replacing the globals of its later runs.
+    private const string Prologue = "local _ENV, __join, __returned = ... ";
+
+    private Script(string hash, byte[] source, bool isReadOnly) => (Hash, Source, IsReadOnly) = (hash, source, isReadOnly);
+
+    /// <summary>Gets the SHA-1 hash of the original text, in lower-case hexadecimal digits.</summary>
+    public string Hash { get; }
+
+    /// <summary>Gets the translated text, which has the same line numbers as the original.</summary>
+    public byte[] Source { get; }
+
+    /// <summary>Gets a value indicating whether the script declares the no-writes flag.</summary>
+    public bool IsReadOnly { get; }
+
+    /// <summary>
+    /// Gets or sets a value indicating whether the script has used a key that it did not declare. Null until it has run.
+    /// </summary>
+    public bool? UsesUndeclaredKeys { get; set; }
+
+    /// <summary>Returns the hash by which the Redis protocol identifies a script.</summary>
+    public static string ComputeHash(byte[] text) =>
+#pragma warning disable CA5350 // The protocol requires SHA-1, and each user has a separate cache.
+        Convert.ToHexStringLower(SHA1.HashData(text));
+#pragma warning restore CA5350
+
+    /// <summary>Translates a script.</summary>
+    /// <exception cref="ScriptStoppedException">The script is too large, or its first line is invalid.</exception>
+    public static Script Translate(byte[] text)
+    {
+        if (text.Length > MaxBytes)
+            throw new ScriptStoppedException(
+                $"The script has {text.Length} bytes, but the limit is {MaxBytes}. Pass data in ARGV."
+            );
+        var (source, branches) = (Encoding.Latin1.GetString(text), 0);
+        var header = source.StartsWith("#!", StringComparison.Ordinal) ? source.Split('\n', 2)[0] : "";
+        if (header.Length > 0 && !Header().IsMatch(header))
+            throw new ScriptStoppedException("The first line of the script is invalid. Use #!lua, optionally with flags=FLAG,….");
+        var (body, line, counted) = (source[header.Length..], 1, 0);
+        var translated = Token()
+            .Replace(body, token =>
+            {
+                branches += token.ValueSpan is "and" or "or" or "elseif" or "break" or "goto" or "::" ? 1 : 0;
+                (line, counted) = (line + body.AsSpan(counted..token.Index).Count('\n'), token.Index);
+                return TranslateToken(token.Value, line);
+            });
+        return branches <= MaxBranches
+            ? new Script(
+                ComputeHash(text),
+                Encoding.Latin1.GetBytes(Prologue + translated),
+                header.Contains("no-writes", StringComparison.Ordinal)
+            )
+            : throw new ScriptStoppedException(
+                $"The script has {branches} uses of and, or, elseif and break, but the limit is {MaxBranches}. Use a table or a loop."
+            );
+    }
+
+    private static string TranslateToken(string token, int line) =>
+        token switch
+        {
+            ".." => " .. __join .. ",
+            "return" => $"__returned.line = {line} return",
+            // Lua 5.1 ignores a backslash that starts no escape sequence.
+            ['"' or '\'', ..] => Escape().Replace(token, escape => escape.Groups[1].Success ? escape.Value : escape.Value[1..]),
+            _ when Integer().IsMatch(token) => token + ".0",
+            _ => token,
+        };
+
+    // Matches a long string or comment, a line comment, a quoted string, a name, a number, or a run of dots or colons. An
+    // unterminated string extends to the end, so that the time is linear.
+    [GeneratedRegex(
+        """(?:--)?\[(=*)\[.*?(?:\]\1\]|\z)|--[^\r\n]*|"(?>[^"\\]+|\\.)*"?|'(?>[^'\\]+|\\.)*'?|[A-Za-z_][A-Za-z0-9_]*|\.?[0-9](?:[eE][+-]|[A-Za-z0-9_.])*|\.{2,3}|::""",
+        RegexOptions.Singleline
+    )]
+    private static partial Regex Token();
+
+    [GeneratedRegex("""\\(?:([abfnrtv\\"'0-9\r\n])|.)""", RegexOptions.Singleline)]
+    private static partial Regex Escape();
+
+    [GeneratedRegex(@"\A(?:[0-9]+|0[xX][0-9a-fA-F]+)\z")]
+    private static partial Regex Integer();
+
+    [GeneratedRegex(@"\A#!lua(?: +flags=(?:(?:no-writes|allow-oom|allow-stale|no-cluster|allow-cross-slot-keys),?)*)?\s*\z")]
+    private static partial Regex Header();
+}

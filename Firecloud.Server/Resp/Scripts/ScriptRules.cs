@@ -1,0 +1,38 @@
+using Firecloud.Server.Resp.Commands;
+
+namespace Firecloud.Server.Resp.Scripts;
+
+/// <summary>Decides which commands a script may call.</summary>
+internal static class ScriptRules
+{
+    /// <summary>Returns the reason why Firecloud cannot run a command in a script although Redis can, or null.</summary>
+    public static string? GetUnsupportedReason(CommandCall call) =>
+        call.Spec.Group == UnsupportedCommands.Group ? $"The script called {call.Spec.Name}, which Firecloud does not support."
+        : call.Spec.Group is "generic" or "firecloud" && !IsAllowed(call)
+            ? $"The script called {call.Spec.Name}, which cannot be part of a transaction. Call it outside the script."
+        : call.Count > CommandRules.MaxArguments
+            ? $"The script called {call.Spec.Name} with {call.Count} arguments, but the limit is {CommandRules.MaxArguments}."
+        : null;
+
+    /// <summary>
+    /// Returns the error that a script receives instead of the command's response, or null if the command may run.
+    /// </summary>
+    /// <param name="call">The command that the script has called.</param>
+    /// <param name="isReadOnly">True if the script must not write, whatever the rights of its user are.</param>
+    public static string? GetRejectionReason(CommandCall call, bool isReadOnly) =>
+        ReferenceEquals(call.Spec, CommandTable.Unknown) ? "ERR Unknown Redis command called from script"
+        : !call.Spec.AcceptsArgumentCount(call.Count) ? "ERR Wrong number of args calling Redis command from script"
+        : !IsAllowed(call) ? "ERR This Redis command is not allowed from script"
+        : isReadOnly && (call.Spec.Flags.HasFlag(CommandFlags.Write) || call.Spec.Name == "PUBLISH")
+            ? "ERR Write commands are not allowed from read-only scripts."
+        : CommandRules.GetRejectionReason(call);
+
+    // Commands are allowed by their group, so that a new command that changes the connection or the node is excluded by default.
+    private static bool IsAllowed(CommandCall call) =>
+        call.Spec.Plan is not null
+        && !call.IsAdmin
+        && (
+            (call.Spec.Group is "string" or "hash" or "set" or "sorted-set" or "generic" && !call.Spec.Keys.IsEmpty)
+            || call.Spec.Name is "PING" or "ECHO" or "TIME" or "PUBLISH"
+        );
+}

@@ -1,0 +1,17 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Server.Resp.Scripts;
+
+/// <summary>The exception that stops a script without any of its writes. A script cannot catch it.</summary>
+/// <param name="result">The result of the script's transaction.</param>
+#pragma warning disable CA1032, CA1064 // The exception never leaves the scripting code.
+internal sealed class ScriptStoppedException(OperationResult result) : Exception(result.Message)
+#pragma warning restore CA1032, CA1064
+{
+    /// <param name="reason">The limit that the script has exceeded and the remedy, as full sentences.</param>
+    /// <param name="code">The kind of refusal.</param>
+    public ScriptStoppedException(string reason, RefusalCode code = RefusalCode.BadRequest)
+        : this(OperationResult.Refused(code, $"{reason} Nothing was written.")) { }
+
+    public OperationResult Result => result;
+}

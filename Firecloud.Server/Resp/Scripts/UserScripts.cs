@@ -1,0 +1,156 @@
+using System.Diagnostics;
+using System.Diagnostics.CodeAnalysis;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Server.Shared;
+
+namespace Firecloud.Server.Resp.Scripts;
+
+/// <summary>
+/// The script cache, the interpreters and the processor time of one user on one node. Users share none of them. The class is
+/// thread-safe.
+/// </summary>
+/// <param name="settings">The limits of a script.</param>
+/// <param name="work">The queue for expensive computation.</param>
+[SuppressMessage("Design", "CA1001", Justification = "The semaphores create no wait handles.")]
+internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
+{
+    /// <summary>The maximum number of scripts that one user runs at the same time.</summary>
+    public const int MaxRunning = 8;
+
+    private const int MaxCachedBytes = 4 << 20;
+    private const int CacheEntryBytes = 256;
+
+    private static readonly TimeSpan Slice = TimeSpan.FromMilliseconds(2);
+
+    private readonly Lock _lock = new();
+    private readonly Dictionary<string, Script> _cache = new(StringComparer.OrdinalIgnoreCase);
+    private readonly Stack<LuaInterpreter> _idle = new();
+    private long _cachedBytes;
+    private TimeSpan _used;
+    private TimeSpan _usedInline;
+    private bool _isClosed;
+
+    /// <summary>Gets the semaphore that a script holds while it has an interpreter.</summary>
+    public SemaphoreSlim Running { get; } = new(MaxRunning);
+
+    /// <summary>
+    /// Gets the semaphore for the runs that read keys on demand. Such a run can wait for the lock of another script, which must
+    /// still get an interpreter.
+    /// </summary>
+    public SemaphoreSlim Discovering { get; } = new(MaxRunning / 2);
+
+    /// <summary>Returns the cached script with the given hash, or null.</summary>
+    public Script? Find(string hash)
+    {
+        lock (_lock)
+            return _cache.GetValueOrDefault(hash);
+    }
+
+    /// <summary>Compiles a script and adds it to the cache.</summary>
+    /// <param name="text">The text that the client has sent.</param>
+    /// <param name="error">The Redis error if the script is invalid.</param>
+    /// <returns>The script, or null if it is invalid.</returns>
+    public Script? Load(byte[] text, out string? error)
+    {
+        error = null;
+        if (text.Length <= Script.MaxBytes && Find(Script.ComputeHash(text)) is { } cached)
+            return cached;
+        try
+        {
+            var (script, interpreter) = (Script.Translate(text), Rent());
+            var syntaxError = interpreter.Compile(script);
+            Return(interpreter);
+            error = syntaxError is null ? null : $"ERR Error compiling script (new function): {syntaxError}";
+            return error is null ? Add(script) : null;
+        }
+        catch (ScriptStoppedException e)
+        {
+            error = $"ERR {e.Message}";
+            return null;
+        }
+    }
+
+    /// <summary>Removes all scripts from the cache.</summary>
+    public void Flush()
+    {
+        lock (_lock)
+        {
+            _cache.Clear();
+            _cachedBytes = 0;
+        }
+    }
+
+    /// <summary>Returns an idle or new interpreter, which must be passed to <see cref="Return"/>.</summary>
+    public LuaInterpreter Rent()
+    {
+        lock (_lock)
+        {
+            if (_idle.TryPop(out var idle))
+                return idle;
+        }
+        return new LuaInterpreter(settings);
+    }
+
+    /// <summary>Ends the run of an interpreter, and keeps the interpreter for the user's next script if possible.</summary>
+    public void Return(LuaInterpreter interpreter)
+    {
+        var isReusable = interpreter.TryReset();
+        lock (_lock)
+        {
+            if (isReusable && !_isClosed && _idle.Count < MaxRunning)
+            {
+                _idle.Push(interpreter);
+                return;
+            }
+        }
+        interpreter.Dispose();
+    }
+
+    /// <summary>Charges the user for a step of a script, and returns its duration.</summary>
+    /// <param name="startedAt">The <see cref="Stopwatch"/> timestamp of the start of the step.</param>
+    public TimeSpan Charge(long startedAt)
+    {
+        var elapsed = Stopwatch.GetElapsedTime(startedAt);
+        lock (_lock)
+            (_used, _usedInline) = (_used + elapsed, work.IsCurrentThread ? _usedInline : _usedInline + elapsed);
+        return elapsed;
+    }
+
+    /// <summary>Returns the turn that a script must await if the user's time slice is used up, and otherwise null.</summary>
+    public FairWorkQueue.Turn? TakeTurnIfDue(Flow flow)
+    {
+        lock (_lock)
+        {
+            if (_used < Slice)
+                return null;
+            var turn = work.TakeTurn(flow, _used, _usedInline);
+            (_used, _usedInline) = (TimeSpan.Zero, TimeSpan.Zero);
+            return turn;
+        }
+    }
+
+    /// <summary>Disposes the idle interpreters, and the others when they are returned.</summary>
+    public void Close()
+    {
+        lock (_lock)
+        {
+            _isClosed = true;
+            while (_idle.TryPop(out var idle))
+                idle.Dispose();
+        }
+    }
+
+    // A full cache is emptied. This is safe, because a client sends the text again when it receives NOSCRIPT.
+    private Script Add(Script script)
+    {
+        lock (_lock)
+        {
+            if (_cachedBytes > MaxCachedBytes)
+                Flush();
+            if (_cache.TryAdd(script.Hash, script))
+                _cachedBytes += script.Source.Length + CacheEntryBytes;
+            return _cache[script.Hash];
+        }
+    }
+}
