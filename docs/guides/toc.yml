@@ -8,6 +8,8 @@
   href: counter.md
 - name: Transactions
   href: transactions.md
+- name: Lua scripts
+  href: lua.md
 - name: Distributed locks
   href: lock.md
 - name: Leader election

@@ -4,6 +4,8 @@
   href: transactions.md
 - name: Backups and transactions
   href: backups.md
+- name: Lua sandbox
+  href: lua.md
 - name: Transport
   href: transport.md
 - name: Source layout

@@ -4,7 +4,7 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;
 
-/// <summary>Implements EVAL, EVALSHA, their read-only forms and SCRIPT. See docs/internals/scripts.md.</summary>
+/// <summary>Implements EVAL, EVALSHA, their read-only forms and SCRIPT. See docs/internals/lua.md.</summary>
 internal static class ScriptCommands
 {
     /// <summary>The group of the commands, which need the scripting right.</summary>
@@ -18,7 +18,7 @@ internal static class ScriptCommands
         {
             Differences =
                 "Scripts are limited in size, instructions, time and memory, and a script that exceeds a limit writes nothing. The "
-                + "cmsgpack, struct and coroutine libraries and loadstring are missing. See [Lua scripts](../guides/scripts.md).",
+                + "cmsgpack, struct and coroutine libraries and loadstring are missing. See [Lua scripts](../guides/lua.md).",
         },
         CreateSpec("EVAL_RO", CommandFlags.ReadOnly, "Runs a Lua script that must not write."),
         CreateSpec("EVALSHA", CommandFlags.None, "Runs a cached script, or returns NOSCRIPT if this node does not have it."),

@@ -4,7 +4,7 @@ using System.Text.RegularExpressions;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>A script of a client, translated from Lua 5.1 to Lua 5.4. See docs/internals/scripts.md.</summary>
+/// <summary>A script of a client, translated from Lua 5.1 to Lua 5.4. See docs/internals/lua.md.</summary>
 internal sealed partial class Script
 {
     /// <summary>The maximum length of a script, in bytes. The compiler cannot be interrupted.</summary>

@@ -1,4 +1,4 @@
--- The base, string, table and math libraries of Lua 5.1, as scripts see them. See docs/internals/scripts.md.
+-- The base, string, table and math libraries of Lua 5.1, as scripts see them. See docs/internals/lua.md.
 --
 -- The host can interrupt Lua code but not a native function. A script may therefore reach a native function only if that
 -- function calls no Lua code and takes time proportional to the memory that it uses. All other functions are written in Lua.
