@@ -1,14 +1,16 @@
 // A transaction on one key normally takes no lock. It reads the key, is evaluated locally (see KeyTransaction), and writes the
 // result on the condition that the key has not changed. The transactions of one user that wait for the same key form a group,
-// which shares the read and the write. All of them started before the read and end after the write, so they may take effect in
-// order at one instant.
+// which shares the read and the write. They take effect in order at the instant of the write, or at that of the read if nothing
+// is written. All of them are running at that instant.
 //
 // A group that keeps losing against other nodes or users locks the key instead, because locks are granted oldest first.
 using System.Diagnostics;
+using System.Runtime.InteropServices;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Connections;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -31,7 +33,7 @@ internal sealed class KeyCommitQueue(RespServer server)
     public static readonly Operation Read = Operation.Get with { ReturnsExpiry = true };
 
     private const int MaxGroupSize = 256;
-    private const int MaxOptimisticAttempts = 2;
+    private const int MaxOptimisticAttempts = 12;
 
     private static readonly OperationResult Committed = new(ResultKind.Done) { Outcome = Outcome.Applied };
 
@@ -39,7 +41,7 @@ internal sealed class KeyCommitQueue(RespServer server)
     private static readonly TimeSpan MaxEvaluationTime = TimeSpan.FromMilliseconds(20);
 
     // A queue exists for as long as one of its groups is running.
-    private readonly Dictionary<(string Principal, Key Key, bool MayWrite), List<Member>> _queues = [];
+    private readonly Dictionary<QueueId, List<Member>> _queues = [];
 
     /// <summary>Runs a transaction after the earlier ones of the same user, key and kind.</summary>
     /// <param name="flow">The flow of the transaction's connection.</param>
@@ -49,61 +51,75 @@ internal sealed class KeyCommitQueue(RespServer server)
     /// <returns>The result of the evaluation if it has one, and otherwise that of the commit.</returns>
     public Task<OperationResult> RunAsync(Flow flow, Key key, bool mayWrite, KeyEvaluation evaluate)
     {
-        var (id, member) = ((flow.Principal, key, mayWrite), new Member(flow, evaluate));
+        var (id, member) = (new QueueId(flow.Principal, key, mayWrite), new Member(flow, evaluate));
         lock (_queues)
         {
-            if (_queues.TryGetValue(id, out var waiting))
-            {
-                waiting.Add(member);
+            ref var queue = ref CollectionsMarshal.GetValueRefOrAddDefault(_queues, id, out var isRunning);
+            (queue ??= []).Add(member);
+            if (isRunning)
                 return member.Completion.Task;
-            }
-            _queues[id] = [];
         }
-        _ = RunGroupsAsync(id, [member]);
+        _ = RunGroupsAsync(id);
         return member.Completion.Task;
     }
 
-    private async Task RunGroupsAsync((string Principal, Key Key, bool MayWrite) id, List<Member> pending)
+    private async Task RunGroupsAsync(QueueId id)
     {
-        var flow = new Flow(id.Principal); // The flow of a member closes with its connection.
+        var (flow, group) = (new Flow(id.Principal), new List<Member>()); // The flow of a member closes with its connection.
         while (true)
         {
-            var group = pending.GetRange(0, Math.Min(pending.Count, MaxGroupSize));
             try
             {
-                var result = await CommitAsync(flow, id.Key, group);
+                var result = await CommitAsync(flow, id, group);
                 group.ForEach(member => member.Complete(result));
             }
             catch (Exception e)
             {
                 group.ForEach(member => member.Completion.TrySetException(e));
             }
-            pending.RemoveRange(0, group.Count);
             lock (_queues)
             {
-                pending.AddRange(_queues[id]);
-                _queues[id].Clear();
-                if (pending.Count == 0 && _queues.Remove(id))
+                _queues[id].RemoveRange(0, group.Count);
+                if (_queues[id].Count == 0 && _queues.Remove(id))
                     return;
             }
+            group.Clear();
         }
     }
 
-    private async Task<OperationResult> CommitAsync(Flow flow, Key key, List<Member> group)
+    // A group is the start of its queue. Returns true if transactions have joined the group.
+    private bool Fill(QueueId id, List<Member> group)
     {
-        var read = await server.RunAsync(flow, key, Read);
-        for (var attempt = 1; read.Kind == ResultKind.Done; attempt++)
+        lock (_queues)
         {
-            var copy = new KeyTransaction(read);
-            await EvaluateAsync(group, read, copy, server.Time.GetUtcNow().ToUnixTimeMilliseconds());
+            var added = Math.Min(_queues[id].Count, MaxGroupSize) - group.Count;
+            group.AddRange(CollectionsMarshal.AsSpan(_queues[id]).Slice(group.Count, added));
+            return added > 0;
+        }
+    }
+
+    private async Task<OperationResult> CommitAsync(Flow flow, QueueId id, List<Member> group)
+    {
+        Fill(id, group);
+        var (read, conflicts) = (await server.RunAsync(flow, id.Key, Read), 0);
+        for (var mayJoin = id.MayWrite; read.Kind == ResultKind.Done; )
+        {
+            // Transactions that have started after the read may join, because a successful write shows that it is still current.
+            var (hasLateMembers, copy) = (mayJoin && Fill(id, group), new KeyTransaction(read));
+            await EvaluateAsync(group, read, copy, server.Time.UnixMs());
             if (copy.CommitOperation is not { } write)
-                return Committed;
-            var written = await server.RunAsync(flow, key, write);
+            {
+                if (!hasLateMembers)
+                    return Committed;
+                (read, mayJoin) = (await server.RunAsync(flow, id.Key, Read), false);
+                continue;
+            }
+            var written = await server.RunAsync(flow, id.Key, write);
             if (written.Kind != ResultKind.Done || written.Outcome == Outcome.Applied)
                 return written;
-            if (attempt == MaxOptimisticAttempts)
-                return await CommitWithLockAsync(flow, key, group);
-            read = written.ValueKnown ? written : await server.RunAsync(flow, key, Read);
+            if (++conflicts == MaxOptimisticAttempts)
+                return await CommitWithLockAsync(flow, id.Key, group);
+            read = written.ValueKnown ? written : await server.RunAsync(flow, id.Key, Read);
         }
         return read;
     }
@@ -136,6 +152,8 @@ internal sealed class KeyCommitQueue(RespServer server)
                 group.RemoveRange(i + 1, group.Count - i - 1);
         }
     }
+
+    private readonly record struct QueueId(string Principal, Key Key, bool MayWrite);
 
     private sealed class Member(Flow flow, KeyEvaluation evaluate)
     {
