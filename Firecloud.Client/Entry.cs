@@ -7,7 +7,8 @@ namespace Firecloud.Client;
 /// The stored value of a key. Two entries are equal if they have the same type, bytes, version and expiration time.
 /// </summary>
 /// <param name="Value">
-/// The bytes of a string. For a hash, the bytes are an internal encoding; use <see cref="GetFields"/> instead.
+/// The bytes of a string. For any other type, the bytes are an internal encoding; use <see cref="GetFields"/>,
+/// <see cref="GetMembers"/> or <see cref="GetScores"/> instead.
 /// </param>
 /// <param name="Version">
 /// The version of the value. The version increases with every write to the key, even if the key is deleted and recreated.
@@ -23,7 +24,7 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     /// <summary>Gets the data type of the value.</summary>
     public EntryType Type { get; init; }
 
-    /// <summary>Gets a string decoded as UTF-8 text, or the fields of a hash as a JSON object.</summary>
+    /// <summary>Gets a string decoded as UTF-8 text, a set as a JSON array, or a hash or a sorted set as a JSON object.</summary>
     public string Text => Encoding.UTF8.GetString(DisplayBytes.Span);
 
     internal ValueKind ValueKind => (ValueKind)Type;
@@ -36,6 +37,25 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
         Type == EntryType.Hash
             ? Hashes.GetAllFields(this)
             : throw new InvalidOperationException($"The entry has the type {Type}, so it has no fields. Use Value or Text.");
+
+    /// <summary>
+    /// Returns the members of a set in byte order, or the members of a sorted set in ascending order of score. Each call decodes
+    /// the members into a new list.
+    /// </summary>
+    /// <exception cref="InvalidOperationException">The value is neither a set nor a sorted set.</exception>
+    public IReadOnlyList<StoreKey> GetMembers() =>
+        Type is EntryType.Set or EntryType.SortedSet
+            ? [.. CollectionValue.Decode(Value.ToArray()).Order().Select(member => (StoreKey)member.Name.ToArray())]
+            : throw new InvalidOperationException($"The entry has the type {Type}, so it has no members. Check Type first.");
+
+    /// <summary>Returns the score of each member of a sorted set. Each call decodes the scores into a new dictionary.</summary>
+    /// <exception cref="InvalidOperationException"><see cref="Type"/> is not <see cref="EntryType.SortedSet"/>.</exception>
+    public IReadOnlyDictionary<StoreKey, double> GetScores() =>
+        Type == EntryType.SortedSet
+            ? CollectionValue
+                .Decode(Value.ToArray())
+                .ToDictionary(member => (StoreKey)member.Name.ToArray(), member => member.Score)
+            : throw new InvalidOperationException($"The entry has the type {Type}, so it has no scores. Check Type first.");
 
     /// <summary>Returns true if both entries have the same type, bytes, version and expiration time.</summary>
     /// <param name="other">The entry to compare with.</param>
@@ -55,8 +75,8 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 
 /// <summary>The result of a put or delete that returns the previous value of the key.</summary>
 /// <param name="PreviousValue">
-/// The value before the write, or null if the key did not exist or the previous value is unknown. A hash is returned
-/// as a JSON object of its fields, as in <see cref="Entry.Text"/>.
+/// The value before the write, or null if the key did not exist or the previous value is unknown. A value that is not a
+/// string is returned as JSON, as in <see cref="Entry.Text"/>.
 /// </param>
 /// <param name="IsPreviousValueKnown">
 /// True if the previous value is known. The value can be unknown after an internal retry, if the first attempt applied the write

@@ -11,4 +11,10 @@ public enum EntryType
 
     /// <summary>The value is a map from field names to values.</summary>
     Hash = 1,
+
+    /// <summary>The value is a set of distinct members.</summary>
+    Set = 2,
+
+    /// <summary>The value is a set of distinct members, each of which has a score.</summary>
+    SortedSet = 3,
 }

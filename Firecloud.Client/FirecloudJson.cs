@@ -221,7 +221,7 @@ public static class FirecloudJson
         : entry.Type != EntryType.String
             ? throw new FirecloudRefusedException(
                 RefusalReason.WrongType,
-                "The key holds a hash instead of a JSON string. Read it with HashGetAllAsync."
+                $"The key has the type {entry.Type} instead of a JSON string. Read it with GetAsync."
             )
         : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, type)!, entry.Version) { ExpiresAt = entry.ExpiresAt };
 

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 
-/// <summary>A key, lock name or hash field name, which converts implicitly from a string or a byte array.</summary>
+/// <summary>A key, lock name, hash field name or set member, which converts implicitly from a string or a byte array.</summary>
 /// <param name="Bytes">The bytes of the key.</param>
 public readonly record struct StoreKey(byte[] Bytes)
 {

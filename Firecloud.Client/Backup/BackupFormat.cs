@@ -114,8 +114,8 @@ internal static class BackupFormat
             reader.ReadVersion(),
             reader.ReadExpiry(out var leaseMs)
         );
-        if (kind == ValueKind.Hash && !HashValue.IsWellFormed(record.Value))
-            throw new MalformedBytesException("A record has the type hash, but its value is not a valid hash.");
+        if (!ValueKinds.IsWellFormed(kind, record.Value))
+            throw new MalformedBytesException($"The value of a record is not a valid {ValueKinds.GetName(kind)}.");
         return leaseMs <= Operation.MaxLeaseMs
             ? record with
             {

@@ -20,7 +20,8 @@ public static class FirecloudLines
     /// that a read would have returned at some point during the call. Keys and values that are not valid UTF-8 are written as
     /// "keyBase64" and "valueBase64". A value that expires also has "expiresAtMs", in milliseconds since the Unix epoch. A key
     /// with a sliding expiration or a lease also has "leaseMs", which is the duration in milliseconds. A hash has
-    /// "type":"hash" and the object "fields" or "fieldsBase64" instead of a value. Unlike a backup, an export can contain a part
+    /// "type":"hash" and the object "fields" or "fieldsBase64" instead of a value. A set has "members", and a sorted set
+    /// has "scores", in the same way. Unlike a backup, an export can contain a part
     /// of a transaction that commits during the call.
     /// </summary>
     /// <param name="client">
@@ -218,7 +219,13 @@ public static class FirecloudLines
                         value = ReadBytesField(value, property, lineNumber);
                         break;
                     case "fields" or "fieldsBase64":
-                        (value, kind) = (ReadHash(value, property, lineNumber), ValueKind.Hash);
+                        value = ReadContent(value, property, kind = ValueKind.Hash, lineNumber);
+                        break;
+                    case "members" or "membersBase64":
+                        value = ReadContent(value, property, kind = ValueKind.Set, lineNumber);
+                        break;
+                    case "scores" or "scoresBase64":
+                        value = ReadContent(value, property, kind = ValueKind.SortedSet, lineNumber);
                         break;
                     case "type":
                         declaredKind = ReadType(property.Value, lineNumber);
@@ -236,14 +243,15 @@ public static class FirecloudLines
                         throw new ImportLineException(
                             lineNumber,
                             $"The field \"{property.Name}\" is not known. The valid fields are key, keyBase64, value, valueBase64, version, "
-                                + $"type, fields, fieldsBase64, {ExpiryName} and {LeaseName}."
+                                + $"type, fields, fieldsBase64, members, membersBase64, scores, scoresBase64, {ExpiryName} and {LeaseName}."
                         );
                 }
             }
             if (declaredKind is not null && declaredKind != kind)
                 throw new ImportLineException(
                     lineNumber,
-                    "The type does not match the other fields. A hash requires \"fields\", and a string requires \"value\"."
+                    "The type does not match the other fields. A hash requires \"fields\", a set requires \"members\", "
+                        + "a zset requires \"scores\", and a string requires \"value\"."
                 );
             var record = new BackupRecord(
                 key ?? throw new ImportLineException(lineNumber, "The line has no key. Add a \"key\" or \"keyBase64\" field."),
@@ -288,30 +296,60 @@ public static class FirecloudLines
         }
     }
 
-    private static ValueKind ReadType(JsonElement value, long lineNumber) =>
-        JsonMarshal.GetRawUtf8Value(value) is var text && text.SequenceEqual("\"string\""u8) ? ValueKind.String
-        : text.SequenceEqual("\"hash\""u8) ? ValueKind.Hash
-        : throw new ImportLineException(lineNumber, "\"type\" is not a known type. Specify \"string\" or \"hash\".");
+    private static ValueKind ReadType(JsonElement value, long lineNumber)
+    {
+        var text = Encoding.UTF8.GetString(JsonMarshal.GetRawUtf8Value(value));
+        return Enum.GetValues<ValueKind>()
+            .Cast<ValueKind?>()
+            .FirstOrDefault(kind => text == $"\"{ValueKinds.GetName(kind!.Value)}\"")
+            ?? throw new ImportLineException(
+                lineNumber,
+                "\"type\" is not a known type. Specify \"string\", \"hash\", \"set\" or \"zset\"."
+            );
+    }
 
-    private static byte[] ReadHash(byte[]? existing, JsonProperty property, long lineNumber)
+    private static byte[] ReadContent(byte[]? existing, JsonProperty property, ValueKind kind, long lineNumber)
     {
         if (existing is not null)
             throw new ImportLineException(lineNumber, $"The line has more than one value. Remove \"{property.Name}\".");
-        var isBase64 = property.NameEquals("fieldsBase64");
+        var isBase64 = property.Name.EndsWith("Base64", StringComparison.Ordinal);
         try
         {
-            var fields = property.Value.EnumerateObject().Select(f => (Decode(f.Name), Decode(f.Value.GetString()))).ToList();
+            List<(byte[], byte[])> fields = kind switch
+            {
+                ValueKind.Hash =>
+                [
+                    .. property.Value.EnumerateObject().Select(f => (Decode(f.Name), Decode(f.Value.GetString()))),
+                ],
+                ValueKind.Set => [.. property.Value.EnumerateArray().Select(m => (Decode(m.GetString()), Array.Empty<byte>()))],
+                _ => [.. property.Value.EnumerateObject().Select(m => (Decode(m.Name), ReadScore(m.Value)))],
+            };
             return fields.Count > 0
                 ? HashValue.Encode(fields)
-                : throw new ImportLineException(lineNumber, $"\"{property.Name}\" is empty. A hash requires at least one field.");
+                : throw new ImportLineException(
+                    lineNumber,
+                    $"\"{property.Name}\" is empty. Specify at least one field or member."
+                );
         }
         catch (Exception e) when (e is InvalidOperationException or FormatException)
         {
-            throw new ImportLineException(
-                lineNumber,
-                $"\"{property.Name}\" is not an object whose names and values are valid {(isBase64 ? "Base64" : "text")} strings."
-            );
+            var strings = $"valid {(isBase64 ? "Base64" : "text")} strings";
+            var expected = kind switch
+            {
+                ValueKind.Hash => $"an object whose names and values are {strings}",
+                ValueKind.Set => $"an array of {strings}",
+                _ => $"an object whose names are {strings} and whose values are numbers, \"inf\" or \"-inf\"",
+            };
+            throw new ImportLineException(lineNumber, $"\"{property.Name}\" is not {expected}.");
         }
+
+        static byte[] ReadScore(JsonElement score) =>
+            CollectionValue.EncodeScore(
+                score.ValueKind == JsonValueKind.Number ? score.GetDouble()
+                : score.ValueEquals("inf") ? double.PositiveInfinity
+                : score.ValueEquals("-inf") ? double.NegativeInfinity
+                : throw new FormatException()
+            );
 
         byte[] Decode(string? text) =>
             text is null ? throw new FormatException()

@@ -13,7 +13,7 @@ namespace Firecloud.Host.Commands;
 
 /// <summary>
 /// Prints results as text or JSON and returns the exit code. Keys and values are escaped when they are printed alongside other
-/// text. In JSON, data that is not valid UTF-8 is printed as Base64. A hash is printed as a JSON object of its fields.
+/// text. In JSON, data that is not valid UTF-8 is printed as Base64. A hash, set or sorted set is printed as JSON.
 /// </summary>
 /// <remarks>
 /// A failure to write a result throws an <see cref="IOException"/>. A failure to write an error message is ignored, because the
@@ -231,7 +231,10 @@ internal static class Printer
         var text = replaceResult.IsPreviousValueKnown
             ? EscapeValue(previous, Absent)
             : Encoding.UTF8.GetBytes(PreviousValueUnknown);
-        (string, JsonNode?)[] type = replaceResult.PreviousType == EntryType.Hash ? [("oldType", "hash")] : [];
+        (string, JsonNode?)[] type =
+            replaceResult.PreviousType == EntryType.String
+                ? []
+                : [("oldType", ValueKinds.GetName((ValueKind)replaceResult.PreviousType))];
         return PrintResult(
             json,
             code,

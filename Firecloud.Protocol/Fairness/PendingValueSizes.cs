@@ -74,6 +74,7 @@ internal sealed class PendingValueSizes
                 or UpdateChange.HashSetAbsent
                 or UpdateChange.HashAdd
                 or UpdateChange.HashAddDecimal
+                or UpdateChange.EditCollection
             ? operation.Value?.Length ?? 0
             : 0;
 }

@@ -42,10 +42,16 @@ internal static class HashEdit
     /// <param name="after">The resulting hash value, or null if no fields remain.</param>
     /// <param name="number">The number of added or removed fields, or the sum for <see cref="UpdateChange.HashAdd"/>.</param>
     /// <returns><see cref="Outcome.Applied"/>, or the reason why the hash is unchanged.</returns>
-    public static Outcome Apply(UpdateChange change, byte[]? before, byte[] fields, out byte[]? after, out long number)
+    public static Outcome Apply(
+        UpdateChange change,
+        byte[]? before,
+        ReadOnlySpan<byte> fields,
+        out byte[]? after,
+        out long number
+    )
     {
         (after, number) = (null, 0);
-        var output = new ArrayBufferWriter<byte>((before?.Length ?? 0) + fields.Length);
+        var output = new ArrayBufferWriter<byte>(Math.Max(1, (before?.Length ?? 0) + fields.Length));
         var old = new HashFields(before);
         var edits = new HashFields(fields);
         var hasOld = old.MoveNext();

@@ -11,7 +11,11 @@ namespace Firecloud.Protocol.Model;
 /// <summary>Encodes and validates hash values.</summary>
 internal static class HashValue
 {
-    private const int LengthBytes = 4;
+    /// <summary>The size of the length that precedes each name and each value, in bytes.</summary>
+    public const int LengthBytes = 4;
+
+    /// <summary>The size of a field without its name and value, in bytes.</summary>
+    public const int FieldOverheadBytes = 2 * LengthBytes;
 
     /// <summary>Gets a comparer that sorts field names in ascending byte order.</summary>
     public static IComparer<byte[]> ByName { get; } = Comparer<byte[]>.Create((a, b) => a.AsSpan().SequenceCompareTo(b));
@@ -32,6 +36,15 @@ internal static class HashValue
                 return false;
         }
         return true;
+    }
+
+    /// <summary>Returns the number of fields of a hash, or the number of members of a set or a sorted set.</summary>
+    public static int CountFields(ReadOnlySpan<byte> value)
+    {
+        var count = 0;
+        for (var fields = new HashFields(value); fields.MoveNext(); )
+            count++;
+        return count;
     }
 
     /// <summary>Encodes the given fields as a hash value.</summary>

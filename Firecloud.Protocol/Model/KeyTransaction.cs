@@ -93,7 +93,7 @@ internal sealed class KeyTransaction
         return new OperationResult(ResultKind.Done)
         {
             Outcome = decision.Outcome,
-            Value = returned.Value,
+            Value = isValueKnown && !returnsNew ? decision.Removed ?? before.Value : returned.Value,
             ValueKind = returned.ValueKind,
             ValueKnown = isValueKnown,
             Number = decision.Number,

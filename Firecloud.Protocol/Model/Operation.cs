@@ -154,12 +154,12 @@ internal sealed record Operation
     /// <summary>Gets the reason why the value is invalid for its type, or null if it is valid.</summary>
     internal string? ValueKindValidationError =>
         ValueKind == ValueKind.String ? null
-        : ValueKind != ValueKind.Hash
+        : ValueKind > ValueKinds.Highest
             ? $"Value type {(byte)ValueKind} is not supported by this node. The client may be a newer version."
         : Value is null || Update is { Change: not UpdateChange.Set }
             ? "Only an operation that replaces the entire value may specify the type of the value."
-        : !HashValue.IsWellFormed(Value)
-            ? "The value is not a valid hash. A hash requires at least one field, and unique field names in ascending order."
+        : !ValueKinds.IsWellFormed(ValueKind, Value)
+            ? $"The value is not a valid {ValueKinds.GetName(ValueKind)}. It requires at least one field, unique names in ascending order, and contents that match the type."
         : null;
 
     /// <summary>Gets the reason why the operation's expiration is invalid, or null if it is valid.</summary>
@@ -348,6 +348,12 @@ internal readonly record struct Decision(
 {
     /// <summary>Gets the data type of the new value.</summary>
     public ValueKind ValueKind { get; init; }
+
+    /// <summary>
+    /// Gets the members that a query has removed from a collection, or null for any other write. They take the place of the
+    /// previous value in the result and in the record.
+    /// </summary>
+    public byte[]? Removed { get; init; }
 
     /// <summary>Gets the lease duration of the new value in milliseconds, or 0 if it has no lease.</summary>
     public long LeaseMs { get; init; }

@@ -175,6 +175,7 @@ internal sealed class Record
 
     /// <summary>
     /// Gets the value that the latest request replaced, or null if the key had no value or the old value was not retained.
+    /// After a pop from a collection, it contains only the removed members (see <see cref="Decision.Removed"/>).
     /// </summary>
     public byte[]? Previous
     {
@@ -385,7 +386,7 @@ internal sealed class Record
             LeaseMs = decision.Writes ? decision.LeaseMs : LeaseMs,
             PackedDedupList = PackedDedupList.Pack(version.Ballot, dedupWatermark, entries),
             KeepsPrevious = decision.KeepsPrevious,
-            Previous = decision.KeepsPrevious ? Value : null,
+            Previous = decision.KeepsPrevious ? decision.Removed ?? Value : null,
             PreviousKind = decision.KeepsPrevious ? ValueKind : ValueKind.String,
             Lock = addedLock,
         };

@@ -103,6 +103,9 @@ internal enum UpdateChange : byte
     /// Adds a decimal number to one hash field. <see cref="Operation.Value"/> contains the field name and the number as text.
     /// </summary>
     HashAddDecimal = 12,
+
+    /// <summary>Changes a set or a sorted set. <see cref="Operation.Value"/> contains a <see cref="CollectionEdit"/>.</summary>
+    EditCollection = 13,
 }
 
 /// <summary>
@@ -179,10 +182,10 @@ internal sealed record Update
     public bool ReturnsNew { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether the update fails with <see cref="Outcome.NotANumber"/> if the current value is a hash.
-    /// Partial changes such as <see cref="UpdateChange.Append"/> always fail on a hash.
+    /// Gets a value indicating whether the update fails with <see cref="Outcome.NotANumber"/> unless the value is a string or
+    /// absent. Partial changes such as <see cref="UpdateChange.Append"/> always require a string.
     /// </summary>
-    public bool FailsOnHash { get; init; }
+    public bool RequiresString { get; init; }
 
     /// <summary>Gets a value indicating whether the update's condition uses <see cref="Operation.Expected"/>.</summary>
     internal bool UsesExpectedValue => ConditionUsesExpectedValue(If);
@@ -207,6 +210,7 @@ internal sealed record Update
             : Change == UpdateChange.SetRange && operation.Value!.Length == 0 ? "SetRange requires at least one byte."
             : Change == UpdateChange.SetBit && operation.Value is not [0 or 1] ? "SetBit requires a value of 0 or 1."
             : HashEdit.IsHashChange(Change) && HashEdit.Validate(Change, operation.Value!) is { } error ? error
+            : Change == UpdateChange.EditCollection && CollectionEdit.Validate(operation.Value) is { } invalid ? invalid
             : Expiry == ExpiryRule.At && operation.ExpiresAt < 1
                 ? $"The expiration time is {operation.ExpiresAt}, but it must be at least 1 ms."
             : (byte)ExpiryIf > 15 ? $"The expiration conditions {(byte)ExpiryIf} contain flags outside the mask 15."
@@ -223,12 +227,12 @@ internal sealed record Update
     /// </param>
     internal Decision Decide(Operation operation, Record record, int maxValueBytes, long expiresAt)
     {
-        if ((FailsOnHash || IsPartialChange) && record.ValueKind != ValueKind.String)
+        if ((RequiresString || IsPartialChange) && record.ValueKind != ValueKind.String)
             return Decision.NoChange(Outcome.NotANumber);
         if (!AreConditionsMet(operation, record, expiresAt) || (Expiry == ExpiryRule.Renew && record.LeaseMs == 0))
             return Decision.NoChange(Outcome.NotMatched);
-        if (HashEdit.IsHashChange(Change))
-            return EditHash(operation, record, maxValueBytes, expiresAt);
+        if (HashEdit.IsHashChange(Change) || Change == UpdateChange.EditCollection)
+            return EditFields(operation, record, maxValueBytes, expiresAt);
         switch (Change)
         {
             case UpdateChange.Keep:
@@ -273,21 +277,27 @@ internal sealed record Update
     private bool IsPartialChange =>
         Change is UpdateChange.Append or UpdateChange.SetRange or UpdateChange.SetBit or UpdateChange.AddDecimal;
 
-    private Decision EditHash(Operation operation, Record record, int maxValueBytes, long expiresAt)
+    private Decision EditFields(Operation operation, Record record, int maxValueBytes, long expiresAt)
     {
-        if (record.Value is not null && record.ValueKind != ValueKind.Hash)
+        var kind = Change == UpdateChange.EditCollection ? CollectionEdit.GetKind(operation.Value!) : ValueKind.Hash;
+        if (record.Value is not null && record.ValueKind != kind)
             return Decision.NoChange(Outcome.NotANumber);
-        var outcome = HashEdit.Apply(Change, record.Value, operation.Value!, out var hash, out var number);
+        byte[]? removed = null;
+        var outcome =
+            kind == ValueKind.Hash
+                ? HashEdit.Apply(Change, record.Value, operation.Value, out var value, out var number)
+                : CollectionEdit.Apply(operation.Value!, record.Value, out value, out number, out removed);
         if (outcome != Outcome.Applied)
             return Decision.NoChange(outcome);
-        if (hash is null)
-            return Decision.Write(null, 0, operation.ReturnsOld) with { Number = number };
-        return hash.Length > maxValueBytes
-            ? Decision.NoChange(Outcome.TooLarge)
-            : CreateWriteDecision(operation, record, hash, expiresAt) with
+        if (value?.Length > maxValueBytes)
+            return Decision.NoChange(Outcome.TooLarge);
+        var write = value is null
+            ? Decision.Write(null, 0, operation.ReturnsOld)
+            : CreateWriteDecision(operation, record, value, expiresAt) with
             {
-                Number = number,
+                ValueKind = kind,
             };
+        return write with { Number = number, Removed = removed };
     }
 
     private Decision CreateWriteDecision(Operation operation, Record record, byte[] value, long timeMs)
@@ -303,10 +313,7 @@ internal sealed record Update
         {
             Number = value.Length,
             LeaseMs = leaseMs,
-            ValueKind =
-                Change == UpdateChange.Keep ? record.ValueKind
-                : HashEdit.IsHashChange(Change) ? ValueKind.Hash
-                : operation.ValueKind,
+            ValueKind = Change == UpdateChange.Keep ? record.ValueKind : operation.ValueKind,
         };
     }
 

@@ -11,4 +11,10 @@ internal enum ValueKind : byte
 
     /// <summary>The value is a map from field names to values, as encoded by <see cref="HashValue"/>.</summary>
     Hash = 1,
+
+    /// <summary>The value is a set of distinct members, as encoded by <see cref="CollectionValue"/>.</summary>
+    Set = 2,
+
+    /// <summary>The value is a set whose members have scores, as encoded by <see cref="CollectionValue"/>.</summary>
+    SortedSet = 3,
 }

@@ -23,7 +23,9 @@ internal static class ValueKindBits
     /// <summary>Converts the number of a type to the type.</summary>
     /// <exception cref="MalformedBytesException">The type is not known.</exception>
     public static ValueKind FromNumber(int number) =>
-        number <= (int)ValueKind.Hash
+        number <= (int)ValueKinds.Highest
             ? (ValueKind)number
-            : throw new MalformedBytesException($"Value type {number} is above the highest known type, {(int)ValueKind.Hash}.");
+            : throw new MalformedBytesException(
+                $"Value type {number} is above the highest known type, {(int)ValueKinds.Highest}."
+            );
 }

@@ -21,10 +21,10 @@ internal static class GatewayCodec
     private const byte ReturnsNew = 4;
     private const byte ExpiresFromNow = 8;
     private const byte IsLease = 16;
-    private const byte FailsOnHash = 32;
+    private const byte RequiresString = 32;
     private const byte HasInitialExpiry = 64;
     private const byte OperationFlags =
-        HasInitialExpiry | ReturnsOld | ReturnsExpiry | ReturnsNew | ExpiresFromNow | IsLease | FailsOnHash;
+        HasInitialExpiry | ReturnsOld | ReturnsExpiry | ReturnsNew | ExpiresFromNow | IsLease | RequiresString;
 
     // The flags that mark the optional fields of a request. They are stored in the same byte as the RequestMode flags.
     private const byte HasPrincipalTag = 64;
@@ -181,7 +181,7 @@ internal static class GatewayCodec
                 | (operation.Update is { ReturnsNew: true } ? ReturnsNew : 0)
                 | (operation.ExpiresFromNow ? ExpiresFromNow : 0)
                 | (operation.IsLease ? IsLease : 0)
-                | (operation.Update is { FailsOnHash: true } ? FailsOnHash : 0)
+                | (operation.Update is { RequiresString: true } ? RequiresString : 0)
                 | (operation is { Kind: OperationKind.Increment, ExpiresAt: not 0 } ? HasInitialExpiry : 0)
             )
         );
@@ -232,7 +232,7 @@ internal static class GatewayCodec
         var condition = (UpdateCondition)reader.ReadEnum((byte)UpdateCondition.DigestDiffers);
         var expected = Update.ConditionUsesExpectedValue(condition) ? reader.ReadBytes() : null;
         var version = condition == UpdateCondition.VersionEquals ? ReadExpectedVersion(ref reader) : RecordVersion.None;
-        var change = (UpdateChange)reader.ReadEnum((byte)UpdateChange.HashAddDecimal);
+        var change = (UpdateChange)reader.ReadEnum((byte)UpdateChange.EditCollection);
         var offset = HasOffset(change) ? reader.ReadInt32() : 0;
         var rule = (ExpiryRule)reader.ReadEnum((byte)ExpiryRule.Renew);
         var expiresAt = rule == ExpiryRule.At ? reader.ReadSigned() : 0;
@@ -244,7 +244,7 @@ internal static class GatewayCodec
             Expiry = rule,
             ExpiryIf = (ExpiryConditions)reader.ReadByte(),
             ReturnsNew = (flags & ReturnsNew) != 0,
-            FailsOnHash = (flags & FailsOnHash) != 0,
+            RequiresString = (flags & RequiresString) != 0,
         };
         var operation = Operation.FromUpdate(update, value, expiresAt) with
         {

@@ -8,10 +8,10 @@ namespace Firecloud.Server.Web;
 /// <summary>Makes expensive encoding and parsing wait for the user's turn in the work queue.</summary>
 internal static class EntryResponses
 {
-    private const int MaxInlineHashBytes = 2048;
+    private const int MaxInlineStructuredBytes = 2048;
 
-    // The approximate time for converting one byte of a hash with small fields to JSON.
-    private const int TicksPerHashByte = 1;
+    // The approximate time for converting one byte of a hash, set or sorted set with small elements to JSON.
+    private const int TicksPerStructuredByte = 1;
 
     /// <summary>Encodes and sends a response or an event that contains an entry.</summary>
     /// <param name="context">The request, whose user is charged.</param>
@@ -19,18 +19,20 @@ internal static class EntryResponses
     /// <param name="send">A function that encodes the entry before it first waits.</param>
     /// <exception cref="OperationCanceledException">The request was aborted while it was waiting.</exception>
     public static Task SendAsync(HttpContext context, Entry? entry, Func<Task> send) =>
-        SendAsync(context, entry?.Type == EntryType.Hash ? entry.Value.Length : 0, send);
+        SendAsync(context, entry is { Type: not EntryType.String } ? entry.Value.Length : 0, send);
 
     /// <summary>Encodes and sends a response that contains any number of entries.</summary>
     /// <param name="context">The request, whose user is charged.</param>
-    /// <param name="hashBytes">The total size of the hashes in the response, in bytes.</param>
+    /// <param name="structuredBytes">The total size of the hashes, sets and sorted sets in the response, in bytes.</param>
     /// <param name="send">A function that encodes the entries before it first waits.</param>
     /// <exception cref="OperationCanceledException">The request was aborted while it was waiting.</exception>
-    public static Task SendAsync(HttpContext context, long hashBytes, Func<Task> send) =>
-        RunAsync(context, GetHashCost(hashBytes), send);
+    public static Task SendAsync(HttpContext context, long structuredBytes, Func<Task> send) =>
+        RunAsync(context, GetEncodingCost(structuredBytes), send);
 
-    /// <summary>Returns the approximate processor time for encoding hashes of the given total size, in bytes.</summary>
-    public static TimeSpan GetHashCost(long hashBytes) => TimeSpan.FromTicks(hashBytes * TicksPerHashByte);
+    /// <summary>
+    /// Returns the approximate processor time for encoding hashes, sets and sorted sets of a total size, in bytes.
+    /// </summary>
+    public static TimeSpan GetEncodingCost(long structuredBytes) => TimeSpan.FromTicks(structuredBytes * TicksPerStructuredByte);
 
     /// <summary>Runs a computation at once if it is cheap, and otherwise in the turn of the request's user.</summary>
     /// <param name="context">The request, whose user is charged.</param>
@@ -39,7 +41,7 @@ internal static class EntryResponses
     /// <exception cref="OperationCanceledException">The request was aborted while it was waiting.</exception>
     public static async Task RunAsync(HttpContext context, TimeSpan cost, Func<Task> run)
     {
-        if (cost <= GetHashCost(MaxInlineHashBytes))
+        if (cost <= GetEncodingCost(MaxInlineStructuredBytes))
         {
             await run();
             return;

@@ -111,8 +111,8 @@ internal sealed class RangeEndpoints(FirecloudNode node)
             if (valueBytes >= MaxPageBytes)
                 break;
         }
-        var hashBytes = entries.Sum(entry => entry.ValueKind == ValueKind.Hash ? entry.Value?.Length ?? 0 : 0);
-        await EntryResponses.SendAsync(context, hashBytes, () =>
+        var structuredBytes = entries.Sum(entry => entry.ValueKind != ValueKind.String ? entry.Value?.Length ?? 0 : 0);
+        await EntryResponses.SendAsync(context, structuredBytes, () =>
             JsonResponses.WriteAsync(context, StatusCodes.Status200OK, WriteBody)
         );
         return true;

@@ -211,8 +211,10 @@ internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, We
 
     private static Task RespondAsync(HttpContext context, Txn txn, TxnResult result)
     {
-        var hashBytes = TxnSize.GetReturned(txn, result).Sum(entry => entry.Type == EntryType.Hash ? entry.Value.Length : 0);
-        var cost = EntryResponses.GetHashCost(hashBytes) + TimeSpan.FromTicks(result.Entries.Count * TicksPerResult);
+        var structuredBytes = TxnSize
+            .GetReturned(txn, result)
+            .Sum(entry => entry.Type != EntryType.String ? entry.Value.Length : 0);
+        var cost = EntryResponses.GetEncodingCost(structuredBytes) + TimeSpan.FromTicks(result.Entries.Count * TicksPerResult);
         return EntryResponses.RunAsync(context, cost, () =>
             JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json => TxnJson.WriteResult(json, txn, result))
         );

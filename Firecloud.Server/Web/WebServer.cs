@@ -129,7 +129,7 @@ internal sealed class WebServer : IAsyncDisposable
     /// <summary>Gets the memory for request bodies and responses, in bytes.</summary>
     public FairSemaphore Memory { get; }
 
-    /// <summary>Gets the queue in which large hashes are encoded and large transactions are parsed.</summary>
+    /// <summary>Gets the queue in which large collections are encoded and large transactions are parsed.</summary>
     public FairWorkQueue Work { get; } = new();
 
     /// <summary>Gets all routes of the server.</summary>

@@ -102,8 +102,8 @@ public class HashTests
                 Operation.FromUpdate(new Update { Change = UpdateChange.SetRange }, [1]),
                 Operation.FromUpdate(new Update { Change = UpdateChange.SetBit }, [1]),
                 Operation.FromUpdate(new Update { Change = UpdateChange.AddDecimal }, "1"u8.ToArray()),
-                Operation.FromUpdate(new Update { Change = UpdateChange.Set, FailsOnHash = true }, [1]),
-                Operation.FromUpdate(new Update { Change = UpdateChange.Delete, FailsOnHash = true }),
+                Operation.FromUpdate(new Update { Change = UpdateChange.Set, RequiresString = true }, [1]),
+                Operation.FromUpdate(new Update { Change = UpdateChange.Delete, RequiresString = true }),
                 Operation.Increment(1),
             ],
             operation =>

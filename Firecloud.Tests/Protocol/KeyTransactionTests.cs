@@ -109,7 +109,7 @@ public class KeyTransactionTests
                 Expiry = expiry,
                 ExpiryIf = flags % 4 == 0 ? (ExpiryConditions)expiryIf : ExpiryConditions.None,
                 ReturnsNew = flags % 2 == 0,
-                FailsOnHash = flags > 11,
+                RequiresString = flags > 11,
             },
             value,
             expiry == ExpiryRule.At ? Now + (1000 * (1 + flags)) : 0

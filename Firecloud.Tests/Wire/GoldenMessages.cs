@@ -396,7 +396,7 @@ internal static class GoldenMessages
                     Request(
                         Operation.FromUpdate(new Update { Change = UpdateChange.HashSet }, HashValue.Encode([([0xAA], [0xBB])]))
                     ),
-                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.Set, FailsOnHash = true }, [0xCC])),
+                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.Set, RequiresString = true }, [0xCC])),
                 ]
             ),
             "01030000000000000000030000000000000081848CA0D0C0C1830804"

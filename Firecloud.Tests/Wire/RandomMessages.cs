@@ -377,7 +377,7 @@ internal sealed class RandomMessages(Random random)
             Expiry = (ExpiryRule)random.Next(1, 5),
             ExpiryIf = (ExpiryConditions)random.Next(16),
             ReturnsNew = NextBool(),
-            FailsOnHash = NextBool(),
+            RequiresString = NextBool(),
         };
         if (update.Change is UpdateChange.SetRange or UpdateChange.SetBit)
             update = update with { Offset = (int)(NextUInt64() >> 33) };

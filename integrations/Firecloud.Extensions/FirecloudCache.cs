@@ -140,7 +140,7 @@ internal sealed class FirecloudCache(IFirecloudClient client, string prefix, Tim
     {
         var entry = await client.GetAndRenewAsync(GetKey(key), token).ConfigureAwait(false);
         if (entry is { Type: not EntryType.String })
-            throw new InvalidDataException($"{prefix}{key} holds a hash, so it was not written by this cache.");
+            throw new InvalidDataException($"{prefix}{key} does not hold a string, so it was not written by this cache.");
         if (entry is null || entry.Value.Span is [RemovedTag])
             return (null, entry?.Version ?? EntryVersion.None);
         var headerSize = entry.Value.Span switch

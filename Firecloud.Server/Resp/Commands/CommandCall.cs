@@ -74,7 +74,7 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     /// <param name="key">The key that may be written.</param>
     /// <param name="createOperation">
     /// Returns the operation, or null to leave the key unchanged. The operation may depend on whether the key exists, but must
-    /// replace or delete its whole value.
+    /// replace or delete its whole value unless the command also reads the key.
     /// </param>
     public RespRequest SubmitDependent(byte[] key, Func<Operation?> createOperation) =>
         SubmitOrRefuse(key, Operation.Delete(), Server.Node.Settings.Limits.Validate(key, 0), createOperation);

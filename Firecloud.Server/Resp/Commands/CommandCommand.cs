@@ -122,7 +122,7 @@ internal static class CommandCommand
             writer.Integer(spec.Keys.Last);
             writer.Integer(spec.Keys.Step);
             writer.Set(1);
-            writer.Simple("@" + (spec.Group == "generic" ? "keyspace" : spec.Group));
+            writer.Simple("@" + (spec.Group == "generic" ? "keyspace" : spec.Group.Replace("-", "", StringComparison.Ordinal)));
             for (var i = 0; i < 3; i++)
                 writer.Array(0);
         }

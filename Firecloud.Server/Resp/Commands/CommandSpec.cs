@@ -94,8 +94,8 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public required string Summary { get; init; }
 
     /// <summary>
-    /// The command group. This is a Redis group (connection, server, string, hash, generic, transactions, scripting or pubsub),
-    /// or "firecloud" for Firecloud's extensions.
+    /// The command group. This is a Redis group (connection, server, string, hash, set, sorted-set, generic, transactions,
+    /// scripting or pubsub), or "firecloud" for Firecloud's extensions.
     /// </summary>
     public required string Group { get; init; }
 
@@ -108,6 +108,8 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
         {
             "string" => ValueKind.String,
             "hash" => ValueKind.Hash,
+            "set" => ValueKind.Set,
+            "sorted-set" => ValueKind.SortedSet,
             _ => null,
         };
 
@@ -150,6 +152,12 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// True if the command depends only on whether its keys exist, so that a transaction need not keep their values in memory.
     /// </summary>
     public bool IgnoresValues { get; init; }
+
+    /// <summary>
+    /// True if the command runs as a transaction even if all of its keys are the same, so that it can always call
+    /// <see cref="CommandCall.SubmitDependent"/>.
+    /// </summary>
+    public bool AlwaysRunsAsTransaction { get; init; }
 
     /// <summary>True if the command only reads and is not fast, so that it may be stopped with an error at any time.</summary>
     public bool IsSlowRead => (Flags & (CommandFlags.ReadOnly | CommandFlags.Fast)) == CommandFlags.ReadOnly;

@@ -13,6 +13,8 @@ internal static class CommandsMarkdown
     [
         ("string", "Values"),
         ("hash", "Hashes"),
+        ("set", "Sets"),
+        ("sorted-set", "Sorted sets"),
         ("generic", "Keys"),
         ("transactions", "Transactions"),
         ("scripting", "Scripts"),
@@ -62,8 +64,8 @@ internal static class CommandsMarkdown
     [
         (
             "StackExchange.Redis",
-            "Supported: strings, hashes, expiration, locks (`LockTake`, `LockExtend`, `LockRelease`), transactions and conditions, `KEYS` and `SCAN`, and keyspace notifications (`__keyspace@0__:…`). "
-                + "Not supported: lists, sets, sorted sets, streams, and publishing messages between clients."
+            "Supported: strings, hashes, sets, sorted sets, expiration, locks (`LockTake`, `LockExtend`, `LockRelease`), transactions and conditions, `KEYS` and `SCAN`, and keyspace notifications (`__keyspace@0__:…`). "
+                + "Not supported: lists, streams, and publishing messages between clients."
         ),
         (
             "Microsoft.Extensions.Caching.StackExchangeRedis",

@@ -21,7 +21,7 @@ internal static class FirecloudCommands
             Since = RespInfo.Version,
             Keys = KeyPositions.One,
             Summary =
-                "Returns the value of a key and its version, for use with FIRECLOUD.CAS. For a missing key, returns null and the version `none`. The versions of a key always increase, even if the key is deleted and created again. Returns WRONGTYPE for a hash.",
+                "Returns the value of a key and its version, for use with FIRECLOUD.CAS. For a missing key, returns null and the version `none`. The versions of a key always increase, even if the key is deleted and created again. Returns WRONGTYPE for a value that is not a string.",
             Plan = Get,
         },
         new("FIRECLOUD.CAS", 4, CommandFlags.Write | CommandFlags.Fast)

@@ -120,15 +120,7 @@ internal static class HashCommands
             "2.0.0",
             "Returns all fields of a hash and their values.",
             FieldOrderDifference,
-            (writer, hash, _) =>
-            {
-                writer.Map(CountFields(hash));
-                for (var fields = new HashFields(hash); fields.MoveNext(); )
-                {
-                    writer.Bulk(fields.Name);
-                    writer.Bulk(fields.Value);
-                }
-            }
+            (writer, hash, _) => CollectionResponses.WriteValue(writer, hash, ValueKind.Hash)
         ),
         CreateReadSpec(
             "HKEYS",
@@ -139,7 +131,7 @@ internal static class HashCommands
             FieldOrderDifference,
             (writer, hash, _) =>
             {
-                writer.Array(CountFields(hash));
+                writer.Array(HashValue.CountFields(hash));
                 for (var fields = new HashFields(hash); fields.MoveNext(); )
                     writer.Bulk(fields.Name);
             }
@@ -153,13 +145,13 @@ internal static class HashCommands
             FieldOrderDifference,
             (writer, hash, _) =>
             {
-                writer.Array(CountFields(hash));
+                writer.Array(HashValue.CountFields(hash));
                 for (var fields = new HashFields(hash); fields.MoveNext(); )
                     writer.Bulk(fields.Value);
             }
         ),
         CreateReadSpec("HLEN", 2, "key", "2.0.0", "Returns the number of fields in a hash.", null, (writer, hash, _) =>
-            writer.Integer(CountFields(hash))
+            writer.Integer(HashValue.CountFields(hash))
         ),
         CreateReadSpec(
             "HEXISTS",
@@ -337,14 +329,16 @@ internal static class HashCommands
         writer.StreamArray(found.AsMemory(2));
     }
 
-    private static ResponseWriter Scan(CommandCall call)
+    /// <summary>Handles HSCAN, and also SSCAN and ZSCAN, whose values have the encoding of a hash.</summary>
+    public static ResponseWriter Scan(CommandCall call)
     {
         if (!call.TryGetInteger(2, out var cursor) || cursor < 0)
             return Fail("ERR invalid cursor");
-        var (pattern, includeValues) = (default(byte[]), true);
+        var kind = call.Spec.RequiredKind;
+        var (pattern, includeValues) = (default(byte[]), kind != ValueKind.Set);
         for (var i = 3; i < call.Count; i++)
         {
-            if (call.Is(i, "NOVALUES"))
+            if (kind == ValueKind.Hash && call.Is(i, "NOVALUES"))
             {
                 includeValues = false;
             }
@@ -374,7 +368,7 @@ internal static class HashCommands
             if (budget < 0)
             {
                 writer.Error(
-                    $"ERR A pattern of {pattern!.Length} bytes is too long to match against a hash of {hash.Length} bytes. Use a shorter pattern."
+                    $"ERR A pattern of {pattern!.Length} bytes is too long to match against a value of {hash.Length} bytes. Use a shorter pattern."
                 );
                 return;
             }
@@ -387,18 +381,12 @@ internal static class HashCommands
                 if (!matches[index++])
                     continue;
                 writer.Bulk(fields.Name);
-                if (includeValues)
+                if (kind == ValueKind.SortedSet)
+                    writer.Bulk(RespScore.Format(CollectionValue.ReadScore(fields.Value)));
+                else if (includeValues)
                     writer.Bulk(fields.Value);
             }
         });
-    }
-
-    private static int CountFields(ReadOnlySpan<byte> hash)
-    {
-        var count = 0;
-        for (var fields = new HashFields(hash); fields.MoveNext(); )
-            count++;
-        return count;
     }
 
     private static ResponseWriter Fail(string error) => writer => writer.Error(error);

@@ -87,7 +87,7 @@ internal static class KeyCommands
             Syntax = "key",
             Group = Group,
             Keys = KeyPositions.One,
-            Summary = "Returns the type of a key's value: `string`, `hash`, or `none` if the key does not exist.",
+            Summary = "Returns the type of a key's value: `string`, `hash`, `set`, `zset`, or `none` if the key does not exist.",
             Plan = Type,
         },
         new("RENAME", 3, Write)
@@ -155,11 +155,7 @@ internal static class KeyCommands
             if (get.Error is { } error)
                 writer.Error(error);
             else
-                writer.Simple(
-                    get.Result.Value is null ? "none"
-                    : get.Result.ValueKind == ValueKind.Hash ? "hash"
-                    : "string"
-                );
+                writer.Simple(get.Result.Value is null ? "none" : ValueKinds.GetName(get.Result.ValueKind));
         };
     }
 
@@ -173,7 +169,7 @@ internal static class KeyCommands
             return Fail(error);
         var delete = call.Submit(
             call[1],
-            comparison.ApplyTo(Operation.FromUpdate(new Update { Change = UpdateChange.Delete, FailsOnHash = true }))
+            comparison.ApplyTo(Operation.FromUpdate(new Update { Change = UpdateChange.Delete, RequiresString = true }))
         );
         return writer =>
         {

@@ -6,10 +6,6 @@ namespace Firecloud.Server.Resp.Commands;
 /// <summary>Implements the Redis OBJECT command, which Redis tools use to inspect keys.</summary>
 internal static class ObjectCommand
 {
-    private const int MaxEmbstrLength = 44;
-    private const int MaxListpackEntries = 512;
-    private const int MaxListpackValueLength = 64;
-
     public static readonly CommandSpec[] All =
     [
         new("OBJECT", -2, CommandFlags.ReadOnly)
@@ -22,7 +18,7 @@ internal static class ObjectCommand
             Summary =
                 "Inspects a key. ENCODING returns the encoding that Redis would use for the value. IDLETIME always returns 0, because Firecloud never evicts keys. Returns null if the key does not exist.",
             Differences =
-                "Firecloud stores every value as plain bytes and derives the encoding from the current value. Redis keeps reporting `raw` after APPEND or SETRANGE.",
+                "Firecloud stores every value as plain bytes and derives the encoding from the current value and the default thresholds. Redis keeps reporting `raw` after APPEND or SETRANGE.",
             Plan = Inspect,
         },
     ];
@@ -31,7 +27,8 @@ internal static class ObjectCommand
     {
         Action<RespWriter, OperationResult>? writeResponse =
             call.Count != 3 ? null
-            : call.Is(1, "ENCODING") ? (writer, result) => writer.Bulk(GetRedisEncoding(result.Value!, result.ValueKind))
+            : call.Is(1, "ENCODING")
+                ? (writer, result) => writer.Bulk(RedisEncodings.GetEncoding(result.Value!, result.ValueKind))
             : call.Is(1, "IDLETIME") ? (writer, _) => writer.Integer(0)
             : call.Is(1, "REFCOUNT") ? (writer, _) => writer.Integer(1)
             : call.Is(1, "FREQ")
@@ -49,24 +46,5 @@ internal static class ObjectCommand
             else
                 writer.Null();
         };
-    }
-
-    private static string GetRedisEncoding(byte[] value, ValueKind kind)
-    {
-        if (kind == ValueKind.String)
-            return RespNumber.TryParse(value, out _) ? "int"
-                : value.Length <= MaxEmbstrLength ? "embstr"
-                : "raw";
-        var count = 0;
-        for (var fields = new HashFields(value); fields.MoveNext(); count++)
-        {
-            if (
-                count == MaxListpackEntries
-                || fields.Name.Length > MaxListpackValueLength
-                || fields.Value.Length > MaxListpackValueLength
-            )
-                return "hashtable";
-        }
-        return "listpack";
     }
 }

@@ -57,7 +57,8 @@ internal static class RangeCommands
             Summary =
                 "Reads the keys with a prefix, or from `start` (inclusive) to `end` (exclusive), in byte order. REV reverses the order but "
                 + "not the bounds. Returns a cursor and the keys. With WITHVALUES, each key is an array of the key, its value and its "
-                + "version, and the value of a hash is a map. With COUNT, the number of keys replaces the keys. The cursor is null when "
+                + "version. A set is an array, and a hash or a sorted set is a map. "
+                + "With COUNT, the number of keys replaces the keys. The cursor is null when "
                 + "the range is complete. Otherwise, repeat the command with that CURSOR on any node. With LIMIT, a page "
                 + "can be short or empty although keys remain. The command fails if the result exceeds `max-output` bytes.",
             Atomicity = ListingAtomicity,
@@ -265,24 +266,8 @@ internal static class RangeCommands
         }
         writer.Array(3);
         writer.Bulk(entry.Key.Span);
-        if (entry.ValueKind == ValueKind.Hash)
-            WriteHash(writer, entry.Value!);
-        else
-            writer.Bulk(entry.Value);
+        CollectionResponses.WriteValue(writer, entry.Value, entry.ValueKind);
         writer.Bulk(entry.Version.ToString());
-    }
-
-    private static void WriteHash(RespWriter writer, byte[] hash)
-    {
-        var count = 0;
-        for (var fields = new HashFields(hash); fields.MoveNext(); )
-            count++;
-        writer.Map(count);
-        for (var fields = new HashFields(hash); fields.MoveNext(); )
-        {
-            writer.Bulk(fields.Name);
-            writer.Bulk(fields.Value);
-        }
     }
 
     private static ResponseWriter WithCursor(string? cursor, ResponseWriter result) =>

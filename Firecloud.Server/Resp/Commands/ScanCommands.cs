@@ -201,6 +201,6 @@ internal static class ScanCommands
 
     private sealed record ScanOptions(byte[]? Pattern, int Count, string? Type)
     {
-        public bool MatchesKind(ValueKind kind) => Type is null || Type == (kind == ValueKind.Hash ? "hash" : "string");
+        public bool MatchesKind(ValueKind kind) => Type is null || Type == ValueKinds.GetName(kind);
     }
 }

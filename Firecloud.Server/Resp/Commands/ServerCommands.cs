@@ -16,6 +16,8 @@ internal static class ServerCommands
     public const string RedisVersion = "8.4.0";
 
     private const string Group = "server";
+    private const string SettingsAreFixed =
+        "ERR Settings cannot be changed at runtime. Edit the firecloud section of the node's HOCON configuration file and restart the node.";
 
     // The approximate memory overhead of a record in bytes, excluding its key and value.
     private const int RecordOverheadBytes = 300;
@@ -34,14 +36,16 @@ internal static class ServerCommands
         },
         new("CONFIG", -2, CommandFlags.None)
         {
-            Syntax = "GET pattern …",
+            Syntax = "GET pattern … | SET parameter value [parameter value …]",
             Group = Group,
             Since = "2.0.0",
-            Subcommands = ["GET"],
+            Subcommands = ["GET", "SET"],
             Summary = "Returns the Redis configuration parameters that client libraries commonly query.",
             Differences =
-                "SET, REWRITE and RESETSTAT are refused. Change settings in the node's HOCON configuration file. "
-                + "The exception is `SET notify-keyspace-events` with classes that are always enabled (`K`, `E`, `g`, `$`, `x` and `A`), which succeeds and changes nothing.",
+                "REWRITE, RESETSTAT and most uses of SET are refused. Change settings in the node's HOCON configuration file. "
+                + "SET succeeds and changes nothing for `notify-keyspace-events` with classes that are always enabled (`K`, `E`, `g`, `$`, `x` and `A`), "
+                + "and for the following encoding thresholds, for which it ignores the value and GET always returns the default of Redis: "
+                + $"{string.Join(", ", RedisEncodings.Thresholds.Select(threshold => $"`{threshold.Name}`"))}.",
             Plan = Config,
         },
         new("TIME", 1, CommandFlags.Fast)
@@ -78,18 +82,21 @@ internal static class ServerCommands
     {
         if (call.Is(1, "GET") && call.Count > 2)
             return ConfigGet(call);
-        if (call.Is(1, "SET") && call.Count == 4 && call.Is(2, "notify-keyspace-events"))
-            return KeyEvents.AreClassesSupported(call[3])
-                ? writer => writer.Ok()
-                : Fail(
-                    $"ERR notify-keyspace-events cannot be '{RespErrors.Excerpt(call[3])}'. The events set, del and expired are always enabled, and no others fire. Use only the classes {KeyEvents.Classes} or A."
-                );
-        return call.Is(1, "SET") || call.Is(1, "REWRITE") || call.Is(1, "RESETSTAT")
-            ? Fail(
-                "ERR Settings cannot be changed at runtime. Edit the firecloud section of the node's HOCON configuration file and restart the node."
-            )
-            : Subcommands.HandleUnmatched(call);
+        if (call.Is(1, "SET") && call.Count > 2 && call.Count % 2 == 0)
+            return
+                call.Arguments.Skip(2).Chunk(2).Select(ValidateConfigSet).FirstOrDefault(error => error is not null)
+                    is { } refusal
+                ? Fail(refusal)
+                : writer => writer.Ok();
+        return call.Is(1, "REWRITE") || call.Is(1, "RESETSTAT") ? Fail(SettingsAreFixed) : Subcommands.HandleUnmatched(call);
     }
+
+    // Returns null if the parameter may be set to the value, which then has no effect.
+    private static string? ValidateConfigSet(byte[][] pair) =>
+        RedisEncodings.Thresholds.Any(threshold => CommandCall.Is(pair[0], threshold.Name)) ? null
+        : !CommandCall.Is(pair[0], "notify-keyspace-events") ? SettingsAreFixed
+        : KeyEvents.AreClassesSupported(pair[1]) ? null
+        : $"ERR notify-keyspace-events cannot be '{RespErrors.Excerpt(pair[1])}'. The events set, del and expired are always enabled, and no others fire. Use only the classes {KeyEvents.Classes} or A.";
 
     private static ResponseWriter ConfigGet(CommandCall call)
     {
@@ -129,6 +136,7 @@ internal static class ServerCommands
             ("slave-read-only", "no"),
             ("tcp-keepalive", FormatNumber(server.Settings.KeepAliveMs / 1000)),
             ("timeout", FormatNumber(server.Settings.IdleTimeoutMs / 1000)),
+            .. RedisEncodings.Thresholds.Select(threshold => (threshold.Name, FormatNumber(threshold.Value))),
         ];
 
     private static void WriteTime(RespWriter writer, TimeProvider clock)

@@ -76,7 +76,7 @@ internal sealed class SetOptions
                 If = Condition,
                 Change = UpdateChange.Set,
                 Expiry = rule,
-                FailsOnHash = ReturnsPreviousValue || Expected is not null,
+                RequiresString = ReturnsPreviousValue || Expected is not null,
             },
             value
         ) with

@@ -18,16 +18,16 @@ internal static class StringCommands
         Change = UpdateChange.Keep,
         Expiry = ExpiryRule.At,
         ReturnsNew = true,
-        FailsOnHash = true,
+        RequiresString = true,
     };
-    private static readonly Update PersistAndGet = ExpiryCommands.RemoveExpiry with { ReturnsNew = true, FailsOnHash = true };
+    private static readonly Update PersistAndGet = ExpiryCommands.RemoveExpiry with { ReturnsNew = true, RequiresString = true };
     private static readonly Update Replace = new()
     {
         Change = UpdateChange.Set,
         Expiry = ExpiryRule.None,
-        FailsOnHash = true,
+        RequiresString = true,
     };
-    private static readonly Update Remove = new() { Change = UpdateChange.Delete, FailsOnHash = true };
+    private static readonly Update Remove = new() { Change = UpdateChange.Delete, RequiresString = true };
 
     public static readonly CommandSpec[] All =
     [
@@ -134,7 +134,8 @@ internal static class StringCommands
             Syntax = "key [key …]",
             Group = Group,
             Keys = KeyPositions.All,
-            Summary = "Returns the values of the given keys, with null for each key that does not exist or holds a hash.",
+            Summary =
+                "Returns the values of the given keys, with null for each key that does not exist or does not hold a string.",
             Atomicity = CommandSpec.AtomicOverAllKeys,
             Plan = MGet,
         },

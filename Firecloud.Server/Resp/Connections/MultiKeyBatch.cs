@@ -22,9 +22,13 @@ internal sealed class MultiKeyBatch(CommandCall first)
     private (int Keys, long Bytes) _size;
     private ResponseWriter? _failure;
 
-    /// <summary>Returns true if a command must be atomic over more than one distinct key.</summary>
+    /// <summary>
+    /// Returns true if a command must be atomic over more than one distinct key, or always runs as a transaction.
+    /// </summary>
     public static bool HasSeveralKeys(CommandCall call)
     {
+        if (call.Spec.AlwaysRunsAsTransaction)
+            return true;
         var (positions, arguments) = (call.Spec.Keys, call.Arguments);
         if (positions.CountAt > 0)
             return positions.GetKeys(arguments).Distinct(BytesComparer.Instance).Skip(1).Any();

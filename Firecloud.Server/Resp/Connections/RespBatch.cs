@@ -87,7 +87,8 @@ internal sealed class RespRequest : PendingRequest
             var isOtherType = Result.Value is not null && Result.ValueKind != requiredKind;
             var addsNumber =
                 Operation.Kind == OperationKind.Increment
-                || Operation.Update?.Change is UpdateChange.AddDecimal or UpdateChange.HashAdd or UpdateChange.HashAddDecimal;
+                || Operation.Update?.Change is UpdateChange.AddDecimal or UpdateChange.HashAdd or UpdateChange.HashAddDecimal
+                || CollectionEdit.IsIncrement(Operation);
             return Result.Outcome == Outcome.NotANumber ? isOtherType || !addsNumber : Operation.IsGet && isOtherType;
         }
     }

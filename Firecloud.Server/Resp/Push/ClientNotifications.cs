@@ -380,19 +380,9 @@ internal sealed class ClientNotifications : IKeySubscriber
             if (watchEvent.Key.Bytes is null)
                 return;
             writer.Bulk(watchEvent.Key.Bytes.AsSpan());
-            if (watchEvent.Entry is not { Type: EntryType.Hash } hash)
-            {
-                writer.Bulk(watchEvent.Entry?.Value.ToArray());
-                return;
-            }
-            var count = 0;
-            for (var fields = new HashFields(hash.Value.Span); fields.MoveNext(); )
-                count++;
-            writer.Map(count);
-            for (var fields = new HashFields(hash.Value.Span); fields.MoveNext(); )
-            {
-                writer.Bulk(fields.Name);
-                writer.Bulk(fields.Value);
-            }
+            if (watchEvent.Entry is { } entry)
+                CollectionResponses.WriteValue(writer, entry.Value.Span, entry.ValueKind);
+            else
+                writer.Null();
         };
 }

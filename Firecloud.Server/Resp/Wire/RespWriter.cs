@@ -72,6 +72,17 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
     /// <summary>Writes a Boolean as the integer 1 or 0, as Redis does.</summary>
     public void Flag(bool value) => WriteRaw(value ? ":1\r\n"u8 : ":0\r\n"u8);
 
+    /// <summary>Writes a score as a RESP3 double or as a bulk string in RESP2, or a RESP null if the score is null.</summary>
+    public void Score(double? score)
+    {
+        if (score is not { } number)
+            Null();
+        else if (Protocol == 2)
+            Bulk(RespScore.Format(number));
+        else
+            WriteLine(',', RespScore.Format(number));
+    }
+
     /// <summary>Writes a bulk string, or a RESP null if the value is null.</summary>
     public void Bulk(byte[]? value)
     {

@@ -393,11 +393,11 @@ const showKeys = () => update($("key-list"), found.map(key =>
 function showKeyDetails() {
     const isOpen = loadedKey && loadedKey.key === $("key-name").value;
     $("key-delete").disabled = !$("key-name").value;
-    // Saving writes a string, so it would replace a hash with the JSON text of its fields.
-    $("key-value").readOnly = $("key-save").disabled = Boolean(isOpen && loadedKey.isHash);
+    // Saving writes a string, so it would replace a hash, set or sorted set with its JSON text.
+    $("key-value").readOnly = $("key-save").disabled = Boolean(isOpen && loadedKey.typeName);
     setDeletePending(false);
     update($("key-facts"), !isOpen ? "No key is loaded. Saving creates a new key." : `Version ${loadedKey.version}. `
-        + (loadedKey.isHash ? "This key is a hash, which cannot be edited here. " : "")
+        + (loadedKey.typeName ? `This key is a ${loadedKey.typeName}, which cannot be edited here. ` : "")
         + (loadedKey.expiresAtMs ? `Expires at ${formatTime(loadedKey.expiresAtMs - clockOffsetMs)}.` : "Never expires."));
 }
 function fillKeyEditor(entry, name, text, isBytes, expires) {
@@ -412,9 +412,10 @@ async function loadKey(key) {
     if (reply.status === 404) fillKeyEditor(null, key, $("key-value").value, $("key-bytes").checked, $("key-expires").value);
     if (!reply.ok) return showFailure("key-result", reply);
     const ttlSeconds = reply.expiresAtMs ? Math.max(1, Math.round((reply.expiresAtMs - serverNow()) / 1000)) : "";
-    if (reply.type === "hash") {
-        fillKeyEditor({ key, version: reply.version, expiresAtMs: reply.expiresAtMs, isHash: true },
-            key, JSON.stringify(reply.fields ?? reply.fieldsBase64, null, 2), !reply.fields, ttlSeconds);
+    if (reply.type !== "string") {
+        const [typeName, property] = { hash: ["hash", "fields"], set: ["set", "members"], zset: ["sorted set", "scores"] }[reply.type];
+        fillKeyEditor({ key, version: reply.version, expiresAtMs: reply.expiresAtMs, typeName },
+            key, JSON.stringify(reply[property] ?? reply[property + "Base64"], null, 2), !reply[property], ttlSeconds);
         return showResult("key-result", "good", "");
     }
     fillKeyEditor({ key, version: reply.version, expiresAtMs: reply.expiresAtMs, ttlSeconds: String(ttlSeconds) },
@@ -429,7 +430,7 @@ async function saveKey() {
     const key = $("key-name").value, seconds = $("key-expires").value;
     let value = new TextEncoder().encode($("key-value").value);
     if (!key) return showResult("key-result", "bad", "Enter a key.");
-    if (loadedKey?.key === key && loadedKey.isHash) return;
+    if (loadedKey?.key === key && loadedKey.typeName) return;
     if (!$("key-expires").checkValidity()) return showResult("key-result", "bad", "The time to live must be a positive number of seconds.");
     try {
         if ($("key-bytes").checked) value = Uint8Array.from(atob($("key-value").value), c => c.charCodeAt(0));

@@ -1,0 +1,233 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.CollectionCommands;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>
+/// Implements the Redis commands for sorted sets, except those of <see cref="SortedSetRangeCommands"/> and
+/// <see cref="CombiningCommands"/>.
+/// </summary>
+internal static class SortedSetCommands
+{
+    private static readonly (string Word, ScoreOptions Option)[] AddOptions =
+    [
+        ("NX", ScoreOptions.OnlyAdd),
+        ("XX", ScoreOptions.OnlyUpdate),
+        ("GT", ScoreOptions.OnlyGreater),
+        ("LT", ScoreOptions.OnlyLess),
+        ("CH", ScoreOptions.CountsUpdates),
+        ("INCR", ScoreOptions.Increment),
+    ];
+
+    public static readonly CommandSpec[] All =
+    [
+        Define(
+            "ZADD",
+            -4,
+            Writes | Fast,
+            "1.2.0",
+            "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member …]",
+            "Adds members to a sorted set or updates their scores, and returns the number of added members. NX only adds, and XX only updates. "
+                + "GT and LT only raise or lower existing scores. CH also counts updated members. INCR acts like ZINCRBY, and returns null if a condition fails.",
+            call => Add(call, ScoreOptions.None),
+            "A sorted set is stored as a single value, so its total size, including 16 bytes of overhead per member, is limited by `limits.value` (1 MiB by default). "
+                + "Every change rewrites the entire sorted set. Hexadecimal scores are not accepted. See [Sets and sorted sets](redis-protocol.md#sets-and-sorted-sets)."
+        ),
+        Define(
+            "ZINCRBY",
+            4,
+            Writes | Fast,
+            "1.2.0",
+            "key increment member",
+            "Adds a number to the score of a member and returns the result. A missing member has the score 0.",
+            call => Add(call, ScoreOptions.Increment)
+        ),
+        Define(
+            "ZREM",
+            -3,
+            Writes | Fast,
+            "1.2.0",
+            "key member [member …]",
+            "Removes members from a sorted set and returns the number of removed members. Removing the last member deletes the key.",
+            Remove
+        ),
+        Define("ZCARD", 2, Reads | Fast, "1.2.0", "key", "Returns the number of members of a sorted set.", Count),
+        Define(
+            "ZSCORE",
+            3,
+            Reads | Fast,
+            "1.2.0",
+            "key member",
+            "Returns the score of a member, or null if the member does not exist.",
+            GetScores
+        ),
+        Define(
+            "ZMSCORE",
+            -3,
+            Reads | Fast,
+            "6.2.0",
+            "key member [member …]",
+            "Returns the scores of the given members, with null for each member that does not exist.",
+            GetScores
+        ),
+        Define(
+            "ZRANK",
+            3,
+            Reads | Fast,
+            "2.0.0",
+            "key member",
+            "Returns the zero-based position of a member in ascending order, or null if the member does not exist.",
+            call => Rank(call, 1)
+        ),
+        Define(
+            "ZREVRANK",
+            3,
+            Reads | Fast,
+            "2.0.0",
+            "key member",
+            "Returns the zero-based position of a member in descending order, or null if the member does not exist.",
+            call => Rank(call, -1)
+        ),
+        Define(
+            "ZPOPMIN",
+            -2,
+            Writes | Fast,
+            "5.0.0",
+            "key [count]",
+            "Removes and returns the member with the lowest score, or up to `count` such members, with their scores.",
+            call => Pop(call, CollectionOrder.Ascending),
+            PopDifference
+        ),
+        Define(
+            "ZPOPMAX",
+            -2,
+            Writes | Fast,
+            "5.0.0",
+            "key [count]",
+            "Removes and returns the member with the highest score, or up to `count` such members, with their scores.",
+            call => Pop(call, CollectionOrder.Descending),
+            PopDifference
+        ),
+        Define(
+            "ZMPOP",
+            -4,
+            Writes,
+            "7.0.0",
+            "numkeys key [key …] MIN | MAX [COUNT count]",
+            "Acts like ZPOPMIN or ZPOPMAX on the first key that exists. Returns that key and the removed members, or null if no key exists.",
+            PopFirst,
+            PopDifference
+        ) with
+        {
+            Keys = new KeyPositions { CountAt = 1 },
+            Atomicity = CommandSpec.AtomicOverAllKeys,
+        },
+        Define(
+            "ZRANDMEMBER",
+            -2,
+            Reads,
+            "6.2.0",
+            "key [count [WITHSCORES]]",
+            "Returns a random member, or up to `count` distinct members. With a negative count, members may repeat.",
+            Sample,
+            RandomDifference
+        ),
+        DefineScan("ZSCAN", "members of a sorted set and their scores"),
+    ];
+
+    private static ResponseWriter Add(CommandCall call, ScoreOptions options)
+    {
+        var first = 2;
+        for (; first < call.Count && Array.Find(AddOptions, o => call.Is(first, o.Word)) is (not null, var option); first++)
+            options |= option;
+        if (ValidateAdd(options, call.Count - first) is { } error)
+            return Fail(error);
+        var members = new List<(byte[], double)>();
+        for (var i = first; i < call.Count; i += 2)
+        {
+            if (!RespScore.TryParse(call[i], out var score))
+                return Fail(RespErrors.NotAFloat);
+            members.Add((call[i + 1], score));
+        }
+        var add = CollectionEdit.Add(members, options);
+        return options.HasFlag(ScoreOptions.Increment) ? Run(call, add, WriteSum) : Edit(call, add);
+    }
+
+    private static string? ValidateAdd(ScoreOptions options, int argumentCount) =>
+        argumentCount == 0 || argumentCount % 2 != 0 ? RespErrors.Syntax
+        : options.HasFlag(ScoreOptions.OnlyAdd | ScoreOptions.OnlyUpdate)
+            ? "ERR XX and NX options at the same time are not compatible"
+        : int.PopCount((int)(options & (ScoreOptions.OnlyAdd | ScoreOptions.OnlyGreater | ScoreOptions.OnlyLess))) > 1
+            ? "ERR GT, LT, and/or NX options at the same time are not compatible"
+        : options.HasFlag(ScoreOptions.Increment) && argumentCount > 2
+            ? "ERR INCR option supports a single increment-element pair"
+        : null;
+
+    private static void WriteSum(RespWriter writer, RespRequest increment)
+    {
+        if (increment.Result.Outcome == Outcome.NotANumber)
+            writer.Error("ERR resulting score is not a number (NaN)");
+        else
+            writer.Score(increment.Applied ? BitConverter.Int64BitsToDouble(increment.Result.Number) : null);
+    }
+
+    private static ResponseWriter GetScores(CommandCall call) => LookUp(call, (writer, score) => writer.Score(score));
+
+    private static ResponseWriter Rank(CommandCall call, int direction) => Read(call, (writer, value) =>
+        {
+            var fields = new HashFields(value);
+            if (!fields.Find(call[2]))
+            {
+                writer.Null();
+                return;
+            }
+            var member = new CollectionMember(call[2], CollectionValue.ReadScore(fields.Value));
+            writer.Integer(CollectionValue.Decode(value).Count(other => Math.Sign(member.CompareTo(other)) == direction));
+        });
+
+    private static ResponseWriter PopFirst(CommandCall call)
+    {
+        if (!call.TryGetInteger(1, out var keyCount) || keyCount < 1)
+            return Fail(NoKeys);
+        var (end, count) = (2 + (int)Math.Min(keyCount, call.Count), 1L);
+        if (end >= call.Count || !(call.Is(end, "MIN") || call.Is(end, "MAX")))
+            return Fail(RespErrors.Syntax);
+        var hasCount = end + 2 < call.Count && call.Is(end + 1, "COUNT");
+        if (hasCount && (!call.TryGetInteger(end + 2, out count) || count < 1))
+            return Fail("ERR count should be greater than 0");
+        if (call.Count != end + (hasCount ? 3 : 1))
+            return Fail(RespErrors.Syntax);
+        var order = call.Is(end, "MIN") ? CollectionOrder.Ascending : CollectionOrder.Descending;
+        var operation = CreatePop(call, order, count);
+        List<RespRequest> pops = [call.Submit(call[2], operation)];
+        foreach (var key in call.Arguments[2..end].Distinct(BytesComparer.Instance).Skip(1))
+        {
+            var earlierCount = pops.Count;
+            call.Submit(key, Operation.Get);
+            pops.Add(call.SubmitDependent(key, () => pops.FindIndex(0, earlierCount, EndsSearch) < 0 ? operation : null));
+        }
+        return writer => WritePopped(writer, call, pops.Find(EndsSearch), order);
+
+        static bool EndsSearch(RespRequest pop) => pop.Result is not { Kind: ResultKind.Done, Outcome: Outcome.NotMatched };
+    }
+
+    private static void WritePopped(RespWriter writer, CommandCall call, RespRequest? pop, CollectionOrder order)
+    {
+        if (pop is null)
+        {
+            writer.NullArray();
+        }
+        else if (GetError(call, pop) is null && GetPopped(pop, order) is { } members)
+        {
+            writer.Array(2);
+            writer.Bulk(pop.Key.Span);
+            CollectionResponses.WriteArray(writer, members, withScores: true, asPairs: true);
+        }
+        else
+        {
+            writer.Error(GetError(call, pop) ?? RespErrors.ResultUnavailable);
+        }
+    }
+}
