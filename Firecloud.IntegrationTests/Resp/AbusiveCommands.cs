@@ -24,6 +24,13 @@ internal static partial class AbusiveCommands
         ["small"] = ["SET", "small", new string('a', 1024)],
         ["large"] = ["SET", "large", LargeValue],
         ["hash"] = ["HSET", "hash", .. Enumerable.Range(0, 1000).SelectMany(i => new[] { $"{LargeValue[..1000]}{i}", "1" })],
+        ["set"] = ["SADD", "set", .. Enumerable.Range(0, 4000).Select(i => $"{LargeValue[..40]}{i}")],
+        ["sorted-set"] =
+        [
+            "ZADD",
+            "sorted-set",
+            .. Enumerable.Range(0, 4000).SelectMany(i => new[] { $"{-i}", $"{LargeValue[..40]}{i}" }),
+        ],
     };
 
     private static readonly string[] Extremes =
@@ -45,7 +52,10 @@ internal static partial class AbusiveCommands
             [spec.Name],
             .. spec.Subcommands.Select(name => new[] { spec.Name, name }),
         ];
-        IEnumerable<string> keys = spec.Keys.First == 0 ? [""] : Fixtures.Keys;
+        string[] keys =
+            spec.Group is "set" or "sorted-set" ? [spec.Group]
+            : spec.Keys.First == 0 ? [""]
+            : ["small", "large", "hash"];
         foreach (var (head, key) in heads.SelectMany(head => keys.Select(key => (head, key))))
         {
             var count = spec.Arity < 0 ? Math.Max(-spec.Arity, head.Length + 1) : spec.Arity;
@@ -71,13 +81,15 @@ internal static partial class AbusiveCommands
     private static string[] Fill(CommandSpec spec, string[] head, int count, string key, string filler)
     {
         var (first, last, step) = spec.Keys;
+        var countsKeys = spec.Keys.CountAt > 0 && key.Length > 0;
         return
         [
             .. Enumerable
                 .Range(0, Math.Max(1, count))
                 .Select(i =>
                     i < head.Length ? head[i]
-                    : IsKey(i) ? key
+                    : IsKey(i) || (countsKeys && i > spec.Keys.CountAt) ? key
+                    : countsKeys && i == spec.Keys.CountAt ? $"{count - i - 1}"
                     : filler
                 ),
         ];

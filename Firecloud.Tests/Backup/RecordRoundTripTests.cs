@@ -63,6 +63,10 @@ public sealed class RecordRoundTripTests : IDisposable
     private static readonly Gen<Operation> Writes = Gen.OneOf(
         Values.Select(value => Operation.Put(value)),
         Hashes.Select(hash => Operation.Put(hash) with { ValueKind = ValueKind.Hash }),
+        Values.Array[1, 3].Select(names => CollectionEdit.Add(names)),
+        Gen.Select(Values, Gen.OneOf(Gen.Double.Where(double.IsFinite), Gen.Const(double.NegativeInfinity)))
+            .Array[1, 3]
+            .Select(members => CollectionEdit.Add(members, ScoreOptions.None)),
         Gen.Select(Values, Gen.Long[WrittenAtMs + 1, long.MaxValue], (value, at) => Operation.Put(value) with { ExpiresAt = at }),
         Gen.Select(Values, Durations, (value, ms) =>
             ClientOperations.CreatePut(value, Expiry.Sliding(TimeSpan.FromMilliseconds(ms)))

@@ -75,6 +75,8 @@ public class KeyTransactionTests
         Gen.Int[0, 9]
             .Select(n => Operation.CompareAndSet(n < 3 ? null : Make.Bytes($"{n}"), n % 2 == 0 ? null : Make.Bytes("7"))),
         Gen.Int[-5, 5].Select(n => Operation.Increment(n)),
+        Gen.Byte.Array[1].Array[1, 3].Select(names => CollectionEdit.Add(names)),
+        Gen.Bool.Select(old => CollectionEdit.Remove(ValueKind.Set, new CollectionQuery().Take(0, 1)) with { ReturnsOld = old }),
         Gen.Select(Gen.Int[0, 7], Gen.Int[1, 4], Gen.Int[0, 3], Gen.Int[0, 15], Gen.Int[0, 15])
             .Select((change, condition, rule, expiryIf, flags) => Update(change, condition, rule, expiryIf, flags))
     );

@@ -71,7 +71,7 @@ public class ValueKindTests
             },
             PutHash with
             {
-                ValueKind = (ValueKind)2,
+                ValueKind = ValueKinds.Highest + 1,
             },
             Operation.Delete() with
             {

@@ -31,8 +31,8 @@ public class RecordTypeEncodingTests
     }
 
     [Theory]
-    [InlineData("02")]
-    [InlineData("10")]
+    [InlineData("04")]
+    [InlineData("20")]
     [InlineData("41")]
     [InlineData("81")]
     public void Record_is_rejected_when_it_has_an_unknown_type_or_a_reserved_flag(string extension) =>

@@ -196,7 +196,7 @@ internal sealed class RandomMessages(Random random)
     private WatchToken Token() =>
         new([new LogPosition(0, NextUInt64(), random.NextInt64()), new LogPosition(1 + random.Next(2), NextUInt64(), 0)]);
 
-    private ValueKind Kind() => (ValueKind)random.Next(2);
+    private ValueKind Kind() => (ValueKind)random.Next(4);
 
     private WatchedState State()
     {
@@ -373,7 +373,7 @@ internal sealed class RandomMessages(Random random)
         var update = new Update
         {
             If = (UpdateCondition)random.Next(1, 9),
-            Change = (UpdateChange)random.Next(1, 13),
+            Change = (UpdateChange)random.Next(1, 14),
             Expiry = (ExpiryRule)random.Next(1, 5),
             ExpiryIf = (ExpiryConditions)random.Next(16),
             ReturnsNew = NextBool(),
@@ -387,6 +387,7 @@ internal sealed class RandomMessages(Random random)
             UpdateChange.Keep or UpdateChange.Delete => null,
             UpdateChange.SetBit => [(byte)random.Next(2)],
             UpdateChange.HashSet or UpdateChange.HashRemove => HashValue.Encode([field, (Bytes(20), Bytes(20))]),
+            UpdateChange.EditCollection => CollectionEdit.Add([field.Name]).Value,
             UpdateChange.HashSetAbsent => HashValue.Encode([field]),
             UpdateChange.HashAdd or UpdateChange.HashAddDecimal => HashValue.Encode([field with { Value = "12"u8.ToArray() }]),
             _ => (byte[])[.. Bytes(20), 1],

@@ -108,6 +108,7 @@ internal static class CombiningCommands
                 : new KeyPositions { CountAt = 1 },
             Atomicity = CommandSpec.AtomicOverAllKeys,
             AlwaysRunsAsTransaction = stores,
+            IsExpensive = true,
         };
     }
 

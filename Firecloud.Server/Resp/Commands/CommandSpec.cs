@@ -143,8 +143,8 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public bool IsAlwaysAudited { get; init; }
 
     /// <summary>
-    /// True if writing a single response can take milliseconds, so that it always waits for a turn in the work queue. Other
-    /// commands wait only after their connection has been measured to be expensive.
+    /// True if writing a single response or creating a dependent write can take milliseconds, so that it always waits for a turn
+    /// in the work queue. Other commands wait only after their connection has been measured to be expensive.
     /// </summary>
     public bool IsExpensive { get; init; }
 

@@ -46,7 +46,8 @@ internal sealed class PlannedCommand
         var (cpu, bytes) = (Call.Connection.Cpu, 0L);
         foreach (var request in Requests)
         {
-            if (cpu.IsExhausted && !await cpu.TakeTurn(canRefuse: false))
+            var isExpensive = Call.Spec.IsExpensive && request.CreateOperation is not null;
+            if ((cpu.IsExhausted || isExpensive) && !await cpu.TakeTurn(canRefuse: false))
                 throw new OperationCanceledException();
             var startedAt = Stopwatch.GetTimestamp();
             var operation = request.CreateOperation is { } create ? create() : request.Operation;

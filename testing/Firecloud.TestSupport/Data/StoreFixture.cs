@@ -148,8 +148,8 @@ internal sealed class StoreFixture : IDisposable
                 DedupWatermark = random.Next(2) == 0 ? RecordVersion.None : Make.Version(1, 7),
                 KeepsPrevious = keepsPrevious,
                 Previous = previous,
-                ValueKind = value is null ? ValueKind.String : (ValueKind)random.Next(2),
-                PreviousKind = previous is null ? ValueKind.String : (ValueKind)random.Next(2),
+                ValueKind = value is null ? ValueKind.String : (ValueKind)random.Next(4),
+                PreviousKind = previous is null ? ValueKind.String : (ValueKind)random.Next(4),
             },
             random.Next(2) == 0
         );
