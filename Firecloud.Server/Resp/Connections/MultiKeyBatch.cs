@@ -22,9 +22,13 @@ internal sealed class MultiKeyBatch(CommandCall first) : ITransactionBatch
     private (int Keys, long Bytes) _size;
     private ResponseWriter? _failure;
 
-    /// <summary>Returns true if a command other than a script must be atomic over more than one distinct key.</summary>
-    public static bool HasSeveralKeys(CommandCall call)
+    /// <summary>
+    /// Returns true if a command other than a script must run as a transaction, usually because of several keys.
+    /// </summary>
+    public static bool IsRequiredFor(CommandCall call)
     {
+        if (call.Spec.AlwaysRunsAsTransaction)
+            return true;
         var (positions, arguments) = (call.Spec.Keys, call.Arguments);
         if (positions.CountAt > 0)
             return !ScriptCommands.RunsScript(call.Spec)
@@ -43,7 +47,7 @@ internal sealed class MultiKeyBatch(CommandCall first) : ITransactionBatch
     /// <inheritdoc/>
     public bool MustRunBefore(CommandCall call)
     {
-        if (!HasSeveralKeys(call))
+        if (!IsRequiredFor(call))
             return ScriptCommands.RunsScript(call.Spec) || call.Spec.Keys.GetKeys(call.Arguments).Any(_keys.Contains);
         // Writes never share a transaction, because the conflicts between clients grow with the square of its size.
         if (!ReferenceEquals(call.Spec, first.Spec) || call.Spec.Keys.Last > 0 || call.Spec.Flags.HasFlag(CommandFlags.Write))

@@ -349,7 +349,7 @@ internal sealed class RespConnection
             {
                 if (Batch.Transactions?.MustRunBefore(call) == true)
                     await CompleteBatchAsync();
-                if (MultiKeyBatch.HasSeveralKeys(call))
+                if (MultiKeyBatch.IsRequiredFor(call))
                     plan = ((MultiKeyBatch)(Batch.Transactions ??= new MultiKeyBatch(call))).Add;
                 _responses.Enqueue((call, isMeasured ? Measure(plan, call) : plan(call)));
                 if (Batch.Count >= Server.Settings.MaxPipeline || Batch.IsLarge)

@@ -30,7 +30,7 @@ internal sealed class ScriptBatch(RespConnection connection) : ITransactionBatch
         if (_isExclusive || _scripts.Count + _keys.Count >= MaxKeys || _expectedBytes >= MaxExpectedBytes)
             return true;
         if (!ScriptCommands.RunsScript(call.Spec))
-            return MultiKeyBatch.HasSeveralKeys(call) || keys.Any(_keys.ContainsKey);
+            return MultiKeyBatch.IsRequiredFor(call) || keys.Any(_keys.ContainsKey);
         var script = ScriptCommands.FindCached(call);
         var isQueued = keys.Count() == 1 && script?.IsReadOnly == false && !call.Spec.Flags.HasFlag(CommandFlags.ReadOnly);
         return script?.UsesUndeclaredKeys != false
