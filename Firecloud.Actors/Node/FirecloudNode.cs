@@ -9,6 +9,7 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.PubSub;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
@@ -236,6 +237,12 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         _context.Peers[_context.Self].Ranges.Tell(local, ActorRefs.NoSender);
         return local.Completion.Task.WaitAsync(cancellationToken);
     }
+
+    /// <summary>Sends published messages to the other members. The caller delivers them to the local subscribers.</summary>
+    internal void Publish(Publication publication) => _context.Peers[_context.Self].PubSub.Tell(publication, ActorRefs.NoSender);
+
+    /// <summary>Sets the receiver of the messages that are published at other members. Null discards them.</summary>
+    internal void SetSubscribers(MessageDelivery? subscribers) => _context.Subscribers = subscribers;
 
     /// <summary>Requests a page of keys from the replica of a member, which may be the local member.</summary>
     /// <param name="member">The index of the member to query.</param>

@@ -111,6 +111,7 @@ internal sealed class NodeActor : UntypedActor
             "watch"
         );
         var watch = _watch;
+        var pubSub = Context.ActorOf(Props.Create(() => new PubSubActor(_node)), PubSubActor.Name);
         var clients = Context.ActorOf(
             Props
                 .Create(() => new ClientRouterActor(coordinator, master, ranges, watch, _node.Counters))
@@ -129,9 +130,10 @@ internal sealed class NodeActor : UntypedActor
         fastPath.Register(clients);
         fastPath.Register(watch);
         fastPath.Register(ranges);
+        fastPath.Register(pubSub);
 
         Peer CreatePeer(Firecloud.Protocol.Model.Member member, int slot) =>
-            slot == _node.Self ? new Peer(replica, coordinator, ActorRefs.Nobody, scans, watch) { Ranges = ranges }
+            slot == _node.Self ? new Peer(replica, coordinator, ActorRefs.Nobody, scans, watch) { Ranges = ranges, PubSub = pubSub }
             : member == Firecloud.Protocol.Model.Member.Vacant ? Peer.Vacant
             : new Peer(
                 ResolveFastPath(member, "replica"),
@@ -142,6 +144,7 @@ internal sealed class NodeActor : UntypedActor
             )
             {
                 Ranges = ResolveFastPath(member, "ranges"),
+                PubSub = ResolveFastPath(member, PubSubActor.Name),
             };
 
         // Heartbeats go through Akka.Remote, which most other messages bypass, so that they also detect an Akka association that
@@ -165,6 +168,7 @@ internal sealed class NodeActor : UntypedActor
                 _watch.Forward(message);
                 _slotCleaner.Forward(message);
                 _node.Peers[_node.Self].Ranges.Forward(message);
+                _node.Peers[_node.Self].PubSub.Forward(message);
                 _events.Forward(message);
                 break;
             case ShardsOwned or NodeEventsActor.Subscribe:
@@ -213,7 +217,8 @@ internal sealed class NodeActor : UntypedActor
         if (isNewEpoch)
             UpdateTransportMembers();
         var local = _node.Peers[_node.Self];
-        foreach (var actor in (IActorRef[])[local.Coordinator, local.Ranges, _membership, _master, _scans, _watch, _events])
+        IActorRef[] actors = [local.Coordinator, local.Ranges, local.PubSub, _membership, _master, _scans, _watch, _events];
+        foreach (var actor in actors)
             actor.Tell(installed, Self);
     }
 

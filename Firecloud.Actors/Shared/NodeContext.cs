@@ -4,6 +4,7 @@ using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.PubSub;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
@@ -20,6 +21,9 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
 {
     /// <summary>Gets the member's range actor, which reads ranges of keys for clients.</summary>
     public IActorRef Ranges { get; init; } = ActorRefs.Nobody;
+
+    /// <summary>Gets the member's actor that exchanges published messages.</summary>
+    public IActorRef PubSub { get; init; } = ActorRefs.Nobody;
 
     /// <summary>The placeholder for an unused position in the member list.</summary>
     public static readonly Peer Vacant = new(
@@ -49,6 +53,9 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
 
     /// <summary>True until the node has completed its warm-up requests.</summary>
     public volatile bool IsWarmingUp;
+
+    /// <summary>The receiver of the messages that are published at other members, or null if there is none.</summary>
+    public volatile MessageDelivery? Subscribers;
 
     public NodeCounters Counters { get; } = new();
 
@@ -193,6 +200,13 @@ internal sealed class NodeContext
     {
         get => _shared.IsWarmingUp;
         set => _shared.IsWarmingUp = value;
+    }
+
+    /// <summary>Gets or sets the receiver of the messages that are published at other members. Null discards them.</summary>
+    public MessageDelivery? Subscribers
+    {
+        get => _shared.Subscribers;
+        set => _shared.Subscribers = value;
     }
 
     public Frame Encode(object message) => new(_codec.Encode(message, ClusterId));

@@ -76,6 +76,18 @@ internal sealed class NodeCounters
     /// <summary>Gets the counts of the transaction events in the shards that the local coordinator has owned.</summary>
     public TransactionCounters Transactions { get; internal set; } = new();
 
+    /// <summary>Gets the number of messages that this node's clients have published.</summary>
+    public long MessagesPublished { get; internal set; }
+
+    /// <summary>Gets the number of published messages that were queued for this node's clients, once per subscription.</summary>
+    public long MessagesDelivered { get; internal set; }
+
+    /// <summary>Gets the number of published messages that were discarded before a member acknowledged them, per member.</summary>
+    public long MessagesDropped { get; internal set; }
+
+    /// <summary>Gets the number of subscriptions of this node's clients to channels and patterns.</summary>
+    public long Subscriptions { get; internal set; }
+
     /// <summary>Gets the location and health of the store, or null if the store has not been opened yet.</summary>
     public StoreStatus? Store { get; internal set; }
 

@@ -311,6 +311,18 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.WatchResponse);
                 WatchCodec.Write(writer, m);
                 break;
+            case PublishBatch m:
+                WriteHeader(MessageKind.PublishBatch);
+                PublishCodec.Write(writer, m);
+                break;
+            case PublishAck m:
+                WriteHeader(MessageKind.PublishAck);
+                PublishCodec.Write(writer, m);
+                break;
+            case PublishRejection m:
+                WriteHeader(MessageKind.PublishRejection);
+                PublishCodec.Write(writer, m);
+                break;
             case MemberRequest m:
                 WriteHeader(MessageKind.MemberRequest);
                 NodeCodec.Write(writer, m);
@@ -391,6 +403,9 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.ChangesResponse => WatchCodec.ReadChangesResponse(ref reader),
             MessageKind.WatchRequest => WatchCodec.ReadWatchRequest(ref reader),
             MessageKind.WatchResponse => WatchCodec.ReadWatchResponse(ref reader),
+            MessageKind.PublishBatch => PublishCodec.ReadBatch(ref reader),
+            MessageKind.PublishAck => PublishCodec.ReadAck(ref reader),
+            MessageKind.PublishRejection => PublishCodec.ReadRejection(ref reader),
             MessageKind.ConfigurationUpdate => new ConfigurationUpdate(ConfigurationCodec.Read(ref reader)),
             MessageKind.ConfigurationUpdateRequest => new ConfigurationUpdateRequest(reader.ReadEpoch(), reader.ReadEpoch()),
             _ => throw new MalformedBytesException($"Message kind {(byte)kind} is not supported by this node."),

@@ -189,4 +189,13 @@ internal enum MessageKind : byte
 
     /// <summary>The principals that are active at a member. See <see cref="Messages.ActivityReport"/>.</summary>
     ActivityReport = 45,
+
+    /// <summary>Messages that a user has published at a member. See <see cref="Messages.PublishBatch"/>.</summary>
+    PublishBatch = 46,
+
+    /// <summary>The acknowledgement of published messages. See <see cref="Messages.PublishAck"/>.</summary>
+    PublishAck = 47,
+
+    /// <summary>The response to messages for another run of a member. See <see cref="Messages.PublishRejection"/>.</summary>
+    PublishRejection = 48,
 }

@@ -117,6 +117,30 @@ internal sealed class NodeMetrics : IDisposable
             "The number of times that this node completed or aborted a transaction because its locks were overdue. An increase means that clients stop or stall during transactions.",
             "transactionsResolved"
         );
+        AddGauge(
+            "firecloud.pubsub.subscriptions",
+            "{subscription}",
+            "The number of subscriptions of this node's Redis clients to channels and patterns.",
+            s => s.Counters["pubsubSubscriptions"]
+        );
+        AddCounter(
+            "firecloud.pubsub.published",
+            "{message}",
+            "The number of messages that this node's clients have published.",
+            "pubsubPublished"
+        );
+        AddCounter(
+            "firecloud.pubsub.delivered",
+            "{message}",
+            "The number of published messages that were queued for this node's clients, counted once per subscription.",
+            "pubsubDelivered"
+        );
+        AddCounter(
+            "firecloud.pubsub.dropped",
+            "{message}",
+            "The number of messages published at this node that were discarded before a member acknowledged them, counted once per member. An increase is expected while a member is down.",
+            "pubsubDropped"
+        );
         AddCounter(
             "firecloud.ballot.rejections",
             "{rejection}",

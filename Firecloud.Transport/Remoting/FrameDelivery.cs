@@ -10,7 +10,7 @@ namespace Firecloud.Transport.Remoting;
 /// <param name="translation">The translation of the local address, or null if none is needed.</param>
 internal sealed class FrameDelivery(FrameFastPath fastPath, AddressTranslation? translation)
 {
-    private const int CacheSize = 4; // The cache only needs to hold a few actors, such as a node's replica and coordinator.
+    private const int CacheSize = 6; // The cache only needs to hold a few actors, such as a node's replica and coordinator.
 
     private readonly (byte[] Path, IActorRef Actor)[] _receivers = new (byte[], IActorRef)[CacheSize];
     private readonly (byte[] Path, IActorRef Actor)[] _senders = new (byte[], IActorRef)[CacheSize];

@@ -1,4 +1,5 @@
 using Firecloud.Actors.Settings;
+using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;
@@ -43,7 +44,7 @@ internal static class CommandRules
         if (
             call.Session.Protocol == 2
             && call.Connection.Notifications.SubscriptionCount > 0
-            && spec.Group != "pubsub"
+            && !(spec.Group == "pubsub" && spec.Name.EndsWith("SUBSCRIBE", StringComparison.Ordinal))
             && spec.Name is not ("PING" or "QUIT" or "RESET")
         )
         {
@@ -88,7 +89,9 @@ internal static class CommandRules
     }
 
     private static string? AuthorizeKeys(Principal user, AccessLevel required, CommandCall call) =>
-        call.Spec.Keys.GetKeys(call.Arguments).All(key => AccessPolicy.Authorize(user, required, key) == AccessDecision.Allowed)
+        call.Spec.HasChannel && AccessPolicy.Authorize(user, required, call[1]) != AccessDecision.Allowed
+            ? ChannelNames.NoPermission
+        : call.Spec.Keys.GetKeys(call.Arguments).All(key => AccessPolicy.Authorize(user, required, key) == AccessDecision.Allowed)
             ? null
             : "NOPERM No permissions to access a key";
 }

@@ -117,6 +117,9 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// <summary>The positions of the keys among the command's arguments.</summary>
     public KeyPositions Keys { get; init; }
 
+    /// <summary>True if the first argument is a channel name, which is authorized and audited like a key.</summary>
+    public bool HasChannel { get; init; }
+
     /// <summary>
     /// A user-facing description of the command's atomicity, or null if the whole command is atomic on its single key.
     /// </summary>

@@ -36,6 +36,7 @@ internal static class CommandTable
                 .. FirecloudCommands.All,
                 .. LockCommands.All,
                 .. PushCommands.All,
+                .. PublishCommands.All,
                 .. UnsupportedCommands.All,
             ]
     ).ToFrozenDictionary(c => c.Name, StringComparer.OrdinalIgnoreCase);

@@ -16,7 +16,7 @@ internal static class CommandsMarkdown
         ("generic", "Keys"),
         ("transactions", "Transactions"),
         ("scripting", "Scripts"),
-        ("pubsub", "Keyspace notifications"),
+        ("pubsub", "Publish and subscribe"),
         ("firecloud", "Firecloud extensions"),
         ("connection", "Connection"),
         ("server", "Server"),

@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Text;
 using System.Text.Unicode;
 using Firecloud.Server.Resp.Push;
@@ -6,15 +7,17 @@ using Firecloud.Server.Resp.Wire;
 namespace Firecloud.Server.Resp.Commands;
 
 /// <summary>
-/// Implements the commands that subscribe a client to key changes: the SUBSCRIBE family and FIRECLOUD.WATCH.
+/// Implements the commands that subscribe a client to published messages and key changes: the SUBSCRIBE family and
+/// FIRECLOUD.WATCH.
 /// </summary>
 internal static class PushCommands
 {
-    public const string KeySpace = "__keyspace@0__:";
-    public const string KeyEvent = "__keyevent@0__:";
+    private const string KeySpace = ChannelNames.KeySpace;
+    private const string KeyEvent = ChannelNames.KeyEvent;
     private const string PubSubDifferences =
-        "The only channels are __keyspace@0__:KEY and __keyevent@0__:EVENT for the events `set`, `del` and `expired`, and they are always enabled. Every change that leaves a value is "
-        + "reported as `set`. Rapid changes of a key may be merged into one message. If changes may have been missed, the node closes the connection.";
+        "The keyspace notifications __keyspace@0__:KEY and __keyevent@0__:EVENT exist for the events `set`, `del` and `expired`, and they are always enabled, so a pattern such as `*` receives them too. Every change that leaves a value is "
+        + "reported as `set`. Rapid changes of a key may be merged into one message. If changes may have been missed, the node closes the connection. "
+        + "Other channels that start with `__keyspace@`, `__keyevent@` or `__redis__:` are refused.";
     private const string NoPermission = "NOPERM This user may not access any of the keys that the subscription covers.";
 
     private static readonly byte[][] EventChannels =
@@ -51,8 +54,8 @@ internal static class PushCommands
             Group = "pubsub",
             Since = "2.0.0",
             Summary = isPattern
-                ? "Subscribes to the keyspace notification channels that match the given patterns."
-                : "Subscribes to the given keyspace notification channels.",
+                ? "Subscribes to the channels that match the given patterns."
+                : "Subscribes to the given channels.",
             Differences = PubSubDifferences,
             Run = call => SubscribeAsync(call, isPattern),
         };
@@ -73,27 +76,12 @@ internal static class PushCommands
     {
         var (pushes, counts) = (call.Connection.Notifications, new List<int>());
         byte[][] channels = [.. call.Arguments.Skip(1)];
-        if (pushes.SubscriptionCount + channels.Length > ClientNotifications.MaxSubscriptions)
-            return Fail($"ERR A client can have at most {ClientNotifications.MaxSubscriptions} subscriptions.");
-        foreach (var channel in channels)
-        {
-            if (channel.Length > call.Server.Node.Settings.Limits.MaxKeyBytes + KeySpace.Length)
-                return Fail(
-                    $"ERR The channel name of {channel.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.MaxKeyBytes} bytes."
-                );
-            if (isPattern && Glob.Validate(channel) is { } patternError)
-                return Fail(patternError);
-            if (GetKeyPrefix(channel, isPattern) is not { } prefix)
-                return Fail(
-                    $"ERR '{RespErrors.Excerpt(channel)}' would never receive a message. Use {KeySpace}KEY, {KeyEvent}set, {KeyEvent}del or {KeyEvent}expired."
-                );
-            if (!isPattern && prefix.Length > 0 && call.Session.User?.CanSeeKey(prefix) != true)
-                return Fail(NoPermission);
-            if (ValidatePrefix(call, prefix) is { } prefixError)
-                return Fail(prefixError);
-        }
-        string[] prefixes = [.. channels.Select(c => Encoding.UTF8.GetString(GetKeyPrefix(c, isPattern)!))];
-        var error = await ApplyAsync(call, [.. prefixes], () =>
+        if (channels.Select(c => ValidateSubscription(call, c, isPattern)).FirstOrDefault(e => e is not null) is { } invalid)
+            return Fail(invalid);
+        string?[] prefixes = [.. channels.Select(c => GetKeyPrefix(c, isPattern) is { } p ? Encoding.UTF8.GetString(p) : null)];
+        if (pushes.ValidateCount(channels.Length, isPattern, prefixes.Count(p => p is not null)) is { } tooMany)
+            return Fail(tooMany);
+        var error = await ApplyAsync(call, [.. prefixes.OfType<string>()], () =>
         {
             foreach (var (channel, prefix) in channels.Zip(prefixes))
             {
@@ -106,18 +94,34 @@ internal static class PushCommands
             : Fail(error);
     }
 
+    private static string? ValidateSubscription(CommandCall call, byte[] channel, bool isPattern)
+    {
+        var (user, maxKeyBytes) = (call.Session.User!, call.Server.Node.Limits.MaxKeyBytes);
+        if ((ChannelNames.ValidateLength(channel, maxKeyBytes) ?? (isPattern ? Glob.Validate(channel) : null)) is { } error)
+            return error;
+        if (GetKeyPrefix(channel, isPattern) is { } prefix)
+            return !isPattern && prefix.Length > 0 && !user.CanSeeKey(prefix) ? NoPermission : ValidatePrefix(call, prefix);
+        var start = isPattern ? Glob.GetLiteralPrefix(channel) : channel;
+        if (ChannelNames.IsReserved(start))
+            return $"ERR '{RespErrors.Excerpt(channel)}' would never receive a message. Use {KeySpace}KEY, {KeyEvent}set, {KeyEvent}del or {KeyEvent}expired.";
+        return (isPattern ? user.CanSeeAnyKeyWithPrefix(start) : user.CanSeeKey(channel)) ? null : ChannelNames.NoPermission;
+    }
+
     private static async Task<ResponseWriter> UnsubscribeAsync(CommandCall call, bool isPattern)
     {
         var (pushes, counts) = (call.Connection.Notifications, new List<int>());
         byte[][] channels = call.Count > 1 ? [.. call.Arguments.Skip(1)] : pushes.GetSubscriptions(isPattern);
-        await ApplyAsync(call, [], () =>
+        var cpu = call.Connection.Cpu;
+        foreach (var channel in channels)
         {
-            foreach (var channel in channels)
-            {
-                pushes.Unsubscribe(channel, isPattern);
-                counts.Add(pushes.SubscriptionCount);
-            }
-        });
+            if (cpu.IsInDebt)
+                await cpu.PayDebtAsync();
+            var startedAt = Stopwatch.GetTimestamp();
+            pushes.Unsubscribe(channel, isPattern);
+            counts.Add(pushes.SubscriptionCount);
+            cpu.Charge(startedAt);
+        }
+        call.Server.Watches.Retain(pushes, pushes.Prefixes);
         if (channels.Length == 0)
             counts.Add(pushes.SubscriptionCount);
         // After a RESP2 client has unsubscribed, it would mistake pending notifications for command responses.

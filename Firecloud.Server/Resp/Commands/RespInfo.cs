@@ -72,6 +72,8 @@ internal static class RespInfo
                 ("total_net_output_bytes", server.Counters.Output),
                 ("rejected_connections", server.Counters.Rejected),
                 ("evicted_clients", server.Counters.Evicted),
+                ("pubsub_channels", server.Channels.Channels.Count),
+                ("pubsub_patterns", server.Channels.PatternCount),
                 ("protocol_errors", server.Counters.ProtocolErrors),
             ],
             "replication" => [("role", "master"), ("connected_slaves", 0)],

@@ -18,9 +18,9 @@ internal static class UnsupportedCommands
             ["EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO", "FUNCTION"]
         ),
         (
-            "Publishing and monitoring",
-            "Firecloud does not relay messages between clients. Write the message to a key and watch that key (SUBSCRIBE, FIRECLOUD.WATCH), or use a message broker.",
-            ["PUBLISH", "PUBSUB", "SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH", "MONITOR"]
+            "Sharded channels and monitoring",
+            "Every message reaches all nodes, so use PUBLISH and SUBSCRIBE. The audit log (firecloud.resp.audit) records writes.",
+            ["SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH", "MONITOR"]
         ),
         (
             "Lists",

@@ -107,6 +107,10 @@ internal sealed class CpuMeter(
     /// <summary>Charges the overhead of one command, regardless of its outcome.</summary>
     public void ChargeCommand() => AddOverhead(NanosecondsPerCommand);
 
+    /// <summary>Charges the overhead of sending published messages to other members.</summary>
+    /// <param name="bytes">The total size of all copies, in bytes.</param>
+    public void ChargeForwarding(long bytes) => AddOverhead(bytes * NanosecondsPerReadByte);
+
     /// <summary>Reduces the overhead for an operation that is sent to the store.</summary>
     /// <param name="bytes">The size of the operation's key and value, in bytes.</param>
     public void CreditOperation(long bytes) =>

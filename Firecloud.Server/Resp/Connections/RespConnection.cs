@@ -54,6 +54,7 @@ internal sealed class RespConnection
         MemoryAccount = new ClientMemoryAccount(server.Memory, slot.Address, () => session.User?.Name ?? "", OnEvicted);
         Batch = new RespBatch(server.Node, server.Settings.MaxOutputBytes, MemoryAccount);
         Notifications = new ClientNotifications(this, _input.Wake);
+        Publisher = new ClientPublisher(this);
         var timeout = TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs);
         Cpu = new CpuMeter(server.Work, server.CpuDebts, session, timeout, ReadsStopped);
         Reservations = new ClientReservations(server, session, Terminated);
@@ -66,6 +67,8 @@ internal sealed class RespConnection
     public RespBatch Batch { get; }
 
     public CpuMeter Cpu { get; }
+
+    public ClientPublisher Publisher { get; }
 
     public ClientReservations Reservations { get; }
 
@@ -404,6 +407,8 @@ internal sealed class RespConnection
 
     private async Task WriteResponsesAsync(bool areElements = false)
     {
+        if (Publisher.HasWork)
+            await Publisher.SendAsync();
         ThrowIfEvicted();
         if (Batch.Bytes > Server.Settings.MaxOutputBytes)
         {

@@ -87,6 +87,8 @@ internal sealed class RespServer : IAsyncDisposable
         InputReservations = MemoryReservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
         CommandReservations = MemoryReservation.CreatePool(4L * settings.MaxPipeline, Time);
         OutputReservations = MemoryReservation.CreatePool(settings.MemoryBytes / 4, Time);
+        PublishReservations = MemoryReservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 8 << 20), Time);
+        Channels = new ChannelHub(Work, node.Counters);
         ScanAnchors = new ScanAnchors(node);
         Users = users;
         _client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
@@ -123,6 +125,9 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>Gets the part of the memory limit from which large results are reserved.</summary>
     public FairSemaphore OutputReservations { get; }
 
+    /// <summary>Gets the pool that limits the published messages for which clients are waiting, in bytes.</summary>
+    public FairSemaphore PublishReservations { get; }
+
     /// <summary>Gets the queue in which the expensive steps of all connections and the delivery of notifications run.</summary>
     public FairWorkQueue Work { get; } = new();
 
@@ -133,6 +138,9 @@ internal sealed class RespServer : IAsyncDisposable
 
     /// <summary>Gets the key watches that supply clients with change notifications.</summary>
     public KeyWatches Watches { get; }
+
+    /// <summary>Gets the subscriptions to published messages.</summary>
+    public ChannelHub Channels { get; }
 
     /// <summary>Gets the host of the transactions over several keys.</summary>
     public TransactionRunner Transactions => _client.Value.Transactions;
@@ -206,6 +214,7 @@ internal sealed class RespServer : IAsyncDisposable
         );
         try
         {
+            node.SetSubscribers(server.Channels.DeliverAsync);
             await server._web.StartAsync();
             var bound = new Uri(
                 server._web.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First()
@@ -222,6 +231,7 @@ internal sealed class RespServer : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
+        Node.SetSubscribers(null);
         await _timeoutTimer.DisposeAsync();
         await _revocations.DisposeAsync();
         await _stopping.CancelAsync();

@@ -1,5 +1,5 @@
-// Push messages are the messages that the server sends to a client unsolicited: cache invalidations (CLIENT TRACKING) and key
-// change notifications (SUBSCRIBE, FIRECLOUD.WATCH).
+// Push messages are the messages that the server sends to a client unsolicited: cache invalidations (CLIENT TRACKING), key
+// change notifications (SUBSCRIBE, FIRECLOUD.WATCH) and published messages (see ChannelHub).
 //
 // Changes arrive on any thread. The connection writes push messages only between batches, so a value that was read before a
 // change is always written before the notification of that change.
@@ -11,6 +11,7 @@ using System.Diagnostics;
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.PubSub;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
@@ -20,22 +21,26 @@ namespace Firecloud.Server.Resp.Push;
 /// <summary>Holds the subscriptions, the tracking state and the queued push messages of one client.</summary>
 internal sealed class ClientNotifications : IKeySubscriber
 {
-    /// <summary>The maximum number of channels and patterns that one client can subscribe to.</summary>
-    public const int MaxSubscriptions = 1024;
+    // The maximum number of channels and patterns of one client. A SignalR server needs a channel for each of its own clients.
+    private const int MaxSubscriptions = 100_000;
+
+    // The maximum number of patterns, and also of subscriptions to key changes, of one client.
+    private const int MaxExpensiveSubscriptions = 1024;
 
     // The maximum total size of the queued messages, in bytes.
     private const long MaxBufferedBytes = 8 << 20;
     private const int EntryOverheadBytes = 100; // The estimated overhead of a subscription or queued message, in bytes.
     private const int MaxIdleCapacity = 64; // The number of message slots that an empty queue may keep.
 
-    private static readonly byte[] KeySpace = Encoding.ASCII.GetBytes(PushCommands.KeySpace);
-    private static readonly byte[] KeyEvent = Encoding.ASCII.GetBytes(PushCommands.KeyEvent);
+    private static readonly byte[] KeySpace = Encoding.ASCII.GetBytes(ChannelNames.KeySpace);
+    private static readonly byte[] KeyEvent = Encoding.ASCII.GetBytes(ChannelNames.KeyEvent);
 
     private readonly RespConnection _connection;
     private readonly Action _wake;
     private readonly Lock _lock = new();
+    private readonly ClientSubscriptions _subscriptions;
 
-    // Maps each subscribed channel or pattern to the common prefix of the keys that it covers.
+    // Maps each subscribed channel or pattern that receives key changes to the common prefix of the keys that it covers.
     private readonly Dictionary<byte[], string> _channels = new(BytesComparer.Instance);
     private readonly Dictionary<byte[], string> _patterns = new(BytesComparer.Instance);
 
@@ -54,7 +59,8 @@ internal sealed class ClientNotifications : IKeySubscriber
     /// <param name="wake">
     /// A callback that wakes the connection if it is waiting for input, so that it writes the queued messages.
     /// </param>
-    public ClientNotifications(RespConnection connection, Action wake) => (_connection, _wake) = (connection, wake);
+    public ClientNotifications(RespConnection connection, Action wake) =>
+        (_connection, _wake, _subscriptions) = (connection, wake, new ClientSubscriptions(connection.Server.Channels));
 
     /// <inheritdoc/>
     public bool IsDisconnected { get; private set; }
@@ -63,10 +69,10 @@ internal sealed class ClientNotifications : IKeySubscriber
     public string User => _connection.Session.User?.Name ?? "";
 
     /// <summary>Gets the number of channels and patterns that the client has subscribed to.</summary>
-    public int SubscriptionCount => _channels.Count + _patterns.Count;
+    public int SubscriptionCount => _subscriptions.Count;
 
     /// <summary>Gets the number of patterns that the client has subscribed to.</summary>
-    public int PatternCount => _patterns.Count;
+    public int PatternCount => _subscriptions.PatternCount;
 
     /// <summary>Gets the state of client-side caching, or null if tracking is off.</summary>
     public ClientTracking? Tracking => _tracking;
@@ -119,16 +125,32 @@ internal sealed class ClientNotifications : IKeySubscriber
     /// </summary>
     public void OnUserChanged() => _tracking?.InvalidateAll();
 
+    /// <summary>Returns an error if further subscriptions would exceed a limit, and null otherwise.</summary>
+    /// <param name="added">The number of further subscriptions.</param>
+    /// <param name="isPattern">True if they are patterns.</param>
+    /// <param name="addedForKeys">The number of them that receive key changes.</param>
+    public string? ValidateCount(int added, bool isPattern, int addedForKeys) =>
+        SubscriptionCount + added > MaxSubscriptions
+        || (isPattern && PatternCount + added > MaxExpensiveSubscriptions)
+        || _channels.Count + _patterns.Count + addedForKeys > MaxExpensiveSubscriptions
+            ? $"ERR A client can have at most {MaxSubscriptions} subscriptions, including at most {MaxExpensiveSubscriptions} "
+                + $"patterns and {MaxExpensiveSubscriptions} subscriptions to key changes. Use several connections."
+            : null;
+
     /// <summary>Subscribes the client to a channel or pattern.</summary>
     /// <param name="channel">The channel name or pattern.</param>
     /// <param name="isPattern">True if the name is a pattern, false if it is a channel.</param>
-    /// <param name="prefix">The common prefix of the keys that the subscription covers.</param>
-    public void Subscribe(byte[] channel, bool isPattern, string prefix)
+    /// <param name="prefix">The common prefix of the keys that the subscription covers, or null if it covers none.</param>
+    public void Subscribe(byte[] channel, bool isPattern, string? prefix)
     {
         lock (_lock)
         {
-            if (GetSubscriptionMap(isPattern).TryAdd(channel, prefix))
+            if (IsDisconnected)
+                return;
+            _subscriptions.Add(new Subscription(this, _connection.Session.User!, channel, isPattern));
+            if (prefix is not null && GetSubscriptionMap(isPattern).TryAdd(channel, prefix))
                 OnSubscriptionsChanged(GetSubscriptionBytes(channel, prefix));
+            UpdateMemoryUsage();
         }
     }
 
@@ -137,8 +159,10 @@ internal sealed class ClientNotifications : IKeySubscriber
     {
         lock (_lock)
         {
+            _subscriptions.Remove(channel, isPattern);
             if (GetSubscriptionMap(isPattern).Remove(channel, out var prefix))
                 OnSubscriptionsChanged(-GetSubscriptionBytes(channel, prefix));
+            UpdateMemoryUsage();
         }
     }
 
@@ -146,7 +170,29 @@ internal sealed class ClientNotifications : IKeySubscriber
     public byte[][] GetSubscriptions(bool isPattern)
     {
         lock (_lock)
-            return [.. GetSubscriptionMap(isPattern).Keys];
+            return _subscriptions.GetNames(isPattern);
+    }
+
+    /// <summary>Queues a published message that matches a subscription.</summary>
+    /// <returns>False if the client has unsubscribed, is closing, or has switched to a user who may not read the channel.</returns>
+    public bool OnMessage(Subscription subscription, ChannelMessage message)
+    {
+        var ((channel, payload), pattern) = (message, subscription.IsPattern ? subscription.Name : null);
+        lock (_lock)
+        {
+            if (subscription.HasEnded || _connection.IsAborted || !CanSee(channel))
+                return false;
+            Enqueue(CreatePubSubMessage(pattern, channel, payload), (pattern?.Length ?? 0) + channel.Length + payload.Length);
+            UpdateMemoryUsage();
+            return true;
+        }
+    }
+
+    /// <summary>Disconnects the client, because published messages for one of its subscriptions were discarded.</summary>
+    public void OnMessagesLost(Subscription subscription)
+    {
+        if (!subscription.HasEnded && !_connection.IsAborted)
+            Disconnect("The delivery to the subscribers of this user fell too far behind. Use fewer or simpler subscriptions.");
     }
 
     /// <inheritdoc/>
@@ -195,6 +241,7 @@ internal sealed class ClientNotifications : IKeySubscriber
         lock (_lock)
         {
             (_watchedPrefix, _pendingMessages, _pendingBytes) = (null, [], 0);
+            _subscriptions.Clear();
             _channels.Clear();
             _patterns.Clear();
             _unmatched?.Clear();
@@ -281,7 +328,7 @@ internal sealed class ClientNotifications : IKeySubscriber
         // If the value was omitted, the change is older than this client's watch, which would otherwise have requested the value.
         if (_watchedPrefix == prefix && !watchEvent.IsValueOmitted)
             Enqueue(CreateWatchMessage(watchEvent), key.Length + (watchEvent.Entry?.Value.Length ?? 0));
-        if (SubscriptionCount == 0)
+        if (_channels.Count + _patterns.Count == 0)
             return;
         var name = KeyEvents.GetName(watchEvent);
         if (_channels.Count > 0)
@@ -340,7 +387,8 @@ internal sealed class ClientNotifications : IKeySubscriber
 
     private void Enqueue(ResponseWriter message, long bytes)
     {
-        if (_pendingBytes + bytes + EntryOverheadBytes > MaxBufferedBytes)
+        // A single message is accepted whatever its size, because the size limit of a value is configurable.
+        if (_pendingBytes > 0 && _pendingBytes + bytes + EntryOverheadBytes > MaxBufferedBytes)
         {
             Disconnect($"The client is not reading its push messages, and more than {MaxBufferedBytes} bytes are queued.");
             return;
@@ -358,7 +406,7 @@ internal sealed class ClientNotifications : IKeySubscriber
     }
 
     private void UpdateMemoryUsage() =>
-        _connection.MemoryAccount.SetUsage(ref _accountedBytes, _subscriptionBytes + _pendingBytes + (_unmatched?.Bytes ?? 0));
+        _connection.MemoryAccount.SetUsage(ref _accountedBytes, _subscriptions.Bytes + _subscriptionBytes + _pendingBytes + (_unmatched?.Bytes ?? 0));
 
     private static ResponseWriter CreatePubSubMessage(byte[]? pattern, byte[] channel, byte[] message) =>
         writer =>

@@ -1,0 +1,41 @@
+namespace Firecloud.Protocol.Messages;
+
+/// <summary>A published message, or a part of one that is too large for a single batch.</summary>
+/// <param name="Channel">The channel to which the message was published.</param>
+/// <param name="Length">The length of the whole payload, in bytes.</param>
+/// <param name="Offset">The position of this part in the payload, in bytes.</param>
+/// <param name="Bytes">The bytes of this part.</param>
+internal sealed record MessagePart(byte[] Channel, int Length, int Offset, byte[] Bytes)
+{
+    /// <summary>The maximum length of a payload, in bytes. It equals the highest allowed value size limit.</summary>
+    public const int MaxLength = 8 << 20;
+
+    /// <summary>Gets a value indicating whether this part ends its message.</summary>
+    public bool IsLast => Offset + Bytes.Length == Length;
+}
+
+/// <summary>Identifies a batch of published messages.</summary>
+/// <param name="User">The name of the user who published the messages.</param>
+/// <param name="SenderBoot">The boot ID of the node at which the messages were published.</param>
+/// <param name="Sequence">A number that increases with every batch of that run of the node.</param>
+internal sealed record PublishBatchId(string User, ulong SenderBoot, ulong Sequence);
+
+/// <summary>Messages that one user has published at a member, sent to another member.</summary>
+/// <param name="From">The index of the sending member.</param>
+/// <param name="Id">The ID of the batch, which a retransmission keeps.</param>
+/// <param name="ReceiverBoot">The boot ID of the only run that may deliver the messages, or 0 if the sender knows none.</param>
+/// <param name="Parts">The messages in the order of their publication.</param>
+internal sealed record PublishBatch(int From, PublishBatchId Id, ulong ReceiverBoot, IReadOnlyList<MessagePart> Parts);
+
+/// <summary>Confirms that a member has passed a <see cref="PublishBatch"/> to its subscribers.</summary>
+/// <param name="From">The index of the responding member.</param>
+/// <param name="Id">The ID of the batch.</param>
+/// <param name="Receivers">The number of receivers of each message that the batch completed.</param>
+internal sealed record PublishAck(int From, PublishBatchId Id, IReadOnlyList<int> Receivers);
+
+/// <summary>Reports that a member ignored a <see cref="PublishBatch"/>, because the batch named another boot ID.</summary>
+/// <param name="From">The index of the responding member.</param>
+/// <param name="Id">The ID of the batch.</param>
+/// <param name="Boot">The boot ID of the responding member.</param>
+/// <param name="UptimeMs">The time since the responding member started, in milliseconds.</param>
+internal sealed record PublishRejection(int From, PublishBatchId Id, ulong Boot, long UptimeMs);

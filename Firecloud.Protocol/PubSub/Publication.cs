@@ -1,0 +1,69 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.PubSub;
+
+/// <summary>A message that a client has published.</summary>
+/// <param name="Channel">The name of the channel.</param>
+/// <param name="Payload">The content of the message.</param>
+internal readonly record struct ChannelMessage(byte[] Channel, byte[] Payload)
+{
+    private const int OverheadBytes = 64;
+
+    /// <summary>Gets the estimated memory that a queued message retains, in bytes.</summary>
+    public int Size => Channel.Length + Payload.Length + OverheadBytes;
+}
+
+/// <summary>Passes messages to the subscribers of the local node.</summary>
+/// <param name="user">The name of the user who published the messages.</param>
+/// <param name="messages">The messages, in order.</param>
+/// <returns>The number of receivers of each message.</returns>
+internal delegate Task<int[]> MessageDelivery(string user, IReadOnlyList<ChannelMessage> messages);
+
+/// <summary>Consecutive messages of one client, which are to be sent to the other members.</summary>
+/// <param name="user">The name of the client's user.</param>
+/// <param name="messages">At least one message.</param>
+internal sealed class Publication(string user, IReadOnlyList<ChannelMessage> messages)
+{
+    private readonly TaskCompletionSource<int[]> _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly int[] _receivers = new int[messages.Count];
+    private MemberSet _awaited;
+
+    public string User => user;
+
+    public IReadOnlyList<ChannelMessage> Messages => messages;
+
+    /// <summary>Gets the time at which the node accepted the messages, in milliseconds.</summary>
+    public long PublishedMs { get; private set; }
+
+    /// <summary>
+    /// Gets a task that completes when no more members are awaited. Its result is the number of receivers of each message at the
+    /// members that have acknowledged it.
+    /// </summary>
+    public Task<int[]> Task => _completion.Task;
+
+    /// <summary>Begins to wait for the acknowledgements of a set of members.</summary>
+    public void Start(MemberSet awaited, long nowMs)
+    {
+        (_awaited, PublishedMs) = (awaited, nowMs);
+        CompleteIfDone();
+    }
+
+    /// <summary>Counts the receivers of a message at a member, if that member is still awaited.</summary>
+    public void AddReceivers(int member, int index, int receivers)
+    {
+        if (_awaited.Contains(member))
+            _receivers[index] += receivers;
+    }
+
+    public void StopAwaiting(int member)
+    {
+        _awaited = _awaited.Without(member);
+        CompleteIfDone();
+    }
+
+    private void CompleteIfDone()
+    {
+        if (_awaited.IsEmpty)
+            _completion.TrySetResult(_receivers);
+    }
+}

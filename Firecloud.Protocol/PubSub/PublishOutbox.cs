@@ -1,0 +1,142 @@
+// Every message is sent to every other member, so members exchange no subscriptions and a new subscription is effective as soon
+// as its own node knows it. See "Publish and subscribe" in docs/concepts/architecture.md.
+//
+// A publisher waits for the members that respond, which bounds their streams. Messages for the other members are kept for a
+// limited time and up to a limited size, so that a route change, a restart or a reconfiguration loses nothing.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.PubSub;
+
+/// <summary>Sends the messages that are published at this node to the other members.</summary>
+/// <param name="self">The index of the local member.</param>
+/// <param name="boot">The boot ID of the local node.</param>
+/// <param name="maxBatchBytes">The approximate maximum size of a batch, in bytes.</param>
+internal sealed class PublishOutbox(int self, ulong boot, int maxBatchBytes)
+{
+    /// <summary>The time for which a message is kept for a member that does not respond, in milliseconds.</summary>
+    public const int RetentionMs = 10_000;
+
+    /// <summary>The total size of the messages that are kept for a member that does not respond, in bytes.</summary>
+    public const int MaxRetainedBytes = 16 << 20;
+
+    private readonly Dictionary<int, Dictionary<string, PublishStream>> _streams = []; // By member and user.
+    private MemberSet _reachable;
+    private MemberSet _responsive;
+    private ulong _sequence;
+    private long _droppedForFormerMembers;
+
+    /// <summary>Gets the batches to send. The caller must clear the list.</summary>
+    public List<(int Member, PublishBatch Batch)> Output { get; } = [];
+
+    /// <summary>Gets a value indicating whether all messages have been acknowledged or discarded.</summary>
+    public bool IsIdle => AllStreams.All(stream => stream.IsEmpty);
+
+    /// <summary>Gets the number of discarded messages, counted once for each member that may have missed them.</summary>
+    public long Dropped => _droppedForFormerMembers + AllStreams.Sum(stream => stream.Dropped);
+
+    private IEnumerable<PublishStream> AllStreams => _streams.Values.SelectMany(byUser => byUser.Values);
+
+    public void SetConfiguration(Configuration configuration)
+    {
+        var others = configuration.Members.Index().Where(m => m.Index != self && m.Item != Member.Vacant).Select(m => m.Index);
+        foreach (var member in _streams.Keys.Except(others).ToArray())
+        {
+            _streams.Remove(member, out var byUser);
+            foreach (var stream in byUser!.Values)
+            {
+                stream.DropOlderThan(long.MaxValue);
+                _droppedForFormerMembers += stream.Dropped;
+            }
+        }
+        foreach (var member in others)
+            _streams.TryAdd(member, []);
+    }
+
+    /// <summary>Sets the members to which batches are sent, and those among them for which publishers do not wait.</summary>
+    public void SetView(MemberSet reachable, MemberSet suspected, long nowMs)
+    {
+        var lost = _responsive - (reachable - suspected);
+        (_reachable, _responsive) = (reachable, reachable - suspected);
+        foreach (var stream in _streams.Where(s => lost.Contains(s.Key)).SelectMany(s => s.Value.Values))
+            stream.StopAwaiting();
+        OnTick(nowMs);
+    }
+
+    public void Publish(Publication publication, long nowMs)
+    {
+        var awaited = MemberSet.Empty;
+        foreach (var (member, byUser) in _streams)
+        {
+            if (!byUser.TryGetValue(publication.User, out var stream))
+                byUser[publication.User] = stream = new PublishStream(member);
+            if (IsAwaited(member, stream))
+                awaited = awaited.With(member);
+        }
+        publication.Start(awaited, nowMs);
+        foreach (var (member, byUser) in _streams)
+        {
+            var stream = byUser[publication.User];
+            stream.Add(publication);
+            Transmit(member, publication.User, stream, nowMs);
+            if (!awaited.Contains(member))
+                LimitRetainedBytes(member);
+        }
+    }
+
+    public void OnAck(PublishAck ack, long nowMs)
+    {
+        if (Find(ack.From, ack.Id) is not { } stream)
+            return;
+        stream.OnAck(ack);
+        Transmit(ack.From, ack.Id.User, stream, nowMs);
+    }
+
+    public void OnRejection(PublishRejection rejection, long nowMs)
+    {
+        if (Find(rejection.From, rejection.Id) is not { } stream)
+            return;
+        stream.OnRejection(rejection, nowMs);
+        Transmit(rejection.From, rejection.Id.User, stream, nowMs);
+    }
+
+    /// <summary>Retransmits overdue batches and discards old messages.</summary>
+    public void OnTick(long nowMs)
+    {
+        foreach (var (member, byUser) in _streams)
+        {
+            foreach (var (user, stream) in byUser)
+            {
+                if (!IsAwaited(member, stream))
+                    stream.DropOlderThan(nowMs - RetentionMs);
+                Transmit(member, user, stream, nowMs);
+            }
+        }
+    }
+
+    private PublishStream? Find(int member, PublishBatchId id) => _streams.GetValueOrDefault(member)?.GetValueOrDefault(id.User);
+
+    private bool IsAwaited(int member, PublishStream stream) => _responsive.Contains(member) && !stream.IsOverdue;
+
+    private void Transmit(int member, string user, PublishStream stream, long nowMs)
+    {
+        if (!_reachable.Contains(member) || stream.IsEmpty)
+            return;
+        stream.StartBatch(self, new PublishBatchId(user, boot, ++_sequence), maxBatchBytes);
+        if (stream.TakeTransmission(nowMs) is { } batch)
+            Output.Add((member, batch));
+    }
+
+    // The user with the largest backlog loses messages first, so that a flood does not displace the messages of other users.
+    private void LimitRetainedBytes(int member)
+    {
+        PublishStream[] retaining = [.. _streams[member].Values.Where(stream => !IsAwaited(member, stream))];
+        for (var excess = retaining.Sum(stream => stream.UnsentBytes) - MaxRetainedBytes; excess > 0; )
+        {
+            var largest = retaining.MaxBy(stream => stream.UnsentBytes)!;
+            var before = largest.UnsentBytes;
+            largest.DropFirstUnsent();
+            excess -= before - largest.UnsentBytes;
+        }
+    }
+}

@@ -1,0 +1,174 @@
+using Firecloud.Protocol.Messages;
+
+namespace Firecloud.Protocol.PubSub;
+
+/// <summary>
+/// The messages of one user that one member has not acknowledged. Only one batch is in flight, which keeps the messages in order
+/// and limits the data that replication traffic on the same connection can have to wait for.
+/// </summary>
+/// <param name="member">The index of the receiving member.</param>
+internal sealed class PublishStream(int member)
+{
+    /// <summary>The time after which an unacknowledged batch is sent again, in milliseconds.</summary>
+    public const int RetransmitMs = 250;
+
+    /// <summary>The time after which publishers stop waiting for an unacknowledged batch, in milliseconds.</summary>
+    public const int AckTimeoutMs = 1000;
+
+    // A start time that is computed from an uptime is late by the delay of the response, which is assumed to be below this.
+    private const int MaxResponseDelayMs = 1000;
+    private const int MaxIdleCapacity = 4096;
+
+    private readonly Queue<(Publication Source, int Index)> _unsent = [];
+    private readonly List<(Publication Source, int Index)> _sent = []; // One entry for each part of the batch.
+    private PublishBatch? _batch;
+    private int _offset; // The number of bytes of the first unsent message that earlier batches contained.
+    private ulong _receiverBoot;
+    private int _transmissions;
+    private long _firstSentMs;
+    private long _lastSentMs;
+
+    /// <summary>Gets the total size of the messages that have not been sent completely, in bytes.</summary>
+    public long UnsentBytes { get; private set; }
+
+    public bool IsEmpty => _batch is null && _unsent.Count == 0;
+
+    /// <summary>Gets a value indicating whether an acknowledgement was overdue and none has arrived since.</summary>
+    public bool IsOverdue { get; private set; }
+
+    /// <summary>Gets the number of messages that were discarded without an acknowledgement.</summary>
+    public long Dropped { get; private set; }
+
+    public void Add(Publication publication)
+    {
+        for (var i = 0; i < publication.Messages.Count; i++)
+        {
+            _unsent.Enqueue((publication, i));
+            UnsentBytes += publication.Messages[i].Size;
+        }
+    }
+
+    /// <summary>Starts the next batch, if messages are waiting and no batch is in flight.</summary>
+    /// <param name="from">The index of the local member.</param>
+    /// <param name="id">The ID of the batch, whose sequence number must exceed all earlier ones.</param>
+    /// <param name="maxBytes">The approximate maximum size of the batch, in bytes.</param>
+    public void StartBatch(int from, PublishBatchId id, int maxBytes)
+    {
+        if (_batch is not null || _unsent.Count == 0)
+            return;
+        var parts = new List<MessagePart>();
+        for (var room = maxBytes; _unsent.TryPeek(out var next); )
+        {
+            var message = next.Source.Messages[next.Index];
+            if ((room -= message.Size - _offset) < 0 && parts.Count > 0)
+                break;
+            var (payload, length) = (message.Payload, Math.Min(maxBytes, message.Payload.Length - _offset));
+            var bytes = length == payload.Length ? payload : payload[_offset..(_offset + length)];
+            parts.Add(new MessagePart(message.Channel, payload.Length, _offset, bytes));
+            _sent.Add(next);
+            _offset += length;
+            if (!parts[^1].IsLast)
+                break;
+            RemoveFirstUnsent();
+        }
+        (_batch, _transmissions) = (new PublishBatch(from, id, _receiverBoot, parts), 0);
+    }
+
+    /// <summary>Returns the batch if it must be sent or retransmitted now, and null otherwise.</summary>
+    public PublishBatch? TakeTransmission(long nowMs)
+    {
+        if (_batch is null || (_transmissions > 0 && nowMs - _lastSentMs < RetransmitMs))
+            return null;
+        if (_transmissions++ == 0)
+            _firstSentMs = nowMs;
+        _lastSentMs = nowMs;
+        if (!IsOverdue && nowMs - _firstSentMs >= AckTimeoutMs)
+        {
+            IsOverdue = true;
+            StopAwaiting();
+        }
+        return _batch;
+    }
+
+    public void OnAck(PublishAck ack)
+    {
+        if (ack.Id != _batch?.Id)
+            return;
+        // The receiver returns fewer counts if it has missed the beginning of a message, which can only be the first one.
+        for (int i = _sent.Count - 1, counted = ack.Receivers.Count; i >= 0; i--)
+        {
+            if (_batch.Parts[i].IsLast)
+                _sent[i].Source.AddReceivers(member, _sent[i].Index, --counted >= 0 ? ack.Receivers[counted] : 0);
+        }
+        for (var i = 0; i < _sent.Count; i++)
+        {
+            if (_batch.Parts[i].IsLast && _sent[i].Index == _sent[i].Source.Messages.Count - 1)
+                _sent[i].Source.StopAwaiting(member);
+        }
+        IsOverdue = false;
+        EndBatch();
+    }
+
+    /// <summary>Addresses the stream to the current run of the member, which has restarted or is new to this stream.</summary>
+    public void OnRejection(PublishRejection rejection, long nowMs)
+    {
+        if (rejection.Id != _batch?.Id || rejection.Boot == _receiverBoot)
+            return;
+        // The previous run may have delivered an earlier transmission without acknowledging it.
+        var startedMs = nowMs - rejection.UptimeMs;
+        if (_receiverBoot != 0 && _transmissions > 1 && _firstSentMs < startedMs)
+            DropBatch();
+        DropOlderThan(startedMs - MaxResponseDelayMs);
+        (_receiverBoot, _transmissions, IsOverdue) = (rejection.Boot, 0, false);
+        if (_batch is not null)
+            _batch = _batch with { ReceiverBoot = _receiverBoot };
+    }
+
+    /// <summary>Lets the publishers of all messages in the stream continue. The messages are still sent.</summary>
+    public void StopAwaiting()
+    {
+        foreach (var (source, _) in _sent.Concat(_unsent))
+            source.StopAwaiting(member);
+    }
+
+    /// <summary>Discards the messages that were published before a time. A batch is discarded only as a whole.</summary>
+    public void DropOlderThan(long limitMs)
+    {
+        if (_batch is not null && _sent[^1].Source.PublishedMs < limitMs)
+            DropBatch();
+        while (_unsent.TryPeek(out var next) && next.Source.PublishedMs < limitMs)
+            DropFirstUnsent();
+    }
+
+    /// <summary>Discards the oldest message that has not been sent completely. There must be such a message.</summary>
+    public void DropFirstUnsent()
+    {
+        RemoveFirstUnsent().StopAwaiting(member);
+        Dropped++;
+    }
+
+    // The rest of a message whose part is discarded must not be sent, because the receiver could append it to another message.
+    private void DropBatch()
+    {
+        _sent.ForEach(entry => entry.Source.StopAwaiting(member));
+        Dropped += _batch!.Parts.Count(part => part.IsLast);
+        if (_offset > 0)
+            DropFirstUnsent();
+        EndBatch();
+    }
+
+    private void EndBatch()
+    {
+        _batch = null;
+        _sent.Clear();
+    }
+
+    private Publication RemoveFirstUnsent()
+    {
+        var (source, index) = _unsent.Dequeue();
+        (UnsentBytes, _offset) = (UnsentBytes - source.Messages[index].Size, 0);
+        if (_unsent.Count == 0 && _unsent.Capacity > MaxIdleCapacity)
+            _unsent.TrimExcess();
+        return source;
+    }
+}

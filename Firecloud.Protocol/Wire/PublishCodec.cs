@@ -1,0 +1,77 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Wire;
+
+/// <summary>Encodes and decodes the messages that carry publications between members.</summary>
+internal static class PublishCodec
+{
+    private const int MinPartBytes = 4;
+
+    public static void Write(ByteWriter writer, PublishBatch batch)
+    {
+        WriteHeader(writer, batch.From, batch.Id);
+        writer.WriteFixed64(batch.ReceiverBoot);
+        writer.WriteInt32(batch.Parts.Count);
+        foreach (var part in batch.Parts)
+        {
+            writer.WriteBytes(part.Channel);
+            writer.WriteInt32(part.Length);
+            writer.WriteInt32(part.Offset);
+            writer.WriteBytes(part.Bytes);
+        }
+    }
+
+    public static PublishBatch ReadBatch(ref ByteReader reader)
+    {
+        var (from, id, receiverBoot) = (reader.ReadMember(), ReadId(ref reader), reader.ReadFixed64());
+        var parts = new MessagePart[reader.ReadCount(MinPartBytes)];
+        for (var i = 0; i < parts.Length; i++)
+        {
+            var part = parts[i] = new MessagePart(reader.ReadBytes(), reader.ReadInt32(), reader.ReadInt32(), reader.ReadBytes());
+            if (part.Length > MessagePart.MaxLength || part.Offset > part.Length - part.Bytes.Length)
+                throw new MalformedBytesException(
+                    $"A part of {part.Bytes.Length} bytes at offset {part.Offset} does not fit a message of {part.Length} bytes, "
+                        + $"or the message exceeds {MessagePart.MaxLength} bytes."
+                );
+        }
+        return new PublishBatch(from, id, receiverBoot, parts);
+    }
+
+    public static void Write(ByteWriter writer, PublishAck ack)
+    {
+        WriteHeader(writer, ack.From, ack.Id);
+        writer.WriteInt32(ack.Receivers.Count);
+        foreach (var count in ack.Receivers)
+            writer.WriteInt32(count);
+    }
+
+    public static PublishAck ReadAck(ref ByteReader reader)
+    {
+        var (from, id, receivers) = (reader.ReadMember(), ReadId(ref reader), new int[reader.ReadCount(1)]);
+        for (var i = 0; i < receivers.Length; i++)
+            receivers[i] = reader.ReadInt32();
+        return new PublishAck(from, id, receivers);
+    }
+
+    public static void Write(ByteWriter writer, PublishRejection rejection)
+    {
+        WriteHeader(writer, rejection.From, rejection.Id);
+        writer.WriteFixed64(rejection.Boot);
+        writer.WriteSigned(rejection.UptimeMs);
+    }
+
+    public static PublishRejection ReadRejection(ref ByteReader reader) =>
+        new(reader.ReadMember(), ReadId(ref reader), reader.ReadFixed64(), reader.ReadSigned());
+
+    private static void WriteHeader(ByteWriter writer, int from, PublishBatchId id)
+    {
+        writer.WriteMember(from);
+        writer.WriteString(id.User);
+        writer.WriteFixed64(id.SenderBoot);
+        writer.WriteVarint(id.Sequence);
+    }
+
+    private static PublishBatchId ReadId(ref ByteReader reader) =>
+        new(reader.ReadString(), reader.ReadFixed64(), reader.ReadVarint());
+}

@@ -1,0 +1,119 @@
+// The publisher's thread only looks a message up, which takes a bounded time for each subscribing user. Matching patterns and
+// queuing the message for each connection take longer, so they run in the feed of the subscribing user and are charged to that
+// user. A publisher waits only for the feed of its own user. That slows it down to the rate at which its own subscribers are
+// served, while the subscriptions of other users cannot delay it.
+using System.Collections.Concurrent;
+using System.Numerics;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.PubSub;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Shared;
+
+namespace Firecloud.Server.Resp.Push;
+
+/// <summary>Passes published messages to the subscribers of one Redis protocol server. This class is thread-safe.</summary>
+/// <param name="work">The queue that divides the time for the delivery among the users.</param>
+/// <param name="counters">The counters of the node.</param>
+internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
+{
+    // Patterns are indexed by at most this many of the bytes before their first wildcard. A message needs one lookup for each
+    // length that is in use, and then reaches only the feeds of users whose patterns may match.
+    private const int MaxIndexedPrefixBytes = 32;
+    private const int RemovalsPerTurn = 1024;
+
+    private readonly Lock _lock = new(); // Serializes the changes of subscriptions.
+    private readonly SubscriptionIndex _patternsByPrefix = new();
+    private readonly Dictionary<byte[], int> _patternUses = new(BytesComparer.Instance);
+    private readonly int[] _prefixLengthUses = new int[MaxIndexedPrefixBytes + 1];
+    private readonly ConcurrentDictionary<string, ChannelFeed> _feeds = [];
+    private ulong _prefixLengths; // Bit N is set if an indexed prefix has N bytes.
+
+    /// <summary>Gets the subscriptions to channels.</summary>
+    public SubscriptionIndex Channels { get; } = new();
+
+    /// <summary>Gets the number of distinct patterns that have subscribers.</summary>
+    public int PatternCount => _patternUses.Count;
+
+    /// <summary>Returns the number of clients that subscribe to a channel by its name.</summary>
+    public int CountSubscribers(byte[] channel) => Channels.Find(channel).Sum(group => group.Subscriptions.Count);
+
+    /// <summary>Adds a subscription, which receives all messages that reach this node afterwards.</summary>
+    public void Add(Subscription subscription) => Update(subscription, 1);
+
+    public void Remove(Subscription subscription) => Update(subscription, -1);
+
+    /// <summary>Removes subscriptions that have ended. A large number is removed in turns that are charged to the user.</summary>
+    public async Task RemoveAsync(Subscription[] subscriptions)
+    {
+        for (var i = 0; i < subscriptions.Length; i++)
+        {
+            if (i > 0 && i % RemovalsPerTurn == 0)
+                await work.TakeTurn(new Flow(subscriptions[i].User.Name), TimeSpan.FromMilliseconds(1));
+            Remove(subscriptions[i]);
+        }
+    }
+
+    /// <inheritdoc cref="MessageDelivery"/>
+    public Task<int[]> DeliverAsync(string user, IReadOnlyList<ChannelMessage> messages)
+    {
+        var receivers = new int[messages.Count];
+        var targetsByUser = new Dictionary<string, List<DeliveryTarget>>();
+        for (var i = 0; i < messages.Count; i++)
+        {
+            var channel = messages[i].Channel;
+            foreach (var group in Channels.Find(channel))
+            {
+                receivers[i] += group.Subscriptions.Count;
+                AddTarget(i, group);
+            }
+            for (var lengths = Volatile.Read(ref _prefixLengths); lengths != 0; lengths &= lengths - 1)
+            {
+                var length = BitOperations.TrailingZeroCount(lengths);
+                foreach (var group in length <= channel.Length ? _patternsByPrefix.Find(channel.AsSpan(0, length)) : [])
+                {
+                    if (group.User.CanSeeKey(channel))
+                        AddTarget(i, group);
+                }
+            }
+        }
+        Task<int[]>? ownDelivery = null;
+        foreach (var (subscriber, targets) in targetsByUser)
+        {
+            var feed = _feeds.GetOrAdd(subscriber, name => new ChannelFeed(work, name, counters));
+            if (subscriber == user)
+                ownDelivery = feed.PostAndCountAsync(targets, receivers);
+            else
+                feed.Post(targets);
+        }
+        return ownDelivery ?? Task.FromResult(receivers);
+
+        void AddTarget(int index, UserSubscriptions group)
+        {
+            if (!targetsByUser.TryGetValue(group.User.Name, out var targets))
+                targetsByUser[group.User.Name] = targets = [];
+            targets.Add(new DeliveryTarget(index, messages[index], group));
+        }
+    }
+
+    private void Update(Subscription subscription, int change)
+    {
+        lock (_lock)
+        {
+            counters.Subscriptions += change;
+            if (!subscription.IsPattern)
+            {
+                Channels.Update(subscription.Name, subscription, change > 0);
+                return;
+            }
+            var prefix = Glob.GetLiteralPrefix(subscription.Name);
+            var length = Math.Min(prefix.Length, MaxIndexedPrefixBytes);
+            _patternsByPrefix.Update(prefix[..length], subscription, change > 0);
+            var (bit, isUsed) = (1UL << length, (_prefixLengthUses[length] += change) > 0);
+            Volatile.Write(ref _prefixLengths, isUsed ? _prefixLengths | bit : _prefixLengths & ~bit);
+            if ((_patternUses[subscription.Name] = _patternUses.GetValueOrDefault(subscription.Name) + change) == 0)
+                _patternUses.Remove(subscription.Name);
+        }
+    }
+}

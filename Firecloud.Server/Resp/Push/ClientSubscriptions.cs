@@ -1,0 +1,62 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Connections;
+
+namespace Firecloud.Server.Resp.Push;
+
+/// <summary>The channels and patterns of one client, which it keeps registered with the hub. The class is not thread-safe.</summary>
+/// <param name="hub">The hub of the server.</param>
+internal sealed class ClientSubscriptions(ChannelHub hub)
+{
+    private const int OverheadBytes = 500; // The estimated size of a subscription and its entries in the hub, in bytes.
+
+    private readonly Dictionary<byte[], Subscription> _channels = new(BytesComparer.Instance);
+    private readonly Dictionary<byte[], Subscription> _patterns = new(BytesComparer.Instance);
+
+    public int Count => _channels.Count + _patterns.Count;
+
+    public int PatternCount => _patterns.Count;
+
+    /// <summary>Gets the estimated memory of the subscriptions, in bytes.</summary>
+    public long Bytes { get; private set; }
+
+    public byte[][] GetNames(bool isPattern) => [.. GetMap(isPattern).Keys];
+
+    /// <summary>Adds a subscription. An existing one with the same name is replaced only if another user made it.</summary>
+    public void Add(Subscription subscription)
+    {
+        var map = GetMap(subscription.IsPattern);
+        if (map.GetValueOrDefault(subscription.Name)?.User == subscription.User)
+            return;
+        Remove(subscription.Name, subscription.IsPattern);
+        map.Add(subscription.Name, subscription);
+        Bytes += subscription.Name.Length + OverheadBytes;
+        hub.Add(subscription);
+    }
+
+    public void Remove(byte[] name, bool isPattern)
+    {
+        if (!GetMap(isPattern).Remove(name, out var subscription))
+            return;
+        subscription.HasEnded = true;
+        Bytes -= name.Length + OverheadBytes;
+        hub.Remove(subscription);
+        ClientOverhead.Trim(GetMap(isPattern));
+    }
+
+    public void Clear()
+    {
+        if (Count == 0)
+            return;
+        Subscription[] all = [.. _patterns.Values, .. _channels.Values];
+        Array.ForEach(all, subscription => subscription.HasEnded = true);
+        foreach (var map in new[] { _channels, _patterns })
+        {
+            map.Clear();
+            ClientOverhead.Trim(map);
+        }
+        Bytes = 0;
+        _ = hub.RemoveAsync(all);
+    }
+
+    private Dictionary<byte[], Subscription> GetMap(bool isPattern) => isPattern ? _patterns : _channels;
+}
