@@ -133,7 +133,8 @@ internal sealed class NodeActor : UntypedActor
         fastPath.Register(pubSub);
 
         Peer CreatePeer(Firecloud.Protocol.Model.Member member, int slot) =>
-            slot == _node.Self ? new Peer(replica, coordinator, ActorRefs.Nobody, scans, watch) { Ranges = ranges, PubSub = pubSub }
+            slot == _node.Self
+                ? new Peer(replica, coordinator, ActorRefs.Nobody, scans, watch) { Ranges = ranges, PubSub = pubSub }
             : member == Firecloud.Protocol.Model.Member.Vacant ? Peer.Vacant
             : new Peer(
                 ResolveFastPath(member, "replica"),

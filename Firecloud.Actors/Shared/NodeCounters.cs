@@ -82,7 +82,9 @@ internal sealed class NodeCounters
     /// <summary>Gets the number of published messages that were queued for this node's clients, once per subscription.</summary>
     public long MessagesDelivered { get; internal set; }
 
-    /// <summary>Gets the number of published messages that were discarded before a member acknowledged them, per member.</summary>
+    /// <summary>
+    /// Gets the number of published messages that were discarded before a member acknowledged them, per member.
+    /// </summary>
     public long MessagesDropped { get; internal set; }
 
     /// <summary>Gets the number of subscriptions of this node's clients to channels and patterns.</summary>

@@ -135,7 +135,8 @@ public sealed class RespPushTests
         Assert.Equal("__keyspace@0__:user:7 set", await byPattern.Task.WaitAsync(TimeSpan.FromSeconds(20)));
         await redis.Database.KeyDeleteAsync("other");
         Assert.Equal("__keyevent@0__:del other", await byEvent.Task.WaitAsync(TimeSpan.FromSeconds(20)));
-        await Assert.ThrowsAnyAsync<RedisException>(() => subscriber.SubscribeAsync(RedisChannel.Literal("news"), (_, _) => { }));
+        var unsupported = RedisChannel.Literal("__keyevent@0__:evicted");
+        await Assert.ThrowsAnyAsync<RedisException>(() => subscriber.SubscribeAsync(unsupported, (_, _) => { }));
     }
 
     [Fact]
@@ -180,8 +181,8 @@ public sealed class RespPushTests
         Assert.Equal("\"w\"", await client.ExecuteAsync("GET", "user:7"));
         // If one of the channels is invalid, SUBSCRIBE must not subscribe to any of them.
         Assert.StartsWith(
-            "-ERR 'news'",
-            await client.ExecuteAsync("SUBSCRIBE", "__keyspace@0__:a", "news"),
+            "-ERR '__redis__:news'",
+            await client.ExecuteAsync("SUBSCRIBE", "__keyspace@0__:a", "__redis__:news"),
             StringComparison.Ordinal
         );
         Assert.Equal("nil", await client.ExecuteAsync("GET", "a"));

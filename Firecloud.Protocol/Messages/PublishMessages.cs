@@ -12,6 +12,9 @@ internal sealed record MessagePart(byte[] Channel, int Length, int Offset, byte[
 
     /// <summary>Gets a value indicating whether this part ends its message.</summary>
     public bool IsLast => Offset + Bytes.Length == Length;
+
+    /// <summary>Gets a value indicating whether the part lies within a message of an allowed length.</summary>
+    public bool IsValid => Length <= MaxLength && Offset <= Length - Bytes.Length;
 }
 
 /// <summary>Identifies a batch of published messages.</summary>

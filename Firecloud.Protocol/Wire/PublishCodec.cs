@@ -15,6 +15,8 @@ internal static class PublishCodec
         writer.WriteInt32(batch.Parts.Count);
         foreach (var part in batch.Parts)
         {
+            if (!part.IsValid)
+                throw new InvariantViolationException(DescribeInvalid(part));
             writer.WriteBytes(part.Channel);
             writer.WriteInt32(part.Length);
             writer.WriteInt32(part.Offset);
@@ -29,11 +31,8 @@ internal static class PublishCodec
         for (var i = 0; i < parts.Length; i++)
         {
             var part = parts[i] = new MessagePart(reader.ReadBytes(), reader.ReadInt32(), reader.ReadInt32(), reader.ReadBytes());
-            if (part.Length > MessagePart.MaxLength || part.Offset > part.Length - part.Bytes.Length)
-                throw new MalformedBytesException(
-                    $"A part of {part.Bytes.Length} bytes at offset {part.Offset} does not fit a message of {part.Length} bytes, "
-                        + $"or the message exceeds {MessagePart.MaxLength} bytes."
-                );
+            if (!part.IsValid)
+                throw new MalformedBytesException(DescribeInvalid(part));
         }
         return new PublishBatch(from, id, receiverBoot, parts);
     }
@@ -63,6 +62,10 @@ internal static class PublishCodec
 
     public static PublishRejection ReadRejection(ref ByteReader reader) =>
         new(reader.ReadMember(), ReadId(ref reader), reader.ReadFixed64(), reader.ReadSigned());
+
+    private static string DescribeInvalid(MessagePart part) =>
+        $"A part of {part.Bytes.Length} bytes at offset {part.Offset} does not fit a message of {part.Length} bytes, "
+        + $"or the message exceeds {MessagePart.MaxLength} bytes.";
 
     private static void WriteHeader(ByteWriter writer, int from, PublishBatchId id)
     {

@@ -25,7 +25,17 @@ public sealed class TrustTests
     private const string ClientSecret = TestSecrets.Clients;
     private const string Settings =
         $"akka.remote.firecloud-udp.secrets = [\"{MemberSecret}\"]\nakka.remote.firecloud-udp.client-secrets = [\"{ClientSecret}\"]\n";
-    private static readonly string[] Actors = ["replica", "coordinator", "master", "links", "clients", "scans", "ranges"];
+    private static readonly string[] Actors =
+    [
+        "replica",
+        "coordinator",
+        "master",
+        "links",
+        "clients",
+        "scans",
+        "ranges",
+        "pubsub",
+    ];
 
     [Fact]
     public async Task Client_secret_allows_key_operations_but_not_admin_commands_or_backups()

@@ -42,6 +42,8 @@ public sealed partial class AuditCoverageTests
             ("WATCH b;MULTI;DEL c;EXEC", ["ran DEL c"]),
             ("WATCH b c;MSET c 1 d 1;MULTI;RENAME c d;EXEC", ["ran MSET c d", "was refused RENAME c d"]),
             ("MULTI;DEL d;DISCARD;SET e 1", ["ran SET e"]),
+            ("PUBLISH c secret;MULTI;PUBLISH d secret;EXEC", ["ran PUBLISH c", "ran PUBLISH d"]),
+            ("PUBLISH __redis__:x secret;PUBLISH", ["was refused PUBLISH __redis__:x", "was refused PUBLISH"]),
         ];
         foreach (var (commands, expected) in cases)
         {

@@ -504,6 +504,7 @@ internal static class GoldenMessages
             "0122 0000000000000000 0103613A3103623A320101"
         ),
         .. GoldenRangeMessages.Create(Key, Version),
+        .. PublishMessageSamples.Golden,
         .. GoldenTransactionMessages.Create(Key, Version),
         ("changes request", new ChangesRequest(2, 1, 7, 300, 5, true), "0125000000000000000002010700000000000000AC020501"),
         (

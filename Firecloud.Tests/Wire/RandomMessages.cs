@@ -113,6 +113,7 @@ internal sealed class RandomMessages(Random random)
             MessageKind.RangeResponse => NextBool()
                 ? new RangeResponse(RandomArray(() => RangeEntry(ScanEntry())), NextBool() ? Interval() : null)
                 : RangeResponse.Refused(Refusal() with { VotesReachable = Member(), VotesNeeded = Member() }),
+            >= MessageKind.PublishBatch and <= MessageKind.PublishRejection => PublishMessageSamples.Next(kind, random),
             MessageKind.ActivityReport => new ActivityReport(RandomArray(() => (ulong)random.NextInt64())),
             MessageKind.RangePageRequest => new RangePageRequest(
                 Member(),

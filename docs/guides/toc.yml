@@ -16,6 +16,8 @@
   href: configuration.md
 - name: Watching keys
   href: watch.md
+- name: Publish and subscribe
+  href: publish-subscribe.md
 - name: ASP.NET Core sessions
   href: sessions.md
 - name: Data Protection keys

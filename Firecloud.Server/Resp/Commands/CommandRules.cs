@@ -93,5 +93,5 @@ internal static class CommandRules
             ? ChannelNames.NoPermission
         : call.Spec.Keys.GetKeys(call.Arguments).All(key => AccessPolicy.Authorize(user, required, key) == AccessDecision.Allowed)
             ? null
-            : "NOPERM No permissions to access a key";
+        : "NOPERM No permissions to access a key";
 }

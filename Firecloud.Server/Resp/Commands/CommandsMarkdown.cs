@@ -62,8 +62,8 @@ internal static class CommandsMarkdown
     [
         (
             "StackExchange.Redis",
-            "Supported: strings, hashes, expiration, locks (`LockTake`, `LockExtend`, `LockRelease`), transactions and conditions, `KEYS` and `SCAN`, and keyspace notifications (`__keyspace@0__:…`). "
-                + "Not supported: lists, sets, sorted sets, streams, and publishing messages between clients."
+            "Supported: strings, hashes, expiration, locks (`LockTake`, `LockExtend`, `LockRelease`), transactions and conditions, `KEYS` and `SCAN`, publish and subscribe, and keyspace notifications (`__keyspace@0__:…`). "
+                + "Not supported: lists, sets, sorted sets and streams."
         ),
         (
             "Microsoft.Extensions.Caching.StackExchangeRedis",

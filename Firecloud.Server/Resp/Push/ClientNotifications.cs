@@ -174,7 +174,9 @@ internal sealed class ClientNotifications : IKeySubscriber
     }
 
     /// <summary>Queues a published message that matches a subscription.</summary>
-    /// <returns>False if the client has unsubscribed, is closing, or has switched to a user who may not read the channel.</returns>
+    /// <returns>
+    /// False if the client has unsubscribed, is closing, or has switched to a user who may not read the channel.
+    /// </returns>
     public bool OnMessage(Subscription subscription, ChannelMessage message)
     {
         var ((channel, payload), pattern) = (message, subscription.IsPattern ? subscription.Name : null);
@@ -406,7 +408,10 @@ internal sealed class ClientNotifications : IKeySubscriber
     }
 
     private void UpdateMemoryUsage() =>
-        _connection.MemoryAccount.SetUsage(ref _accountedBytes, _subscriptions.Bytes + _subscriptionBytes + _pendingBytes + (_unmatched?.Bytes ?? 0));
+        _connection.MemoryAccount.SetUsage(
+            ref _accountedBytes,
+            _subscriptions.Bytes + _subscriptionBytes + _pendingBytes + (_unmatched?.Bytes ?? 0)
+        );
 
     private static ResponseWriter CreatePubSubMessage(byte[]? pattern, byte[] channel, byte[] message) =>
         writer =>

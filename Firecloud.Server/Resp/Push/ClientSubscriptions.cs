@@ -3,7 +3,9 @@ using Firecloud.Server.Resp.Connections;
 
 namespace Firecloud.Server.Resp.Push;
 
-/// <summary>The channels and patterns of one client, which it keeps registered with the hub. The class is not thread-safe.</summary>
+/// <summary>
+/// The channels and patterns of one client, which it keeps registered with the hub. The class is not thread-safe.
+/// </summary>
 /// <param name="hub">The hub of the server.</param>
 internal sealed class ClientSubscriptions(ChannelHub hub)
 {

@@ -1,0 +1,45 @@
+// The expected encodings of the messages that carry publications, and random instances of them. The rules in the header of
+// GoldenMessages.cs apply.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Tests.Wire;
+
+internal static class PublishMessageSamples
+{
+    private const string Header = "0000000000000000 02 03616E6E 0700000000000000 AC02";
+
+    private static readonly PublishBatchId Id = new("ann", 7, 300);
+
+    public static (string Name, object Message, string Hex)[] Golden =>
+        [
+            (
+                "publish batch",
+                new PublishBatch(2, Id, 9, [new([0x63], 1, 0, [0xAA]), new([], 300, 5, [0xBB, 0xCC])]),
+                $"012E {Header} 0900000000000000 02 0163 01 00 01AA 00 AC02 05 02BBCC"
+            ),
+            ("publish acknowledgement", new PublishAck(2, Id, [0, 300]), $"012F {Header} 02 00 AC02"),
+            ("publish rejection", new PublishRejection(2, Id, 9, 5), $"0130 {Header} 0900000000000000 0A"),
+        ];
+
+    public static object Next(MessageKind kind, Random random)
+    {
+        var (from, boot) = (random.Next(RandomMessages.Members), (ulong)random.NextInt64());
+        var id = new PublishBatchId($"user {random.Next()}", (ulong)random.NextInt64(), (ulong)random.NextInt64());
+        var indexes = Enumerable.Range(0, random.Next(5));
+        return kind switch
+        {
+            MessageKind.PublishBatch => new PublishBatch(from, id, boot, indexes.Select(_ => NextPart()).ToArray()),
+            MessageKind.PublishAck => new PublishAck(from, id, indexes.Select(_ => random.Next()).ToArray()),
+            _ => new PublishRejection(from, id, boot, random.NextInt64()),
+        };
+
+        byte[] NextBytes() => random.GetItems<byte>([0, 1, 128, 255], random.Next(9));
+
+        MessagePart NextPart()
+        {
+            var (offset, bytes) = (random.Next(1000), NextBytes());
+            return new MessagePart(NextBytes(), offset + bytes.Length + random.Next(3), offset, bytes);
+        }
+    }
+}
