@@ -18,7 +18,7 @@ internal static class CommandsMarkdown
         ("generic", "Keys"),
         ("transactions", "Transactions"),
         ("scripting", "Scripts"),
-        ("pubsub", "Keyspace notifications"),
+        ("pubsub", "Publish and subscribe"),
         ("firecloud", "Firecloud extensions"),
         ("connection", "Connection"),
         ("server", "Server"),
@@ -64,8 +64,8 @@ internal static class CommandsMarkdown
     [
         (
             "StackExchange.Redis",
-            "Supported: strings, hashes, sets, sorted sets, expiration, locks (`LockTake`, `LockExtend`, `LockRelease`), transactions and conditions, `KEYS` and `SCAN`, and keyspace notifications (`__keyspace@0__:…`). "
-                + "Not supported: lists, streams, and publishing messages between clients."
+            "Supported: strings, hashes, sets, sorted sets, expiration, locks (`LockTake`, `LockExtend`, `LockRelease`), transactions and conditions, `KEYS` and `SCAN`, scripts, publish and subscribe, and keyspace notifications (`__keyspace@0__:…`). "
+                + "Not supported: lists and streams."
         ),
         (
             "Microsoft.Extensions.Caching.StackExchangeRedis",
