@@ -34,10 +34,7 @@ internal static class CommandAudit
         if (!IsAudited(call))
             return;
         var auditsAllArguments = call.IsAdmin || call.Spec.IsAlwaysAudited || call.Spec.AdminSubcommands.Count > 0;
-        var auditedArguments =
-            auditsAllArguments ? [.. call.Arguments.Skip(1)]
-            : call.Spec.HasChannel ? [.. call.Arguments.Skip(1).Take(1)]
-            : call.ChangedKeys!.ToList();
+        var auditedArguments = auditsAllArguments ? [.. call.Arguments.Skip(1)] : call.ChangedKeys!.ToList();
         // A rejected command has certainly not run, even if its connection closed before the response was sent.
         var outcome = call.IsRejected ? AuditWriter.WasRefused : DescribeOutcome(error);
         call.Server.Audit.LogCommand(call.Session.User, call.Session.RemoteEndPoint, call.Spec.Name, auditedArguments, outcome);

@@ -28,15 +28,18 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     /// <summary>True if the command was rejected before it was planned, so that it has changed nothing.</summary>
     public bool IsRejected { get; set; }
 
-    /// <summary>The keys that a script has written in its latest complete run, or null if there is no such run.</summary>
+    /// <summary>
+    /// The keys and channels that a script has written in its latest complete run, or null if there is no such run.
+    /// </summary>
     public IReadOnlyList<byte[]>? WrittenKeys { get; set; }
 
     /// <summary>
-    /// Gets the keys that the command may have written, or null if it does not write. The list is empty if any key may have
-    /// changed.
+    /// Gets the keys or channels that the command may have written, or null if it does not write. The list is empty if any key
+    /// may have changed.
     /// </summary>
     public IEnumerable<byte[]>? ChangedKeys =>
-        Spec.Flags.HasFlag(CommandFlags.Write) ? Spec.Keys.GetKeys(Arguments)
+        Spec.HasChannel ? Arguments.Skip(1).Take(1)
+        : Spec.Flags.HasFlag(CommandFlags.Write) ? Spec.Keys.GetKeys(Arguments)
         : WrittenKeys is { Count: > 0 } ? WrittenKeys
         : null;
 

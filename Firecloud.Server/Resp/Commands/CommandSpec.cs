@@ -68,7 +68,12 @@ internal readonly record struct KeyPositions(int First, int Last, int Step)
         var last = Last < 0 ? arguments.Length + Last : Math.Min(Last, arguments.Length - 1);
         for (var i = First; First > 0 && i <= last; i += Step)
             yield return arguments[i];
-        if (CountAt == 0 || !RespNumber.TryParse(arguments[CountAt], out var count) || count >= arguments.Length - CountAt)
+        if (
+            CountAt == 0
+            || CountAt >= arguments.Length
+            || !RespNumber.TryParse(arguments[CountAt], out var count)
+            || count >= arguments.Length - CountAt
+        )
             yield break;
         for (var i = 1; i <= count; i++)
             yield return arguments[CountAt + i];

@@ -42,7 +42,7 @@ internal static class PublishCommands
     private static ResponseWriter Publish(CommandCall call)
     {
         var (message, publisher) = (new ChannelMessage(call[1], call[2]), call.Connection.Publisher);
-        if ((Validate(call) ?? (call.CommitActions is null ? null : publisher.Hold(message))) is { } error)
+        if (Validate(call) is { } error)
             return ConnectionCommands.Fail(error);
         var pending = new PendingMessage(message);
         if (call.CommitActions is { } actions)

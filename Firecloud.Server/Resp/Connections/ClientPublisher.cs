@@ -22,24 +22,12 @@ internal sealed class ClientPublisher(RespConnection connection)
     private const int GroupBytes = 128 * 1024;
 
     private List<PendingMessage>? _messages;
-    private long _uncommittedBytes;
 
     /// <summary>True if the connection must await <see cref="SendAsync"/> before it writes responses.</summary>
-    public bool HasWork => _messages is not null || _uncommittedBytes > 0;
+    public bool HasWork => _messages is not null;
 
     /// <summary>Adds a message that must be sent.</summary>
     public void Add(PendingMessage message) => (_messages ??= []).Add(message);
-
-    /// <summary>Charges the client for a message that a transaction or a script holds until its commit.</summary>
-    /// <returns>The error if the message must be refused, or null.</returns>
-    public string? Hold(ChannelMessage message)
-    {
-        var (bytes, limit) = (_uncommittedBytes + message.Size, connection.Server.Settings.MaxQueryBytes);
-        return bytes <= limit && connection.MemoryAccount.SetUsage(ref _uncommittedBytes, bytes)
-            ? null
-            : $"ERR The transaction or script would publish {bytes} bytes, including its retries, but the limit is {limit} "
-                + "(firecloud.resp.max-query-buffer). Publish fewer or smaller messages.";
-    }
 
     /// <summary>Sends the added messages and sets their receiver counts.</summary>
     /// <exception cref="OperationCanceledException">The connection has ended.</exception>
@@ -59,7 +47,6 @@ internal sealed class ClientPublisher(RespConnection connection)
             await server.PublishReservations.TryAcquireAsync(flow, bytes, Timeout.InfiniteTimeSpan, connection.Terminated);
             await SendGroupAsync(messages[start..end], flow.Principal, bytes).WaitAsync(connection.Terminated);
         }
-        connection.MemoryAccount.SetUsage(ref _uncommittedBytes, 0);
     }
 
     // The reservation outlives a connection that ends, so that reconnecting does not increase the number of queued messages.

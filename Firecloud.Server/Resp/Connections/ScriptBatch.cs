@@ -1,5 +1,6 @@
 // Pipelined scripts run concurrently after the batch's operations on single keys, because clients such as StackExchange.Redis
-// send the calls of a whole application over one connection. Commands on the same key keep their order.
+// send the calls of a whole application over one connection. Commands on the same key keep their order, and so do published
+// messages.
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Scripts;
@@ -30,7 +31,7 @@ internal sealed class ScriptBatch(RespConnection connection) : ITransactionBatch
         if (_isExclusive || _scripts.Count + _keys.Count >= MaxKeys || _expectedBytes >= MaxExpectedBytes)
             return true;
         if (!ScriptCommands.RunsScript(call.Spec))
-            return MultiKeyBatch.IsRequiredFor(call) || keys.Any(_keys.ContainsKey);
+            return call.Spec.HasChannel || MultiKeyBatch.IsRequiredFor(call) || keys.Any(_keys.ContainsKey);
         var script = ScriptCommands.FindCached(call);
         var isQueued = keys.Count() == 1 && script?.IsReadOnly == false && !call.Spec.Flags.HasFlag(CommandFlags.ReadOnly);
         return script?.UsesUndeclaredKeys != false
@@ -63,6 +64,7 @@ internal sealed class ScriptBatch(RespConnection connection) : ITransactionBatch
             return;
         }
         await Task.WhenAll(_scripts.Select(script => script.RunAsync())).WaitAsync(connection.Terminated);
+        _scripts.ForEach(script => script.RunCommitActions());
     }
 
     /// <inheritdoc/>

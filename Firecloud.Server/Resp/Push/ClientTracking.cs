@@ -140,7 +140,7 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
         if (transaction is null && call.ChangedKeys is null)
             return;
         var writes = (transaction ?? [call]).Where(c => c.ChangedKeys is not null).ToArray();
-        if (Array.Exists(writes, c => c.Spec.Keys.IsEmpty))
+        if (Array.Exists(writes, c => !c.ChangedKeys!.Any()))
         {
             WriteInvalidation(writer, null);
             return;

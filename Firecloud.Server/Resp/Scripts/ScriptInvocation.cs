@@ -89,7 +89,7 @@ internal sealed class ScriptInvocation : ITransactionCommand
         try
         {
             await _lastRun.ExecuteAsync();
-            Call.WrittenKeys = [.. _lastRun.WrittenKeys.Select(key => key.Bytes)];
+            Call.WrittenKeys = _lastRun.WrittenKeys;
             return _lastRun.RetainedBytes;
         }
         catch

@@ -23,8 +23,7 @@ internal static class ScriptRules
         ReferenceEquals(call.Spec, CommandTable.Unknown) ? "ERR Unknown Redis command called from script"
         : !call.Spec.AcceptsArgumentCount(call.Count) ? "ERR Wrong number of args calling Redis command from script"
         : !IsAllowed(call) ? "ERR This Redis command is not allowed from script"
-        : isReadOnly && (call.Spec.Flags.HasFlag(CommandFlags.Write) || call.Spec.Name == "PUBLISH")
-            ? "ERR Write commands are not allowed from read-only scripts."
+        : isReadOnly && call.Spec.Flags.HasFlag(CommandFlags.Write) ? "ERR Write commands are not allowed from read-only scripts."
         : CommandRules.GetRejectionReason(call);
 
     // Commands are allowed by their group, so that a new command that changes the connection or the node is excluded by default.

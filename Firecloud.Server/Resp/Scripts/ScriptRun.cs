@@ -24,14 +24,15 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
     private static readonly TimeSpan MaxCountedStep = TimeSpan.FromMilliseconds(100);
 
     private readonly Dictionary<Key, int> _writtenBytesByKey = [];
+    private readonly HashSet<byte[]> _channels = new(BytesComparer.Instance);
     private long _retainedBytes; // The size of the written values and of the commit actions.
     private long _chargedBytes;
 
     /// <summary>Gets the response of the script, encoded as RESP.</summary>
     public byte[] Response { get; private set; } = [];
 
-    /// <summary>Gets the keys of the commands that write.</summary>
-    public IEnumerable<Key> WrittenKeys => _writtenBytesByKey.Keys;
+    /// <summary>Gets the keys of the commands that write, and the channels of published messages.</summary>
+    public byte[][] WrittenKeys => [.. _writtenBytesByKey.Keys.Select(key => key.Bytes), .. _channels];
 
     /// <inheritdoc cref="CommandCall.CommitActions"/>
     public List<Action> CommitActions { get; } = [];
@@ -58,14 +59,14 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
             var (step, time) = (LuaStep.Paused, TimeSpan.Zero);
             while (step != LuaStep.Done)
             {
-                if (user.TakeTurnIfDue(invocation.Flow) is { } turn && !await turn)
-                    throw new OperationCanceledException();
-                CheckLimits(time, interpreter?.MemoryBytes ?? 0);
                 var command = step is LuaStep.Call or LuaStep.ProtectedCall
                     ? Measure(() => Plan(interpreter!, step), ref time)
                     : null;
                 foreach (var request in command?.Requests ?? [])
                     await provide(request.Key);
+                if (user.TakeTurnIfDue(invocation.Flow, command?.Call.Spec.IsExpensive == true) is { } turn && !await turn)
+                    throw new OperationCanceledException();
+                CheckLimits(time, interpreter?.MemoryBytes ?? 0);
                 step = Measure(() => Advance(ref interpreter, step, command), ref time);
             }
         }
@@ -147,9 +148,12 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
         // Redis has no such size limits, so the author of a script does not expect it to end halfway because of one.
         if (step == LuaStep.Call && command.ExceedsSizeLimit && writer.FirstError is { } error)
             throw new ScriptStoppedException(error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..]);
-        CommitActions.AddRange(command.CommitActions);
         if (command.CommitActions.Count > 0)
+        {
+            CommitActions.AddRange(command.CommitActions);
+            _channels.Add(command.Call[1]);
             _retainedBytes += command.Call.Arguments.Sum(argument => argument.Length + (8L * RespParser.ArgumentOverheadBytes));
+        }
         return buffer.ToArray();
     }
 

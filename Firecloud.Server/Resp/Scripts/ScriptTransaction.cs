@@ -21,8 +21,6 @@ internal sealed class ScriptTransaction(ScriptInvocation invocation)
     private long _readBytes;
     private long _retainedBytes;
 
-    public ScriptInvocation Invocation => invocation;
-
     private RespConnection Connection => invocation.Call.Connection;
 
     private RespServer Server => Connection.Server;
@@ -50,15 +48,18 @@ internal sealed class ScriptTransaction(ScriptInvocation invocation)
     }
 
     /// <summary>Runs the effects that follow the commit. The connection calls this method in the order of its commands.</summary>
+    public void RunCommitActions()
+    {
+        if (_result.Kind == ResultKind.Done)
+            invocation.CommitActions.ForEach(action => action());
+    }
+
     public void WriteResponse(RespWriter writer)
     {
-        if (_result.Kind != ResultKind.Done)
-        {
+        if (_result.Kind == ResultKind.Done)
+            invocation.Response(writer);
+        else
             writer.Error(RespErrors.FromResult(invocation.Call.Spec.Name, _result));
-            return;
-        }
-        invocation.CommitActions.ForEach(action => action());
-        invocation.Response(writer);
     }
 
     /// <summary>Releases the memory that is charged for the response.</summary>

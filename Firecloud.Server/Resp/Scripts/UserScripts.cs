@@ -118,11 +118,13 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
     }
 
     /// <summary>Returns the turn that a script must await if the user's time slice is used up, and otherwise null.</summary>
-    public FairWorkQueue.Turn? TakeTurnIfDue(Flow flow)
+    /// <param name="flow">The flow of the script's connection.</param>
+    /// <param name="isExpensive">True if the next step can take so long that it must run on the queue's thread.</param>
+    public FairWorkQueue.Turn? TakeTurnIfDue(Flow flow, bool isExpensive)
     {
         lock (_lock)
         {
-            if (_used < Slice)
+            if (_used < Slice && (!isExpensive || work.IsCurrentThread))
                 return null;
             var turn = work.TakeTurn(flow, _used, _usedInline);
             (_used, _usedInline) = (TimeSpan.Zero, TimeSpan.Zero);
