@@ -178,6 +178,12 @@ public sealed class RespSecurityTests
         "Run 'firecloud hash-password' to create a hash"
     )]
     [InlineData("audit = all", "firecloud.resp.audit = all", "must be off, admin")]
+    [InlineData("scripts.enabled = perhaps", "firecloud.resp.scripts.enabled = perhaps", "Expected on or off")]
+    [InlineData("scripts.max-instructions = 0", "firecloud.resp.scripts.max-instructions = 0", "allowed range is 10000 to")]
+    [InlineData("scripts.max-time = 1 ms", "firecloud.resp.scripts.max-time = 1 ms", "200 ms to 60000 ms")]
+    [InlineData("scripts.max-memory = 1 KiB", "firecloud.resp.scripts.max-memory = 1024 B", "4194304 B to")]
+    [InlineData("users = [\"a - write/scripts\"]", "'write/scripts' is not a valid access level", "/no-scripts")]
+    [InlineData("users = [\"a - no-scripts\"]", "'no-scripts' is not a valid access level", "Use read, write or admin")]
     [InlineData("tls.certificate = x", "firecloud.resp.tls.certificate = \"x\"", "set both the certificate and the key")]
     [InlineData("tls.client-ca = x", "firecloud.resp.tls.client-ca = \"x\"", "Set tls.certificate")]
     [InlineData("tls.client-crl = x", "firecloud.resp.tls.client-crl = \"x\"", "Set tls.client-ca as well")]

@@ -25,6 +25,9 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     /// </summary>
     public List<Action>? CommitActions { get; init; }
 
+    /// <summary>True if a script has called the command. The limits of the script then bound the response.</summary>
+    public bool IsInScript { get; init; }
+
     /// <summary>True if the command was rejected before it was planned, so that it has changed nothing.</summary>
     public bool IsRejected { get; set; }
 

@@ -89,7 +89,7 @@ internal static class CommandCommand
         if (!spec.AcceptsArgumentCount(command.Length))
             return Fail("ERR Invalid number of arguments specified for command");
         var keys = spec.Keys.GetKeys(command).ToList();
-        if (keys.Count == 0)
+        if (keys.Count == 0 && !ScriptCommands.RunsScript(spec))
             return Fail("ERR The command has no key arguments");
         return writer =>
         {

@@ -315,7 +315,11 @@ internal static class HashCommands
         {
             // Reject duplicate fields in a transaction. EXEC assumes that a response is no larger than the value that was read,
             // and repeating a field would break that assumption.
-            if (call.TransactionRequests is not null && previousIndex > 0 && call[previousIndex].AsSpan().SequenceEqual(call[i]))
+            if (
+                call is { TransactionRequests: not null, IsInScript: false }
+                && previousIndex > 0
+                && call[previousIndex].AsSpan().SequenceEqual(call[i])
+            )
             {
                 writer.Error("ERR HMGET cannot request the same field twice inside a transaction.");
                 return;

@@ -2,6 +2,7 @@
 // Lua error. The allocator and the hook are the only callbacks, and a script requests everything else by yielding. The memory
 // limit applies only while Lua code runs, so the calls that the host makes in between cannot fail.
 using System.Diagnostics;
+using System.Numerics;
 using System.Runtime.InteropServices;
 using System.Text;
 using Firecloud.Actors.Settings;
@@ -42,8 +43,12 @@ internal sealed class LuaInterpreter : IDisposable
     private const int MaxHookInterval = 256;
     private const int BytesPerHookInterval = 4 << 20;
 
-    // Each refused allocation causes a full garbage collection, after which Lua tries again.
+    // Each refused allocation causes a full garbage collection, after which Lua tries again. The limit applies to one step.
     private const int MaxRefusedAllocations = 8;
+
+    // Lua resizes the hash part of a table in one step, whose time is quadratic if a script has chosen numeric keys that collide.
+    private const int MaxHashEntries = 1 << 15;
+    private const int HashEntryBytes = 24;
 
     // The main thread's stack holds the script thread, the function that runs a script, and the table of compiled scripts.
     private const int RunnerIndex = 2;
@@ -51,6 +56,10 @@ internal sealed class LuaInterpreter : IDisposable
 
     // This hook is native, so it may raise errors. It ends a script that the managed hook cannot suspend.
     private const string StopHookSource = "debug.sethook(..., function() error('The script was stopped.', 0) end, '', 1)";
+
+    // Scripts have their own globals, so removing these is a second line of defense. The first string buffer of a state causes
+    // additional allocations, which would mislead IsOversizedHashPart.
+    private const string FinishSource = "io, os, package, require, dofile, loadfile, load, print = nil string.rep('x', 4096)";
 
     private static readonly TimeSpan Slice = TimeSpan.FromMilliseconds(1);
     private static readonly string[] LibraryNames = ["base", "patterns", "bit", "cjson", "redis"];
@@ -66,6 +75,8 @@ internal sealed class LuaInterpreter : IDisposable
     private int _hookInterval;
     private int _refusedAllocations;
     private int _pushedValues;
+    private LuaType _previousAllocation;
+    private bool _hasOversizedTable;
     private bool _isRunning;
     private bool _isPaused;
     private bool _isBroken;
@@ -90,6 +101,7 @@ internal sealed class LuaInterpreter : IDisposable
             LoadLibrary(name);
         }
         _main.Remove(2);
+        Invariant.That(_main.LoadString(FinishSource) == LuaStatus.OK && _main.PCall(0, 0, 0) == LuaStatus.OK);
         _main.NewTable();
     }
 
@@ -115,7 +127,7 @@ internal sealed class LuaInterpreter : IDisposable
     /// <exception cref="ScriptStoppedException">The arguments exceed the memory limit.</exception>
     public void Start(Script script, ReadOnlySpan<byte[]> keys, ReadOnlySpan<byte[]> arguments, int protocol)
     {
-        (_instructions, _refusedAllocations, _pushedValues) = (0, 0, 5);
+        (_instructions, _refusedAllocations, _hasOversizedTable, _pushedValues) = (0, 0, false, 5);
         SetHookInterval(MaxHookInterval);
         _main.PushCopy(RunnerIndex);
         Invariant.That(PushCompiled(script) is null);
@@ -127,15 +139,19 @@ internal sealed class LuaInterpreter : IDisposable
     }
 
     /// <summary>Runs the script until it needs the host, which takes about a millisecond at most.</summary>
-    /// <exception cref="ScriptStoppedException">The script has exceeded the limit for instructions or memory.</exception>
+    /// <exception cref="ScriptStoppedException">The script has exceeded the limit for instructions, memory or tables.</exception>
     public LuaStep Resume()
     {
-        (_isRunning, _isPaused, _resumedAt) = (true, false, Stopwatch.GetTimestamp());
+        (_isRunning, _isPaused, _refusedAllocations, _resumedAt) = (true, false, 0, Stopwatch.GetTimestamp());
         var status = _thread.Resume(null, _pushedValues, out var results);
         (_isRunning, _pushedValues) = (false, 0);
         if (_instructions > _settings.MaxInstructions)
             throw new ScriptStoppedException(
                 $"The script executed more than {_settings.MaxInstructions} instructions (firecloud.resp.scripts.max-instructions). Do less work in each script."
+            );
+        if (_hasOversizedTable)
+            throw new ScriptStoppedException(
+                $"A table of the script needs more than {MaxHashEntries} keys outside its list part. Use a list or several tables."
             );
         // The runner catches the errors of the script, so it can fail only for lack of memory or stack space.
         var step = status switch
@@ -186,8 +202,9 @@ internal sealed class LuaInterpreter : IDisposable
             return false;
         _thread.ResetThread();
         _thread.SetTop(0);
-        if (MemoryBytes > MaxIdleBytes)
-            _main.GarbageCollector(LuaGC.Collect, 0);
+        if (MemoryBytes <= MaxIdleBytes)
+            return true;
+        _main.GarbageCollector(LuaGC.Collect, 0);
         return MemoryBytes <= MaxIdleBytes / 2;
     }
 
@@ -224,6 +241,8 @@ internal sealed class LuaInterpreter : IDisposable
         // The text mode rejects bytecode, which Lua does not verify.
         if (_main.LoadBuffer(script.Source, "@user_script", "t") != LuaStatus.OK)
             return Encoding.UTF8.GetString(_main.ToBuffer(-1, callMetamethod: false));
+        _main.PushNil(); // The only upvalue of a chunk holds the real globals.
+        _main.SetUpValue(-2, 1);
         _main.PushCopy(-1);
         _main.SetField(CompiledIndex, script.Hash);
         return null;
@@ -252,7 +271,12 @@ internal sealed class LuaInterpreter : IDisposable
     {
         // For a new block, Lua passes the type of the object as the old size.
         var growth = (long)Math.Min(newSize, int.MaxValue) - (block == 0 ? 0 : (long)oldSize);
-        if (_isRunning && growth > 0 && MemoryBytes + growth > _settings.MaxMemoryBytes)
+        if (block == 0 && newSize > 0)
+        {
+            _hasOversizedTable |= _isRunning && IsOversizedHashPart((LuaType)oldSize, newSize);
+            _previousAllocation = (LuaType)oldSize;
+        }
+        if (_isRunning && growth > 0 && (_hasOversizedTable || MemoryBytes + growth > _settings.MaxMemoryBytes))
         {
             _refusedAllocations++;
             SetHookInterval(1);
@@ -268,6 +292,15 @@ internal sealed class LuaInterpreter : IDisposable
             SetHookInterval(Math.Max(1, BytesPerHookInterval / (int)newSize));
         return block == 0 ? Marshal.AllocHGlobal((nint)newSize) : Marshal.ReAllocHGlobal(block, (nint)newSize);
     }
+
+    // A hash part is a block without a type that holds a power of two of entries. A string buffer can have the same size, but it
+    // directly follows the userdata that owns it.
+    private bool IsOversizedHashPart(LuaType type, nuint size) =>
+        size > MaxHashEntries * HashEntryBytes
+        && type == LuaType.Nil
+        && _previousAllocation != LuaType.UserData
+        && size % HashEntryBytes == 0
+        && BitOperations.IsPow2(size / HashEntryBytes);
 
     private void SetHookInterval(int instructions)
     {

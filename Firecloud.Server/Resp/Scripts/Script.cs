@@ -14,8 +14,9 @@ internal sealed partial class Script
     private const int MaxBranches = 2048;
 
     // The runner passes the globals, the operand that formats numbers in concatenations, and a table for the line of the latest
-    // return statement (see base.lua). A local _ENV keeps a script from replacing the globals of its later runs.
-    private const string Prologue = "local _ENV, __join, __returned = ... ";
+    // return statement (see base.lua). A local _ENV keeps a script from replacing the globals of its later runs. The semicolon
+    // keeps a script from continuing the statement, in which the local _ENV is not yet in scope.
+    private const string Prologue = "local _ENV, __join, __returned = ...; ";
 
     private Script(string hash, byte[] source, bool isReadOnly) => (Hash, Source, IsReadOnly) = (hash, source, isReadOnly);
 

@@ -33,6 +33,6 @@ internal static class ScriptRules
         && !call.IsAdmin
         && (
             (call.Spec.Group is "string" or "hash" or "set" or "sorted-set" or "generic" && !call.Spec.Keys.IsEmpty)
-            || call.Spec.Name is "PING" or "ECHO" or "TIME" or "PUBLISH"
+            || call.Spec.Name is "PING" or "ECHO" or "SELECT" or "TIME" or "PUBLISH"
         );
 }

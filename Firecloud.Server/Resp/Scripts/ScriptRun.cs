@@ -129,7 +129,10 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
     private PlannedCommand Plan(LuaInterpreter interpreter, LuaStep step)
     {
         var arguments = interpreter.GetRequest();
-        var call = new CommandCall(Connection, CommandTable.Find(arguments[0]) ?? CommandTable.Unknown, arguments);
+        var call = new CommandCall(Connection, CommandTable.Find(arguments[0]) ?? CommandTable.Unknown, arguments)
+        {
+            IsInScript = true,
+        };
         if (ScriptRules.GetUnsupportedReason(call) is { } unsupported)
             return step == LuaStep.Call
                 ? throw new ScriptStoppedException(unsupported)

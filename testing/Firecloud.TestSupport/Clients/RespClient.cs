@@ -92,7 +92,7 @@ internal sealed class RespClient : IAsyncDisposable
         var (kind, rest) = (line[0], line[1..]);
         switch (kind)
         {
-            case '+' or '-' or ':' or ',' or '#':
+            case '+' or '-' or ':' or ',' or '#' or '(':
                 return new RespReply(kind, Encoding.UTF8.GetBytes(rest), []);
             case '_':
                 return new RespReply(kind, null, []);

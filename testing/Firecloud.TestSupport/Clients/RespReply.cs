@@ -4,7 +4,7 @@ using System.Text;
 namespace Firecloud.TestSupport.Clients;
 
 /// <summary>A reply in the Redis protocol (RESP).</summary>
-/// <param name="Kind">The RESP type prefix, which is one of + - : , # _ $ = * ~ &gt; %.</param>
+/// <param name="Kind">The RESP type prefix, which is one of + - : , # ( _ $ = * ~ &gt; %.</param>
 /// <param name="Bytes">The content of a bulk string, or the rest of the line for a simple type. Null for a RESP null.</param>
 /// <param name="Items">The elements of an array, or the alternating keys and values of a map.</param>
 internal sealed record RespReply(char Kind, byte[]? Bytes, IReadOnlyList<RespReply> Items)

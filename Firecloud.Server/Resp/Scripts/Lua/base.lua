@@ -39,12 +39,15 @@ end
 -- All numbers of Lua 5.1 are floating-point numbers, and are printed with 14 digits.
 local function number_to_text(n) return format("%.14g", n) end
 
-local INFINITIES = { inf = 1 / 0, ["+inf"] = 1 / 0, ["-inf"] = -1 / 0, infinity = 1 / 0, ["-infinity"] = -1 / 0 }
+local NON_FINITE = { nan = -(0 / 0) }
+for _, word in ipairs({ "inf", "infinity" }) do
+  NON_FINITE[word], NON_FINITE["+" .. word], NON_FINITE["-" .. word] = 1 / 0, 1 / 0, -1 / 0
+end
 
 local function to_number(value)
   local n = tonumber(value)
   if n then return n * 1.0 end
-  return type(value) == "string" and #value < 10 and INFINITIES[string.lower(value)] or nil
+  return type(value) == "string" and #value < 10 and NON_FINITE[string.lower(value)] or nil
 end
 
 local function truncate(n)
@@ -125,6 +128,12 @@ function globals.setmetatable(object, meta)
   if meta == nil then return debug.setmetatable(object, nil) end
   if type(meta) ~= "table" then bad_argument(2, "setmetatable", "nil or table expected") end
   local copy = { __index = rawget(meta, "__index"), __newindex = rawget(meta, "__newindex"), __metatable = meta }
+  -- The constructor of a class often sets __index after it has set the metatable.
+  copy.__index = copy.__index or function(_, key)
+    local index = rawget(meta, "__index")
+    if type(index) == "function" then return index(object, key) end
+    if index ~= nil then return index[key] end
+  end
   if rawget(meta, "__metatable") ~= nil then copy.__metatable, copy.is_protected = rawget(meta, "__metatable"), true end
   if type(rawget(meta, "__concat")) == "function" then copy.concat = rawget(meta, "__concat") end
   for _, event in ipairs(FUNCTION_EVENTS) do
@@ -145,7 +154,8 @@ function globals.tonumber(value, base)
   base = base and check_integer(base, 2, "tonumber")
   if not base or base == 10 then return to_number(value) end
   local text = check_string(value, 1, "tonumber")
-  return to_number(tonumber(base == 16 and string.match(text, "^0[xX](.*)") or text, base))
+  local n = tonumber(base == 16 and string.match(text, "^0[xX](.*)") or text, base)
+  return n and n + (n < 0 and 2 * MAX_INTEGER or 0.0) -- The result is unsigned.
 end
 
 local function next_index(list, index)
@@ -221,6 +231,7 @@ end
 
 local INTEGER_FORMATS = { c = "c", d = "d", i = "d", u = "d", o = "o", x = "x", X = "X" }
 local NUMBER_FORMATS = { e = true, E = true, f = true, g = true, G = true }
+local IGNORED_FLAGS = { s = "[^-]", c = "[^-]", d = "#", i = "#", u = "#", o = "[+ ]", x = "[+ ]", X = "[+ ]" }
 
 function strings.format(template, ...)
   template = check_string(template, 1, "format")
@@ -229,7 +240,9 @@ function strings.format(template, ...)
     local start = find(template, "%", position, true)
     parts[#parts + 1] = sub(template, position, start and start - 1)
     if not start then return concat(parts) end
-    local _, last, options, letter = find(template, "^(%%[-+ #0]*%d?%d?%.?%d?%d?)(.?)", start)
+    local _, last, flags, size, letter = find(template, "^%%([-+ #0]*)(%d?%d?%.?%d?%d?)(.?)", start)
+    if #flags > 5 then fail("invalid format (repeated flags)") end
+    local options = "%" .. (IGNORED_FLAGS[letter] and string.gsub(flags, IGNORED_FLAGS[letter], "") or flags) .. size
     position, used = last + 1, letter == "%" and used or used + 1
     local value, text = values[used], "%"
     if INTEGER_FORMATS[letter] then

@@ -47,6 +47,8 @@ local function encode(value, depth)
     if not name then fail("Cannot serialise " .. type(key) .. ": table key must be a number or string") end
     parts[#parts + 1] = quote(name) .. ":" .. encode(item, depth + 1)
   end
+  -- The order of the keys in a table differs between interpreters, but scripts compare the texts of equal objects.
+  lib.globals.table.sort(parts)
   return "{" .. concat(parts, ",") .. "}"
 end
 

@@ -3,7 +3,7 @@
 local lib = ...
 local globals, truncate = lib.globals, lib.truncate
 local byte, find, format, sub, concat = string.byte, string.find, string.format, string.sub, table.concat
-local yield, type, rawget, tonumber = coroutine.yield, type, rawget, tonumber
+local yield, clock, type, rawget, tonumber = coroutine.yield, os.clock, type, rawget, tonumber
 
 -- These numbers are the members of LuaStep.
 local CALL, PROTECTED_CALL, HASH, OUT_OF_MEMORY = 1, 2, 3, 4
@@ -63,6 +63,11 @@ local function encode_table(value, depth)
   end
   if get_field(value, "big_number", "string") then
     return client_protocol == 3 and "(" .. to_line(value.big_number) or to_bulk(sub(to_line(value.big_number), 1, -3))
+  end
+  local verbatim = get_field(value, "verbatim_string", "table")
+  if verbatim and get_field(verbatim, "format", "string") and get_field(verbatim, "string", "string") then
+    if client_protocol == 2 then return to_bulk(verbatim.string) end
+    return "=" .. sub(to_bulk(sub(verbatim.format .. "   ", 1, 3) .. ":" .. verbatim.string), 2)
   end
   if get_field(value, "map", "table") then return encode_entries(value.map, "%", true, depth + 1) end
   if get_field(value, "set", "table") then return encode_entries(value.set, "~", false, depth + 1) end
@@ -186,12 +191,12 @@ end
 
 -- Runs a compiled script and returns its response as RESP.
 return function(script, hash, keys, arguments, protocol)
-  if lib.is_seeded then math.randomseed(math.random(0), math.floor(os.clock() * 1e6)) end
+  if lib.is_seeded then math.randomseed(math.random(0), math.floor(clock() * 1e6)) end
+  lib.reset() -- The previous script may have been stopped at any instruction.
   lib.is_seeded, failed_line, script_protocol, client_protocol = false, nil, 2, protocol
   globals.KEYS, globals.ARGV, lib.returned = keys, arguments, {}
   local succeeded, result = xpcall(script, remember_line, environment, lib.join, lib.returned)
   globals.KEYS, globals.ARGV, lib.returned = nil, nil, nil
-  lib.reset()
   if not succeeded then result = describe(result, hash) end
   return encode(result, 1)
 end
