@@ -92,10 +92,15 @@ internal sealed class CommandTransaction(CommandCall call, List<ITransactionComm
     private async Task<OperationResult> RunWithoutKeysAsync() => await EvaluateAsync((_, _) => default, null) ?? Committed;
 
     private Task<OperationResult> RunOnOneKeyAsync(TransactionKey key) =>
-        Server.KeyCommits.RunAsync(call.Session.Flow, key.Key, key.MayWrite, async (read, hasChanged, run) =>
-            watched?.Find(key.Key) is not null && (hasChanged || watched.HasChanged(key.Key, read))
-                ? WatchedKeyChanged
-                : await EvaluateAsync(run, null)
+        Server.KeyCommits.RunAsync(
+            call.Session.Flow,
+            key.Key,
+            key.MayWrite,
+            async (read, hasChanged, run) =>
+                watched?.Find(key.Key) is not null && (hasChanged || watched.HasChanged(key.Key, read))
+                    ? WatchedKeyChanged
+                    : await EvaluateAsync(run, null),
+            Connection.Terminated
         );
 
     private Task<OperationResult> RunOnSeveralKeysAsync(TransactionKeySet keys, long priority)

@@ -48,19 +48,32 @@ internal sealed class KeyCommitQueue(RespServer server)
     /// <param name="key">The key.</param>
     /// <param name="mayWrite">False if the transaction only reads, so that it does not share the failure of a write.</param>
     /// <param name="evaluate">The evaluation. If it throws, its operations are undone and the task faults.</param>
+    /// <param name="terminated">A token that cancels the task, after which the outcome is unknown.</param>
     /// <returns>The result of the evaluation if it has one, and otherwise that of the commit.</returns>
-    public Task<OperationResult> RunAsync(Flow flow, Key key, bool mayWrite, KeyEvaluation evaluate)
+    public async Task<OperationResult> RunAsync(
+        Flow flow,
+        Key key,
+        bool mayWrite,
+        KeyEvaluation evaluate,
+        CancellationToken terminated = default
+    )
     {
         var (id, member) = (new QueueId(flow.Principal, key, mayWrite), new Member(flow, evaluate));
+        using var registration = terminated.UnsafeRegister(static state => ((Member)state!).Cancel(), member);
+        if (Add(id, member))
+            _ = RunGroupsAsync(id);
+        return await member.Completion.Task;
+    }
+
+    // Returns true if the queue is new.
+    private bool Add(QueueId id, Member member)
+    {
         lock (_queues)
         {
             ref var queue = ref CollectionsMarshal.GetValueRefOrAddDefault(_queues, id, out var isRunning);
             (queue ??= []).Add(member);
-            if (isRunning)
-                return member.Completion.Task;
+            return !isRunning;
         }
-        _ = RunGroupsAsync(id);
-        return member.Completion.Task;
     }
 
     private async Task RunGroupsAsync(QueueId id)
@@ -157,6 +170,7 @@ internal sealed class KeyCommitQueue(RespServer server)
 
     private sealed class Member(Flow flow, KeyEvaluation evaluate)
     {
+        private KeyEvaluation? _evaluate = evaluate;
         private OperationResult? _ownResult;
 
         public TaskCompletionSource<OperationResult> Completion { get; } =
@@ -171,17 +185,25 @@ internal sealed class KeyCommitQueue(RespServer server)
             try
             {
                 if (flow.IsClosed)
-                    Completion.TrySetCanceled();
+                    Cancel();
                 // A refusal is final, so that a script that has exceeded a limit does not delay its group again.
                 return !Completion.Task.IsCompleted
                     && _ownResult is not { Kind: ResultKind.Refused }
-                    && (_ownResult = await evaluate(read, hasChanged, run)) is null;
+                    && _evaluate is { } pending
+                    && (_ownResult = await pending(read, hasChanged, run)) is null;
             }
             catch (Exception e)
             {
                 Completion.TrySetException(e);
                 return false;
             }
+        }
+
+        // The evaluation refers to the arguments of its commands, which are no longer charged to a connection that has ended.
+        public void Cancel()
+        {
+            Completion.TrySetCanceled();
+            _evaluate = null;
         }
 
         // A member that was undone has written nothing, whatever the outcome of its group is.

@@ -171,13 +171,15 @@ internal sealed class RespConnection
         }
         finally
         {
+            // A script that ends from now on commits nothing, so the audit log cannot miss its keys.
+            Session.Flow.Close();
+            Interlocked.MemoryBarrier();
             // Commands that were in flight when the connection closed may have been applied, so they are audited with an unknown
             // outcome.
             foreach (var (call, _) in _responses)
                 CommandAudit.Log(call, RespErrors.ConnectionClosedInFlight);
             // Release the client's memory and subscriptions explicitly. Garbage collection is not enough, because the node still
             // references the batch while any of its operations is in flight.
-            Session.Flow.Close();
             Notifications.MarkDisconnected();
             Server.Watches.UnsubscribeAll(Notifications);
             MemoryAccount.Release();

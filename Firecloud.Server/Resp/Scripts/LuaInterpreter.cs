@@ -43,6 +43,9 @@ internal sealed class LuaInterpreter : IDisposable
     private const int MaxHookInterval = 256;
     private const int BytesPerHookInterval = 4 << 20;
 
+    // One instruction can take much longer than a time slice if a script has allocated a block of this size.
+    private const int LargeObjectBytes = 128 << 10;
+
     // Each refused allocation causes a full garbage collection, after which Lua tries again. The limit applies to one step.
     private const int MaxRefusedAllocations = 8;
 
@@ -74,6 +77,7 @@ internal sealed class LuaInterpreter : IDisposable
     private long _resumedAt;
     private int _hookInterval;
     private int _refusedAllocations;
+    private nuint _refusedSize; // The size of a refused block that Lua has not received since, or 0.
     private int _pushedValues;
     private LuaType _previousAllocation;
     private bool _hasOversizedTable;
@@ -108,8 +112,14 @@ internal sealed class LuaInterpreter : IDisposable
     /// <summary>Gets the memory that the state has allocated, in bytes.</summary>
     public long MemoryBytes { get; private set; }
 
+    /// <summary>Gets a value indicating whether the current run has allocated an object that can make a step slow.</summary>
+    public bool HasLargeObjects { get; private set; }
+
     /// <summary>Gets the RESP version in which the script expects the response to its current call.</summary>
     public int CallProtocol => (int)_thread.ToInteger(-1);
+
+    // Lua reports the failure to grow its stack as an ordinary error, so only the allocator knows about every failure.
+    private bool IsOutOfMemory => _refusedSize != 0 || _refusedAllocations > MaxRefusedAllocations;
 
     /// <summary>Returns the error message if a script has a syntax error, and otherwise null.</summary>
     public string? Compile(Script script)
@@ -127,7 +137,8 @@ internal sealed class LuaInterpreter : IDisposable
     /// <exception cref="ScriptStoppedException">The arguments exceed the memory limit.</exception>
     public void Start(Script script, ReadOnlySpan<byte[]> keys, ReadOnlySpan<byte[]> arguments, int protocol)
     {
-        (_instructions, _refusedAllocations, _hasOversizedTable, _pushedValues) = (0, 0, false, 5);
+        (_instructions, _refusedAllocations, _refusedSize, _pushedValues) = (0, 0, 0, 5);
+        (_hasOversizedTable, HasLargeObjects) = (false, false);
         SetHookInterval(MaxHookInterval);
         _main.PushCopy(RunnerIndex);
         Invariant.That(PushCompiled(script) is null);
@@ -156,7 +167,7 @@ internal sealed class LuaInterpreter : IDisposable
         // The runner catches the errors of the script, so it can fail only for lack of memory or stack space.
         var step = status switch
         {
-            _ when _refusedAllocations > MaxRefusedAllocations => LuaStep.OutOfMemory,
+            _ when IsOutOfMemory => LuaStep.OutOfMemory,
             LuaStatus.OK => LuaStep.Done,
             LuaStatus.Yield => _isPaused ? LuaStep.Paused : (LuaStep)_thread.ToInteger(-results),
             _ => LuaStep.OutOfMemory,
@@ -208,7 +219,15 @@ internal sealed class LuaInterpreter : IDisposable
         return MemoryBytes <= MaxIdleBytes / 2;
     }
 
-    public void Dispose() => _main.Dispose();
+    public void Dispose()
+    {
+        if (_main.Handle == 0)
+            return;
+        // KeraLua stores a garbage collector handle in the extra space of each thread, and never frees it.
+        foreach (var thread in (ReadOnlySpan<Lua>)[_thread, _main])
+            GCHandle.FromIntPtr(Marshal.ReadIntPtr(thread.ExtraSpace)).Free();
+        _main.Dispose();
+    }
 
     /// <summary>Returns the exception for a script that needs more memory than it may use.</summary>
     public static ScriptStoppedException CreateMemoryError(ScriptSettings settings) =>
@@ -276,13 +295,14 @@ internal sealed class LuaInterpreter : IDisposable
             _hasOversizedTable |= _isRunning && IsOversizedHashPart((LuaType)oldSize, newSize);
             _previousAllocation = (LuaType)oldSize;
         }
-        if (_isRunning && growth > 0 && (_hasOversizedTable || MemoryBytes + growth > _settings.MaxMemoryBytes))
+        if (_isRunning && growth > 0 && !MayGrow(newSize, growth))
         {
             _refusedAllocations++;
             SetHookInterval(1);
             return 0;
         }
         MemoryBytes += growth;
+        HasLargeObjects |= newSize >= LargeObjectBytes;
         if (newSize == 0)
         {
             Marshal.FreeHGlobal(block);
@@ -291,6 +311,15 @@ internal sealed class LuaInterpreter : IDisposable
         if (_hookInterval > 1 && (long)newSize * _hookInterval > 2 * BytesPerHookInterval)
             SetHookInterval(Math.Max(1, BytesPerHookInterval / (int)newSize));
         return block == 0 ? Marshal.AllocHGlobal((nint)newSize) : Marshal.ReAllocHGlobal(block, (nint)newSize);
+    }
+
+    // After a refusal, only the repetition of the refused request can succeed.
+    private bool MayGrow(nuint newSize, long growth)
+    {
+        if (_refusedSize != 0 && _refusedSize != newSize)
+            return false;
+        _refusedSize = _hasOversizedTable || MemoryBytes + growth > _settings.MaxMemoryBytes ? newSize : 0;
+        return _refusedSize == 0;
     }
 
     // A hash part is a block without a type that holds a power of two of entries. A string buffer can have the same size, but it
@@ -312,7 +341,7 @@ internal sealed class LuaInterpreter : IDisposable
     private void OnHook(nint state, nint activation)
     {
         _instructions += _hookInterval;
-        var mustStop = _instructions > _settings.MaxInstructions || _refusedAllocations > MaxRefusedAllocations;
+        var mustStop = _instructions > _settings.MaxInstructions || IsOutOfMemory;
         if (!mustStop && Stopwatch.GetElapsedTime(_resumedAt) < Slice)
             return;
         if (_thread.IsYieldable)

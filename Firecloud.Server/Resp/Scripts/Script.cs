@@ -13,6 +13,9 @@ internal sealed partial class Script
     // The compiler's time grows with the square of the number of jumps in one expression or block.
     private const int MaxBranches = 2048;
 
+    // The compiler compares each name with the local variables of all enclosing functions.
+    private const int MaxLocals = 2048;
+
     // The runner passes the globals, the operand that formats numbers in concatenations, and a table for the line of the latest
     // return statement (see base.lua). A local _ENV keeps a script from replacing the globals of its later runs. The semicolon
     // keeps a script from continuing the statement, in which the local _ENV is not yet in scope.
@@ -53,13 +56,24 @@ internal sealed partial class Script
         if (header.Length > 0 && !Header().IsMatch(header))
             throw new ScriptStoppedException("The first line of the script is invalid. Use #!lua, optionally with flags=FLAG,….");
         var (body, line, counted) = (source[header.Length..], 1, 0);
+        var (locals, isDeclaring, previousEnd) = (0, false, 0);
         var translated = Token()
             .Replace(body, token =>
             {
                 branches += token.ValueSpan is "and" or "or" or "elseif" or "break" or "goto" or "::" ? 1 : 0;
+                // A list of new names starts at a keyword, continues after each comma, and has ended at "=", ")" or "in".
+                var gap = body.AsSpan(previousEnd..token.Index);
+                var startsList = token.ValueSpan is "local" or "function" or "for";
+                isDeclaring = startsList || (isDeclaring && token.ValueSpan is not "in" && !gap.ContainsAny('=', ')'));
+                locals += startsList || (isDeclaring && gap.Contains(',')) ? 1 : 0;
+                previousEnd = token.Index + token.Length;
                 (line, counted) = (line + body.AsSpan(counted..token.Index).Count('\n'), token.Index);
                 return TranslateToken(token.Value, line);
             });
+        if (locals > MaxLocals)
+            throw new ScriptStoppedException(
+                $"The script declares {locals} variables and parameters, but the limit is {MaxLocals}. Use a table."
+            );
         return branches <= MaxBranches
             ? new Script(
                 ComputeHash(text),
@@ -83,9 +97,10 @@ internal sealed partial class Script
         };
 
     // Matches a long string or comment, a line comment, a quoted string, a name, a number, or a run of dots or colons. An
-    // unterminated string extends to the end, so that the time is linear.
+    // unterminated string extends to the end, so that the time is linear. The tokens must end where those of Lua do, or the
+    // limits could be evaded.
     [GeneratedRegex(
-        """(?:--)?\[(=*)\[.*?(?:\]\1\]|\z)|--[^\r\n]*|"(?>[^"\\]+|\\.)*"?|'(?>[^'\\]+|\\.)*'?|[A-Za-z_][A-Za-z0-9_]*|\.?[0-9](?:[eE][+-]|[A-Za-z0-9_.])*|\.{2,3}|::""",
+        """(?:--)?\[(=*)\[.*?(?:\]\1\]|\z)|--[^\r\n]*|"(?>[^"\\]+|\\.)*"?|'(?>[^'\\]+|\\.)*'?|[A-Za-z_][A-Za-z0-9_]*|0[xX](?:[pP][+-]|[A-Za-z0-9_.])*|\.?[0-9](?:[eE][+-]|[A-Za-z0-9_.])*|\.{2,3}|::""",
         RegexOptions.Singleline
     )]
     private static partial Regex Token();

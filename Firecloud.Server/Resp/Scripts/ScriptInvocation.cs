@@ -90,7 +90,9 @@ internal sealed class ScriptInvocation : ITransactionCommand
         {
             await _lastRun.ExecuteAsync();
             Call.WrittenKeys = _lastRun.WrittenKeys;
-            return _lastRun.RetainedBytes;
+            // A connection that ends closes its flow and then audits the written keys. It may have missed those of this run.
+            Interlocked.MemoryBarrier();
+            return Flow.IsClosed ? throw new OperationCanceledException() : _lastRun.RetainedBytes;
         }
         catch
         {

@@ -64,7 +64,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
                     : null;
                 foreach (var request in command?.Requests ?? [])
                     await provide(request.Key);
-                if (user.TakeTurnIfDue(invocation.Flow, command?.Call.Spec.IsExpensive == true) is { } turn && !await turn)
+                var isExpensive = command?.Call.Spec.IsExpensive == true || interpreter?.HasLargeObjects == true;
+                if (user.TakeTurnIfDue(invocation.Flow, isExpensive) is { } turn && !await turn)
                     throw new OperationCanceledException();
                 CheckLimits(time, interpreter?.MemoryBytes ?? 0);
                 step = Measure(() => Advance(ref interpreter, step, command), ref time);
@@ -121,6 +122,9 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
             interpreter.Respond(Encoding.ASCII.GetBytes(Script.ComputeHash(interpreter.GetRequest()[0])));
         else if (command is not null)
             interpreter.Respond(Evaluate(command, step, interpreter.CallProtocol));
+        // A slow step must not occupy a thread that serves other clients.
+        if (interpreter.HasLargeObjects && !Connection.Server.Work.IsCurrentThread)
+            return LuaStep.Paused;
         step = interpreter.Resume();
         if (step == LuaStep.Done)
             Response = interpreter.GetResponse();

@@ -34,8 +34,12 @@ internal sealed class ScriptTransaction(ScriptInvocation invocation)
             _result = _keys.Count switch
             {
                 0 => await EvaluateAsync((_, _) => default) ?? Committed,
-                1 => await Server.KeyCommits.RunAsync(invocation.Flow, _keys.First(), invocation.MayWrite, (_, _, run) =>
-                    EvaluateAsync(run)
+                1 => await Server.KeyCommits.RunAsync(
+                    invocation.Flow,
+                    _keys.First(),
+                    invocation.MayWrite,
+                    (_, _, run) => EvaluateAsync(run),
+                    Connection.Terminated
                 ),
                 _ => await RunOnSeveralKeysAsync(),
             };

@@ -119,6 +119,35 @@ local FUNCTION_EVENTS = {
   "__add", "__sub", "__mul", "__div", "__mod", "__pow", "__unm", "__eq", "__lt", "__le", "__call", "__tostring",
 }
 
+-- Lua would follow a whole chain of __index or __newindex tables in one instruction, so these functions follow it instead.
+local MAX_CHAIN_LENGTH = 100
+
+local function read_inherited(object, key)
+  for _ = 1, MAX_CHAIN_LENGTH do
+    local copy = type(object) == "table" and debug.getmetatable(object)
+    if not (copy and copy.meta) or rawget(object, key) ~= nil then return object[key] end
+    -- The constructor of a class often sets __index after it has set the metatable.
+    local parent = copy.index or rawget(copy.meta, "__index")
+    if parent == nil then return nil end
+    if type(parent) == "function" then return parent(object, key) end
+    object = parent
+  end
+  fail("'__index' chain too long; possible loop")
+end
+
+local function write_inherited(object, key, value)
+  for _ = 1, MAX_CHAIN_LENGTH do
+    local copy = type(object) == "table" and debug.getmetatable(object)
+    if not (copy and copy.newindex) or rawget(object, key) ~= nil then
+      object[key] = value
+      return
+    end
+    if type(copy.newindex) == "function" then return copy.newindex(object, key, value) end
+    object = copy.newindex
+  end
+  fail("'__newindex' chain too long; possible loop")
+end
+
 -- The metamethods are copied, so that a script cannot add others later. Finalizers, weak tables and chains of callable tables
 -- would run without a time limit.
 function globals.setmetatable(object, meta)
@@ -127,13 +156,8 @@ function globals.setmetatable(object, meta)
   if old and old.is_protected then fail("cannot change a protected metatable") end
   if meta == nil then return debug.setmetatable(object, nil) end
   if type(meta) ~= "table" then bad_argument(2, "setmetatable", "nil or table expected") end
-  local copy = { __index = rawget(meta, "__index"), __newindex = rawget(meta, "__newindex"), __metatable = meta }
-  -- The constructor of a class often sets __index after it has set the metatable.
-  copy.__index = copy.__index or function(_, key)
-    local index = rawget(meta, "__index")
-    if type(index) == "function" then return index(object, key) end
-    if index ~= nil then return index[key] end
-  end
+  local copy = { index = rawget(meta, "__index"), newindex = rawget(meta, "__newindex"), meta = meta, __metatable = meta }
+  copy.__index, copy.__newindex = read_inherited, copy.newindex and write_inherited or nil
   if rawget(meta, "__metatable") ~= nil then copy.__metatable, copy.is_protected = rawget(meta, "__metatable"), true end
   if type(rawget(meta, "__concat")) == "function" then copy.concat = rawget(meta, "__concat") end
   for _, event in ipairs(FUNCTION_EVENTS) do
