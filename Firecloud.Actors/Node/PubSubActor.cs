@@ -30,7 +30,7 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         _outbox = new PublishOutbox(node.Self, node.Boot, node.Settings.FrameSize);
         _outbox.SetConfiguration(node.Configuration);
         _inbox = new PublishInbox(
-            (user, messages) => node.Subscribers?.Invoke(user, messages) ?? Task.FromResult(new int[messages.Count])
+            (user, messages, followsLoss) => node.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
         );
     }
 
@@ -97,7 +97,7 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     private void OnBatch(PublishBatch batch, long now)
     {
         var (node, id, sender) = (_node, batch.Id, FrameFastPath.For(Context.System).Wrap(Sender));
-        if (batch.ReceiverBoot != node.Boot)
+        if (batch.ReceiverBoot != node.Boot || _inbox.IsDelivering(batch))
             sender.Tell(node.Encode(new PublishRejection(node.Self, id, node.Boot, now - _startedMs)), Self);
         else
             _ = _inbox.OnBatch(batch)?.PipeTo(sender, Self, receivers => node.Encode(new PublishAck(node.Self, id, receivers)));

@@ -28,7 +28,11 @@ internal sealed record PublishBatchId(string User, ulong SenderBoot, ulong Seque
 /// <param name="Id">The ID of the batch, which a retransmission keeps.</param>
 /// <param name="ReceiverBoot">The boot ID of the only run that may deliver the messages, or 0 if the sender knows none.</param>
 /// <param name="Parts">The messages in the order of their publication.</param>
-internal sealed record PublishBatch(int From, PublishBatchId Id, ulong ReceiverBoot, IReadOnlyList<MessagePart> Parts);
+internal sealed record PublishBatch(int From, PublishBatchId Id, ulong ReceiverBoot, IReadOnlyList<MessagePart> Parts)
+{
+    /// <summary>Gets a value indicating whether the sender has discarded earlier messages. The batch may then be empty.</summary>
+    public bool FollowsLoss { get; init; }
+}
 
 /// <summary>Confirms that a member has passed a <see cref="PublishBatch"/> to its subscribers.</summary>
 /// <param name="From">The index of the responding member.</param>
@@ -36,7 +40,10 @@ internal sealed record PublishBatch(int From, PublishBatchId Id, ulong ReceiverB
 /// <param name="Receivers">The number of receivers of each message that the batch completed.</param>
 internal sealed record PublishAck(int From, PublishBatchId Id, IReadOnlyList<int> Receivers);
 
-/// <summary>Reports that a member ignored a <see cref="PublishBatch"/>, because the batch named another boot ID.</summary>
+/// <summary>
+/// Reports that a member ignored a <see cref="PublishBatch"/>, because the batch named another boot ID or because the member is
+/// still delivering an earlier transmission.
+/// </summary>
 /// <param name="From">The index of the responding member.</param>
 /// <param name="Id">The ID of the batch.</param>
 /// <param name="Boot">The boot ID of the responding member.</param>

@@ -16,8 +16,9 @@ internal readonly record struct ChannelMessage(byte[] Channel, byte[] Payload)
 /// <summary>Passes messages to the subscribers of the local node.</summary>
 /// <param name="user">The name of the user who published the messages.</param>
 /// <param name="messages">The messages, in order.</param>
+/// <param name="followsLoss">True if earlier messages of this user may not have reached this node.</param>
 /// <returns>The number of receivers of each message.</returns>
-internal delegate Task<int[]> MessageDelivery(string user, IReadOnlyList<ChannelMessage> messages);
+internal delegate Task<int[]> MessageDelivery(string user, IReadOnlyList<ChannelMessage> messages, bool followsLoss);
 
 /// <summary>Consecutive messages of one client, which are to be sent to the other members.</summary>
 /// <param name="user">The name of the client's user.</param>

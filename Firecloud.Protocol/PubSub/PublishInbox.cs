@@ -8,6 +8,11 @@ internal sealed class PublishInbox(MessageDelivery deliver)
 {
     private readonly Dictionary<(int Member, string User), Source> _sources = [];
 
+    /// <summary>Returns true if an earlier transmission of a batch has arrived and is still being delivered.</summary>
+    public bool IsDelivering(PublishBatch batch) =>
+        _sources.GetValueOrDefault((batch.From, batch.Id.User)) is { Receivers.IsCompleted: false } source
+        && (source.Boot, source.Sequence) == (batch.Id.SenderBoot, batch.Id.Sequence);
+
     /// <summary>Handles a batch that is addressed to this run of the node.</summary>
     /// <returns>The receiver counts for the acknowledgement, or null if the sender no longer waits for this batch.</returns>
     public Task<int[]>? OnBatch(PublishBatch batch)
@@ -24,7 +29,7 @@ internal sealed class PublishInbox(MessageDelivery deliver)
                 messages.Add(new ChannelMessage(part.Channel, payload));
         }
         source.Sequence = id.Sequence;
-        return source.Receivers = deliver(id.User, messages);
+        return source.Receivers = deliver(id.User, messages, batch.FollowsLoss);
     }
 
     // The state of the stream of one user at one run of a member.

@@ -2,7 +2,8 @@
 // as its own node knows it. See "Publish and subscribe" in docs/concepts/architecture.md.
 //
 // A publisher waits for the members that respond, which bounds their streams. Messages for the other members are kept for a
-// limited time and up to a limited size, so that a route change, a restart or a reconfiguration loses nothing.
+// limited time and up to a limited size, so that a route change, a restart or a reconfiguration loses nothing. The next batch
+// reports any discarded messages, and the member then disconnects the subscribers that may have missed them.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -29,7 +30,7 @@ internal sealed class PublishOutbox(int self, ulong boot, int maxBatchBytes)
     /// <summary>Gets the batches to send. The caller must clear the list.</summary>
     public List<(int Member, PublishBatch Batch)> Output { get; } = [];
 
-    /// <summary>Gets a value indicating whether all messages have been acknowledged or discarded.</summary>
+    /// <summary>Gets a value indicating whether the members have acknowledged all messages or their loss.</summary>
     public bool IsIdle => AllStreams.All(stream => stream.IsEmpty);
 
     /// <summary>Gets the number of discarded messages, counted once for each member that may have missed them.</summary>

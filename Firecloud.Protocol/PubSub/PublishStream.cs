@@ -12,7 +12,7 @@ internal sealed class PublishStream(int member)
     /// <summary>The time after which an unacknowledged batch is sent again, in milliseconds.</summary>
     public const int RetransmitMs = 250;
 
-    /// <summary>The time after which publishers stop waiting for an unacknowledged batch, in milliseconds.</summary>
+    /// <summary>The time after which publishers stop waiting for a member that does not respond to a batch, in milliseconds.</summary>
     public const int AckTimeoutMs = 1000;
 
     // A start time that is computed from an uptime is late by the delay of the response, which is assumed to be below this.
@@ -27,17 +27,23 @@ internal sealed class PublishStream(int member)
     private int _transmissions;
     private long _firstSentMs;
     private long _lastSentMs;
+    private long _silentSinceMs;
+    private long _lastDroppedMs; // The latest time at which a discarded message was published.
+    private long _droppedBeforeBatch;
+    private long _reportedDropped; // The number of discarded messages about which the member need not be told anymore.
 
     /// <summary>Gets the total size of the messages that have not been sent completely, in bytes.</summary>
     public long UnsentBytes { get; private set; }
 
-    public bool IsEmpty => _batch is null && _unsent.Count == 0;
+    public bool IsEmpty => _batch is null && _unsent.Count == 0 && !HasUnreportedLoss;
 
-    /// <summary>Gets a value indicating whether an acknowledgement was overdue and none has arrived since.</summary>
+    /// <summary>Gets a value indicating whether a response was overdue and none has arrived since.</summary>
     public bool IsOverdue { get; private set; }
 
     /// <summary>Gets the number of messages that were discarded without an acknowledgement.</summary>
     public long Dropped { get; private set; }
+
+    private bool HasUnreportedLoss => Dropped > _reportedDropped;
 
     public void Add(Publication publication)
     {
@@ -48,13 +54,13 @@ internal sealed class PublishStream(int member)
         }
     }
 
-    /// <summary>Starts the next batch, if messages are waiting and no batch is in flight.</summary>
+    /// <summary>Starts the next batch, if messages or the report of a loss are waiting and no batch is in flight.</summary>
     /// <param name="from">The index of the local member.</param>
     /// <param name="id">The ID of the batch, whose sequence number must exceed all earlier ones.</param>
     /// <param name="maxBytes">The approximate maximum size of the batch, in bytes.</param>
     public void StartBatch(int from, PublishBatchId id, int maxBytes)
     {
-        if (_batch is not null || _unsent.Count == 0)
+        if (_batch is not null || IsEmpty)
             return;
         var parts = new List<MessagePart>();
         for (var room = maxBytes; _unsent.TryPeek(out var next); )
@@ -71,7 +77,8 @@ internal sealed class PublishStream(int member)
                 break;
             RemoveFirstUnsent();
         }
-        (_batch, _transmissions) = (new PublishBatch(from, id, _receiverBoot, parts), 0);
+        _batch = new PublishBatch(from, id, _receiverBoot, parts) { FollowsLoss = HasUnreportedLoss };
+        (_transmissions, _droppedBeforeBatch) = (0, Dropped);
     }
 
     /// <summary>Returns the batch if it must be sent or retransmitted now, and null otherwise.</summary>
@@ -80,9 +87,9 @@ internal sealed class PublishStream(int member)
         if (_batch is null || (_transmissions > 0 && nowMs - _lastSentMs < RetransmitMs))
             return null;
         if (_transmissions++ == 0)
-            _firstSentMs = nowMs;
+            _firstSentMs = _silentSinceMs = nowMs;
         _lastSentMs = nowMs;
-        if (!IsOverdue && nowMs - _firstSentMs >= AckTimeoutMs)
+        if (!IsOverdue && nowMs - _silentSinceMs >= AckTimeoutMs)
         {
             IsOverdue = true;
             StopAwaiting();
@@ -105,23 +112,32 @@ internal sealed class PublishStream(int member)
             if (_batch.Parts[i].IsLast && _sent[i].Index == _sent[i].Source.Messages.Count - 1)
                 _sent[i].Source.StopAwaiting(member);
         }
-        IsOverdue = false;
+        (IsOverdue, _reportedDropped) = (false, Math.Max(_reportedDropped, _droppedBeforeBatch));
         EndBatch();
     }
 
-    /// <summary>Addresses the stream to the current run of the member, which has restarted or is new to this stream.</summary>
+    /// <summary>
+    /// Addresses the stream to the current run of the member, if it has restarted or is new to this stream. Otherwise the member is
+    /// still delivering the batch, and publishers keep waiting, because they would overflow the stream.
+    /// </summary>
     public void OnRejection(PublishRejection rejection, long nowMs)
     {
-        if (rejection.Id != _batch?.Id || rejection.Boot == _receiverBoot)
+        if (rejection.Id != _batch?.Id)
+            return;
+        (_silentSinceMs, IsOverdue) = (nowMs, false);
+        if (rejection.Boot == _receiverBoot)
             return;
         // The previous run may have delivered an earlier transmission without acknowledging it.
         var startedMs = nowMs - rejection.UptimeMs;
         if (_receiverBoot != 0 && _transmissions > 1 && _firstSentMs < startedMs)
             DropBatch();
         DropOlderThan(startedMs - MaxResponseDelayMs);
-        (_receiverBoot, _transmissions, IsOverdue) = (rejection.Boot, 0, false);
+        // The subscribers of this run cannot have missed a message that was published before the run started.
+        if (_lastDroppedMs < startedMs)
+            _reportedDropped = Dropped;
+        (_receiverBoot, _transmissions) = (rejection.Boot, 0);
         if (_batch is not null)
-            _batch = _batch with { ReceiverBoot = _receiverBoot };
+            _batch = _batch with { ReceiverBoot = _receiverBoot, FollowsLoss = _batch.FollowsLoss && HasUnreportedLoss };
     }
 
     /// <summary>Lets the publishers of all messages in the stream continue. The messages are still sent.</summary>
@@ -134,24 +150,29 @@ internal sealed class PublishStream(int member)
     /// <summary>Discards the messages that were published before a time. A batch is discarded only as a whole.</summary>
     public void DropOlderThan(long limitMs)
     {
-        if (_batch is not null && _sent[^1].Source.PublishedMs < limitMs)
+        if (_sent.Count > 0 && _sent[^1].Source.PublishedMs < limitMs)
             DropBatch();
         while (_unsent.TryPeek(out var next) && next.Source.PublishedMs < limitMs)
             DropFirstUnsent();
     }
 
     /// <summary>Discards the oldest message that has not been sent completely. There must be such a message.</summary>
-    public void DropFirstUnsent()
+    public void DropFirstUnsent() => CountDropped(RemoveFirstUnsent());
+
+    private void CountDropped(Publication source)
     {
-        RemoveFirstUnsent().StopAwaiting(member);
-        Dropped++;
+        source.StopAwaiting(member);
+        (Dropped, _lastDroppedMs) = (Dropped + 1, Math.Max(_lastDroppedMs, source.PublishedMs));
     }
 
     // The rest of a message whose part is discarded must not be sent, because the receiver could append it to another message.
     private void DropBatch()
     {
-        _sent.ForEach(entry => entry.Source.StopAwaiting(member));
-        Dropped += _batch!.Parts.Count(part => part.IsLast);
+        for (var i = 0; i < _sent.Count; i++)
+        {
+            if (_batch!.Parts[i].IsLast)
+                CountDropped(_sent[i].Source);
+        }
         if (_offset > 0)
             DropFirstUnsent();
         EndBatch();

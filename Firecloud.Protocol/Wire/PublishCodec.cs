@@ -7,11 +7,13 @@ namespace Firecloud.Protocol.Wire;
 internal static class PublishCodec
 {
     private const int MinPartBytes = 4;
+    private const byte FollowsLoss = 1;
 
     public static void Write(ByteWriter writer, PublishBatch batch)
     {
         WriteHeader(writer, batch.From, batch.Id);
         writer.WriteFixed64(batch.ReceiverBoot);
+        writer.WriteByte(batch.FollowsLoss ? FollowsLoss : default);
         writer.WriteInt32(batch.Parts.Count);
         foreach (var part in batch.Parts)
         {
@@ -26,7 +28,8 @@ internal static class PublishCodec
 
     public static PublishBatch ReadBatch(ref ByteReader reader)
     {
-        var (from, id, receiverBoot) = (reader.ReadMember(), ReadId(ref reader), reader.ReadFixed64());
+        var (from, id) = (reader.ReadMember(), ReadId(ref reader));
+        var (receiverBoot, followsLoss) = (reader.ReadFixed64(), reader.ReadFlags(FollowsLoss) != 0);
         var parts = new MessagePart[reader.ReadCount(MinPartBytes)];
         for (var i = 0; i < parts.Length; i++)
         {
@@ -34,7 +37,7 @@ internal static class PublishCodec
             if (!part.IsValid)
                 throw new MalformedBytesException(DescribeInvalid(part));
         }
-        return new PublishBatch(from, id, receiverBoot, parts);
+        return new PublishBatch(from, id, receiverBoot, parts) { FollowsLoss = followsLoss };
     }
 
     public static void Write(ByteWriter writer, PublishAck ack)

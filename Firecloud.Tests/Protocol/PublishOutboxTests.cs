@@ -15,6 +15,7 @@ public sealed class PublishOutboxTests
     private readonly PublishOutbox _outbox = new(self: 0, boot: 1, BatchBytes);
     private readonly List<string> _delivered = [];
     private PublishInbox _inbox = null!;
+    private int _reportedLosses;
     private ulong _boot;
     private long _startedMs;
     private long _now = 100_000;
@@ -129,6 +130,20 @@ public sealed class PublishOutboxTests
     }
 
     [Fact]
+    public async Task Publisher_waits_for_a_member_while_it_delivers_a_batch_slowly_but_not_after_it_has_become_silent()
+    {
+        _inbox = new PublishInbox((_, _, _) => new TaskCompletionSource<int[]>().Task);
+        var publication = Publish("ann", "a");
+        await ExchangeAsync();
+        Assert.False(_inbox.OnBatch(_outbox.Output[0].Batch)!.IsCompleted);
+        for (var end = _now + (2 * PublishOutbox.RetentionMs); _now < end; Advance(PublishStream.RetransmitMs))
+            await ExchangeAsync();
+        Assert.Equal((false, 0L), (publication.Task.IsCompleted, _outbox.Dropped));
+        Advance(PublishStream.AckTimeoutMs);
+        Assert.True(publication.Task.IsCompleted);
+    }
+
+    [Fact]
     public async Task Outbox_discards_old_messages_and_those_of_the_largest_backlog_when_a_member_is_unreachable()
     {
         _outbox.SetView([0], [], _now);
@@ -140,6 +155,25 @@ public sealed class PublishOutboxTests
         _outbox.SetView([0, 1], [], _now);
         await DrainAsync();
         Assert.Equal(("kept", 16, 6L), (_delivered[0], _delivered.Count, _outbox.Dropped));
+        Assert.Equal(2, _reportedLosses);
+    }
+
+    [Theory, InlineData(false, 1), InlineData(true, 0)]
+    public async Task Member_learns_once_of_discarded_messages_unless_it_has_restarted_since(bool restarts, int reports)
+    {
+        _outbox.SetView([0], [], _now);
+        Publish("ann", "lost");
+        Advance(PublishOutbox.RetentionMs + 1);
+        _outbox.SetView([0, 1], [], _now);
+        _outbox.Output.Clear();
+        if (restarts)
+            RestartReceiver();
+        Advance(2 * PublishOutbox.RetentionMs);
+        await DrainAsync();
+        Assert.Equal((reports, true), (_reportedLosses, _outbox.IsIdle));
+        Publish("ann", "next");
+        await DrainAsync();
+        Assert.Equal((reports, "next"), (_reportedLosses, Assert.Single(_delivered)));
     }
 
     [Fact]
@@ -155,7 +189,7 @@ public sealed class PublishOutboxTests
     [InlineData("81808004 00 01AA")]
     public void Codec_rejects_a_part_outside_its_message_and_an_oversized_message(string part)
     {
-        var hex = $"012E 0000000000000000 00 00 0700000000000000 01 0900000000000000 01 00 {part}";
+        var hex = $"012E 0000000000000000 00 00 0700000000000000 01 0900000000000000 00 01 00 {part}";
         var frame = Convert.FromHexString(hex.Replace(" ", "", StringComparison.Ordinal));
         var error = Assert.Throws<MalformedBytesException>(() => new Codec(2, 1).Decode(frame));
         Assert.Contains("does not fit", error.Message, StringComparison.Ordinal);
@@ -166,8 +200,9 @@ public sealed class PublishOutboxTests
     {
         (_boot, _startedMs) = (_boot + 1, _now);
         _inbox = new PublishInbox(
-            (_, messages) =>
+            (_, messages, followsLoss) =>
             {
+                _reportedLosses += followsLoss ? 1 : 0;
                 _delivered.AddRange(messages.Select(message => Make.Text(message.Payload)!));
                 return Task.FromResult(messages.Select(message => message.Payload.Length).ToArray());
             }
@@ -191,7 +226,7 @@ public sealed class PublishOutboxTests
             _outbox.OnRejection(rejection, _now);
         if (frame is not PublishBatch batch)
             return null;
-        return batch.ReceiverBoot != _boot ? new PublishRejection(1, batch.Id, _boot, _now - _startedMs)
+        return batch.ReceiverBoot != _boot || _inbox.IsDelivering(batch) ? new PublishRejection(1, batch.Id, _boot, _now - _startedMs)
             : _inbox.OnBatch(batch) is { } receivers ? new PublishAck(1, batch.Id, await receivers)
             : null;
     }

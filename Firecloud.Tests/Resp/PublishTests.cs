@@ -2,7 +2,6 @@
 using Akka.Actor;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Messages;
-using Firecloud.Protocol.PubSub;
 using Firecloud.Protocol.Wire;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Tests.Transport;
@@ -100,14 +99,24 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
     }
 
     [Fact]
-    public async Task Transaction_cannot_hold_more_messages_than_the_query_buffer()
+    public async Task Script_cannot_hold_more_messages_than_its_memory_limit()
     {
-        await using var client = await ConnectAsync("app", 0, "CLIENT", "SETNAME", "holder");
-        var publisher = Cluster.Resp(0).Clients.Single(connection => connection.Session.Name == "holder").Publisher;
-        var message = new ChannelMessage([1], new byte[1 << 20]);
-        Assert.Equal(31, Enumerable.Range(0, 40).Count(_ => publisher.Hold(message) is null));
-        await client.ExecuteAsync("PING");
-        Assert.Null(publisher.Hold(message));
+        await using var client = await ConnectAsync("app", 0);
+        const string Script = "for i = 1, 1000 do redis.call('PUBLISH', 'held', ARGV[1]) end";
+        var response = await client.ExecuteAsync("EVAL", Script, "0", new string('m', 1 << 20));
+        Assert.Contains("max-memory", response, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Loss_disconnects_only_the_subscribers_within_the_prefixes_of_the_publishing_user()
+    {
+        await using RespTestClient channel = await ConnectAsync("reader", 1, "SUBSCRIBE", "ann:lost"),
+            pattern = await ConnectAsync("reader", 1, "PSUBSCRIBE", "a*"),
+            unrelated = await ConnectAsync("reader", 1, "SUBSCRIBE", "bob:kept");
+        await Cluster.Resp(1).DeliverAsync("ann", [], followsLoss: true);
+        Assert.Null(await channel.ReadAsync());
+        Assert.Null(await pattern.ReadAsync());
+        Assert.Equal("+PONG", await unrelated.ExecuteAsync("PING"));
     }
 
     [Fact]

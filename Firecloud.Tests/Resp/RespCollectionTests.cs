@@ -53,6 +53,17 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
     }
 
     [Theory]
+    [InlineData("ZMPOP 1025 # MIN")]
+    [InlineData("SINTERCARD 1025 #")]
+    [InlineData("ZUNIONSTORE k 1025 #")]
+    public async Task Command_is_rejected_before_it_is_planned_when_its_key_count_exceeds_the_limit(string command)
+    {
+        await using var client = await fixture.ConnectAsync();
+        var response = await RunAsync(client, command.Replace("#", string.Join(' ', Enumerable.Range(0, 1025)), StringComparison.Ordinal));
+        Assert.Contains("the limit is 1024 (firecloud.resp.max-pipeline)", response, StringComparison.Ordinal);
+    }
+
+    [Theory]
     [InlineData("ZUNION 2 u:a:1 other")]
     [InlineData("ZINTERSTORE other 1 u:a:1")]
     [InlineData("ZDIFFSTORE u:a:1 1 other")]

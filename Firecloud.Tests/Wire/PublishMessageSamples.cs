@@ -15,8 +15,8 @@ internal static class PublishMessageSamples
         [
             (
                 "publish batch",
-                new PublishBatch(2, Id, 9, [new([0x63], 1, 0, [0xAA]), new([], 300, 5, [0xBB, 0xCC])]),
-                $"012E {Header} 0900000000000000 02 0163 01 00 01AA 00 AC02 05 02BBCC"
+                new PublishBatch(2, Id, 9, [new([0x63], 1, 0, [0xAA]), new([], 300, 5, [0xBB, 0xCC])]) { FollowsLoss = true },
+                $"012E {Header} 0900000000000000 01 02 0163 01 00 01AA 00 AC02 05 02BBCC"
             ),
             ("publish acknowledgement", new PublishAck(2, Id, [0, 300]), $"012F {Header} 02 00 AC02"),
             ("publish rejection", new PublishRejection(2, Id, 9, 5), $"0130 {Header} 0900000000000000 0A"),
@@ -29,7 +29,7 @@ internal static class PublishMessageSamples
         var indexes = Enumerable.Range(0, random.Next(5));
         return kind switch
         {
-            MessageKind.PublishBatch => new PublishBatch(from, id, boot, indexes.Select(_ => NextPart()).ToArray()),
+            MessageKind.PublishBatch => new PublishBatch(from, id, boot, indexes.Select(_ => NextPart()).ToArray()) { FollowsLoss = random.Next(2) == 0 },
             MessageKind.PublishAck => new PublishAck(from, id, indexes.Select(_ => random.Next()).ToArray()),
             _ => new PublishRejection(from, id, boot, random.NextInt64()),
         };

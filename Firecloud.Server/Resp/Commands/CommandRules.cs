@@ -54,11 +54,13 @@ internal static class CommandRules
             return denied;
         if (spec.Group == ScriptCommands.Group && !(call.Server.Settings.Scripts.IsEnabled && call.Session.User!.MayRunScripts))
             return $"NOPERM User {call.Session.User!.Name} has no permissions to run the '{spec.LowerName}' command. Scripts need firecloud.resp.scripts.enabled and a user without /no-scripts.";
-        if (spec.Keys.First == 0)
+        // A script is refused with its own error if it has too many keys.
+        var hasKeyCount = spec.Keys.CountAt > 0 && !ScriptCommands.RunsScript(spec);
+        if (spec.Keys.Last >= 0 && !hasKeyCount)
             return null;
         var maxKeys = call.Server.Settings.MaxPipeline;
-        var keyCount = (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
-        return spec.Keys.Last < 0 && keyCount > maxKeys
+        var keyCount = hasKeyCount ? spec.Keys.GetKeys(call.Arguments).Count() : (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
+        return keyCount > maxKeys
             ? $"ERR {spec.Name} was called with {keyCount} keys, but the limit is {maxKeys} (firecloud.resp.max-pipeline). Use fewer keys per command."
             : null;
     }

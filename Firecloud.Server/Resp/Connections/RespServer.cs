@@ -15,6 +15,7 @@ using Firecloud.Client;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.PubSub;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Push;
@@ -221,7 +222,7 @@ internal sealed class RespServer : IAsyncDisposable
         );
         try
         {
-            node.SetSubscribers(server.Channels.DeliverAsync);
+            node.SetSubscribers(server.DeliverAsync);
             await server._web.StartAsync();
             var bound = new Uri(
                 server._web.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First()
@@ -409,6 +410,14 @@ internal sealed class RespServer : IAsyncDisposable
     }
 
     // Returns the user that the client's certificate identifies, or null.
+    /// <inheritdoc cref="MessageDelivery"/>
+    internal Task<int[]> DeliverAsync(string user, IReadOnlyList<ChannelMessage> messages, bool followsLoss)
+    {
+        if (followsLoss)
+            _ = Channels.DisconnectAfterLossAsync(user, Users.Find(user));
+        return Channels.DeliverAsync(user, messages);
+    }
+
     private Principal? GetCertificateUser(ConnectionContext context)
     {
         if (!Settings.SubjectIsUser || context.Features.Get<ITlsConnectionFeature>()?.ClientCertificate is not { } certificate)

@@ -18,6 +18,8 @@ internal readonly record struct DeliveryTarget(int Index, ChannelMessage Message
 internal sealed class ChannelFeed
 {
     private const int TargetBytes = 32;
+    private const string TooFarBehind =
+        "The delivery to the subscribers of this user fell too far behind. Use fewer or simpler subscriptions.";
 
     private readonly DeliveryQueue<Delivery> _queue;
     private readonly NodeCounters _counters;
@@ -59,7 +61,7 @@ internal sealed class ChannelFeed
             foreach (var subscription in group.Subscriptions)
             {
                 if (delivery.IsLost)
-                    subscription.Client.OnMessagesLost(subscription);
+                    subscription.Client.OnMessagesLost(subscription, TooFarBehind);
                 else if (TryDeliver(subscription, message) && subscription.IsPattern && delivery.Receivers is { } receivers)
                     receivers[index]++;
                 yield return true;

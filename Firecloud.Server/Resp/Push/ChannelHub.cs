@@ -4,6 +4,7 @@
 // served, while the subscriptions of other users cannot delay it.
 using System.Collections.Concurrent;
 using System.Numerics;
+using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
@@ -21,7 +22,7 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     // Patterns are indexed by at most this many of the bytes before their first wildcard. A message needs one lookup for each
     // length that is in use, and then reaches only the feeds of users whose patterns may match.
     private const int MaxIndexedPrefixBytes = 32;
-    private const int RemovalsPerTurn = 1024;
+    private const int SubscriptionsPerTurn = 1024;
 
     private readonly Lock _lock = new(); // Serializes the changes of subscriptions.
     private readonly SubscriptionIndex _patternsByPrefix = new();
@@ -45,17 +46,23 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     public void Remove(Subscription subscription) => Update(subscription, -1);
 
     /// <summary>Removes subscriptions that have ended. A large number is removed in turns that are charged to the user.</summary>
-    public async Task RemoveAsync(Subscription[] subscriptions)
-    {
-        for (var i = 0; i < subscriptions.Length; i++)
-        {
-            if (i > 0 && i % RemovalsPerTurn == 0)
-                await work.TakeTurn(new Flow(subscriptions[i].User.Name), TimeSpan.FromMilliseconds(1));
-            Remove(subscriptions[i]);
-        }
-    }
+    public Task RemoveAsync(Subscription[] subscriptions) => ForEachAsync(subscriptions, subscriptions[0].User.Name, Remove);
 
-    /// <inheritdoc cref="MessageDelivery"/>
+    /// <summary>
+    /// Disconnects the subscribers that may have missed messages of a user. Redis clients detect a loss only in this way.
+    /// </summary>
+    /// <param name="user">The name of the user, to whom the work is charged.</param>
+    /// <param name="rights">The user's rights, which limit the affected channels, or null if they are not known.</param>
+    public Task DisconnectAfterLossAsync(string user, Principal? rights) =>
+        ForEachAsync(Channels.Subscriptions.Concat(_patternsByPrefix.Subscriptions), user, subscription =>
+        {
+            var start = subscription.IsPattern ? Glob.GetLiteralPrefix(subscription.Name) : subscription.Name;
+            var isInScope = subscription.IsPattern ? rights?.CanSeeAnyKeyWithPrefix(start) : rights?.CanSeeKey(start);
+            if (isInScope != false && !ChannelNames.IsReserved(start))
+                subscription.Client.OnMessagesLost(subscription, "Another node has discarded messages that the client may need.");
+        });
+
+    /// <summary>Passes the messages of a user to the subscribers, and returns the number of receivers of each message.</summary>
     public Task<int[]> DeliverAsync(string user, IReadOnlyList<ChannelMessage> messages)
     {
         var receivers = new int[messages.Count];
@@ -94,6 +101,16 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
             if (!targetsByUser.TryGetValue(group.User.Name, out var targets))
                 targetsByUser[group.User.Name] = targets = [];
             targets.Add(new DeliveryTarget(index, messages[index], group));
+        }
+    }
+
+    private async Task ForEachAsync(IEnumerable<Subscription> subscriptions, string chargedUser, Action<Subscription> action)
+    {
+        foreach (var (index, subscription) in subscriptions.Index())
+        {
+            if (index > 0 && index % SubscriptionsPerTurn == 0)
+                await work.TakeTurn(new Flow(chargedUser), TimeSpan.FromMilliseconds(1));
+            action(subscription);
         }
     }
 

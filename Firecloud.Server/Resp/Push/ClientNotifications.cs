@@ -191,10 +191,10 @@ internal sealed class ClientNotifications : IKeySubscriber
     }
 
     /// <summary>Disconnects the client, because published messages for one of its subscriptions were discarded.</summary>
-    public void OnMessagesLost(Subscription subscription)
+    public void OnMessagesLost(Subscription subscription, string reason)
     {
         if (!subscription.HasEnded && !_connection.IsAborted)
-            Disconnect("The delivery to the subscribers of this user fell too far behind. Use fewer or simpler subscriptions.");
+            Disconnect(reason);
     }
 
     /// <inheritdoc/>

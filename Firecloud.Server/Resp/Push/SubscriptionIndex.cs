@@ -40,6 +40,10 @@ internal sealed class SubscriptionIndex
     /// <summary>Gets the names that have subscriptions. The enumeration may reflect concurrent changes.</summary>
     public IEnumerable<byte[]> Names => _byName.Select(entry => entry.Key);
 
+    /// <summary>Gets all subscriptions. The enumeration may reflect concurrent changes.</summary>
+    public IEnumerable<Subscription> Subscriptions =>
+        _byName.SelectMany(entry => entry.Value).SelectMany(group => group.Subscriptions);
+
     public UserSubscriptions[] Find(ReadOnlySpan<byte> name) =>
         _byName.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(name, out var found) ? found : [];
 
