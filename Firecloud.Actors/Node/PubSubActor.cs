@@ -30,7 +30,8 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         _outbox = new PublishOutbox(node.Self, node.Boot, node.Settings.FrameSize);
         _outbox.SetConfiguration(node.Configuration);
         _inbox = new PublishInbox(
-            (user, messages, followsLoss) => node.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
+            (user, messages, followsLoss) =>
+                node.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
         );
     }
 

@@ -1,5 +1,6 @@
 // Attacks a real node that has a small heap, while a second user checks that all of its own requests succeed. A node that retains
 // memory without charging it exceeds the heap limit and exits.
+using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Net.Sockets;
 using System.Text;
@@ -15,13 +16,17 @@ namespace Firecloud.IntegrationTests.Resp;
 public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelper output) : IClassFixture<RespAbuseTests.Target>
 {
     private const string Password = "sesame";
+    private const string Attacker = "attacker";
+
+    private static readonly string[] Attackers = [Attacker, .. Enumerable.Range(2, 5).Select(i => $"{Attacker}{i}")];
 
     [Fact]
-    public Task Node_serves_another_user_when_every_command_is_abused() => AbuseEveryCommandAsync(connections: 2, repeats: 8);
+    public Task Node_serves_another_user_when_every_command_is_abused() =>
+        AbuseEveryCommandAsync(Attackers.Length, connections: 2, repeats: 8);
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Node_serves_another_user_when_every_command_is_abused_heavily() => AbuseEveryCommandAsync(16, 256);
+    public Task Node_serves_another_user_when_every_command_is_abused_heavily() => AbuseEveryCommandAsync(1, 16, 256);
 
     [Fact]
     public Task Node_serves_another_user_under_known_attacks() =>
@@ -31,7 +36,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
             var huge = new string('a', 16 << 20);
             foreach (var command in new string[][] { ["CLIENT", "SETNAME", huge], ["WATCH", huge], [huge] })
                 await SendOnOpenConnectionsAsync(RespClient.EncodeCommand(command), 26);
-            await RestoreAsync(AbusiveCommands.Fixtures.Keys);
+            await RestoreAsync(Attacker, AbusiveCommands.Fixtures.Keys);
             await AttackAsync(1, Encode(Enumerable.Range(0, 200).Select(i => new[] { "SET", $"{huge[..1000]}{i}", "v" })));
             await AttackAsync(
                 16,
@@ -104,7 +109,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         WhileServingAsync(async () =>
         {
             var keys = Enumerable.Range(0, 1024).Select(i => $"value{i}").ToArray();
-            await using var client = await ConnectAsync("attacker");
+            await using var client = await ConnectAsync(Attacker);
             foreach (var key in keys)
                 Assert.Equal(":1048576", await client.ExecuteAsync("SETRANGE", key, "1048575", "x"));
             var reads = await AttackAsync(
@@ -132,77 +137,99 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         return bytes.ToArray();
     }
 
-    // Sends each invocation alone. The slowest invocation of each command is then repeated in pipelines and in transactions.
-    private Task AbuseEveryCommandAsync(int connections, int repeats) =>
-        WhileServingAsync(async () =>
+    // One attacker would spend much of its time waiting for the node, so several attackers share the commands.
+    private Task AbuseEveryCommandAsync(int attackers, int connections, int repeats) =>
+        WhileServingAsync(() =>
         {
-            await RestoreAsync(AbusiveCommands.Fixtures.Keys);
-            foreach (var spec in CommandTable.Supported)
+            var specs = new ConcurrentQueue<CommandSpec>(CommandTable.Supported);
+            return Task.WhenAll(
+                Attackers.Take(attackers).Select(user => Task.Run(() => AbuseAsync(user, specs, connections, repeats)))
+            );
+        });
+
+    // Sends each invocation alone. The slowest invocation of each command is then repeated in pipelines and in transactions.
+    private async Task AbuseAsync(string user, ConcurrentQueue<CommandSpec> specs, int connections, int repeats)
+    {
+        await RestoreAsync(user, AbusiveCommands.Fixtures.Keys);
+        while (specs.TryDequeue(out var spec))
+        {
+            var slowest = (Elapsed: TimeSpan.Zero, Command: Array.Empty<string>());
+            // The parser rejects a long option by the command's name alone, so one such invocation covers the others.
+            var rejectsLongOptions = false;
+            var commands = AbusiveCommands
+                .Generate(spec)
+                .Where(c => !rejectsLongOptions || c.All(a => a.Length <= CommandRules.MaxOptionBytes));
+            foreach (
+                var command in commands.DistinctBy(c => string.Join(' ', c.Select(a => a.GetHashCode(StringComparison.Ordinal))))
+            )
             {
-                var slowest = (Elapsed: TimeSpan.Zero, Command: Array.Empty<string>());
-                foreach (
-                    var command in AbusiveCommands
-                        .Generate(spec)
-                        .DistinctBy(c => string.Join(' ', c.Select(a => a.GetHashCode(StringComparison.Ordinal))))
-                )
-                {
-                    var (request, clock) = (Encode([command]), Stopwatch.StartNew());
-                    if ((await AttackAsync(1, request))[0].StartsWith('-'))
-                        continue;
-                    if (clock.Elapsed > slowest.Elapsed)
-                        slowest = (clock.Elapsed, command);
-                    await RestoreAfterAsync(spec, command);
-                }
-                var pipeline = Enumerable.Repeat(slowest.Command, repeats).ToArray();
-                await AttackAsync(connections, Encode(pipeline));
-                await RestoreAfterAsync(spec, slowest.Command);
-                await AttackAsync(
-                    connections,
-                    Encode([
+                var (request, clock) = (EncodeFor(user, command), Stopwatch.StartNew());
+                var response = (await AttackAsync(1, request, user))[0];
+                rejectsLongOptions |= response.Contains("was called with an argument of", StringComparison.Ordinal);
+                if (response.StartsWith('-'))
+                    continue;
+                if (clock.Elapsed > slowest.Elapsed)
+                    slowest = (clock.Elapsed, command);
+                await RestoreAfterAsync(user, spec, command);
+            }
+            var pipeline = Enumerable.Repeat(slowest.Command, repeats).ToArray();
+            await AttackAsync(connections, EncodeFor(user, pipeline), user);
+            await RestoreAfterAsync(user, spec, slowest.Command);
+            await AttackAsync(
+                connections,
+                EncodeFor(
+                    user,
+                    [
                         ["MULTI"],
                         .. pipeline,
                         ["EXEC"],
-                    ])
-                );
-                await RestoreAfterAsync(spec, slowest.Command);
-            }
-        });
+                    ]
+                ),
+                user
+            );
+            await RestoreAfterAsync(user, spec, slowest.Command);
+        }
+    }
 
-    private Task RestoreAfterAsync(CommandSpec spec, string[] command) =>
+    // Each attacker has its own copy of the fixtures, whose keys end with the suffix of its name.
+    private static byte[] EncodeFor(string user, params string[][] commands) =>
+        Encode(
+            commands.Select(command =>
+                Array.ConvertAll(command, word =>
+                    AbusiveCommands.Fixtures.ContainsKey(word) ? word + user[Attacker.Length..] : word
+                )
+            )
+        );
+
+    private Task RestoreAfterAsync(string user, CommandSpec spec, string[] command) =>
         spec.Flags.HasFlag(CommandFlags.Write)
-            ? RestoreAsync(AbusiveCommands.Fixtures.Keys.Where(command.Contains))
+            ? RestoreAsync(user, AbusiveCommands.Fixtures.Keys.Where(command.Contains))
             : Task.CompletedTask;
 
-    private async Task RestoreAsync(IEnumerable<string> keys)
+    private async Task RestoreAsync(string user, IEnumerable<string> keys)
     {
         foreach (var key in keys)
-            await AttackAsync(
-                1,
-                Encode([
-                    ["DEL", key],
-                    AbusiveCommands.Fixtures[key],
-                ])
-            );
+            await AttackAsync(1, EncodeFor(user, ["DEL", key], AbusiveCommands.Fixtures[key]), user);
     }
 
     private async Task SendOnOpenConnectionsAsync(byte[] request, int connections)
     {
         if (connections == 0)
             return;
-        await using var client = await ConnectAsync("attacker");
+        await using var client = await ConnectAsync(Attacker);
         await client.SendAsync(request);
         Assert.StartsWith("-ERR", await client.ReadAsync(), StringComparison.Ordinal);
         await SendOnOpenConnectionsAsync(request, connections - 1);
     }
 
     // Sends the request on new connections, closes their sending sides, and returns the start of each connection's output.
-    private async Task<string[]> AttackAsync(int connections, byte[] request)
+    private async Task<string[]> AttackAsync(int connections, byte[] request, string user = Attacker)
     {
         var clients = new List<RespTestClient>();
         try
         {
             while (clients.Count < connections)
-                clients.Add(await ConnectAsync("attacker"));
+                clients.Add(await ConnectAsync(user));
             return await Task.WhenAll(clients.Select(client => SendAndDrainAsync(client, request)))
                 .WaitAsync(TimeSpan.FromMinutes(2));
         }
@@ -274,7 +301,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         }
     }
 
-    /// <summary>A node with a limited heap and the users "attacker" and "other".</summary>
+    /// <summary>A node with a limited heap, the attackers and the user "other".</summary>
     public sealed class Target : IAsyncLifetime
     {
         internal long HeapBytes { get; init; } = 384 << 20;
@@ -288,13 +315,14 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
         public async Task InitializeAsync()
         {
             var hash = PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000);
+            var users = Attackers.Append("other").Select(user => $"\"{user} {hash} write\"");
             Cluster = ProcessCluster.Create(
                 new ProcessClusterOptions
                 {
                     Votes = [1],
                     OnDisk = OnDisk,
                     RespPorts = [Port],
-                    Settings = $"""firecloud.resp.users = ["attacker {hash} write", "other {hash} write"]""",
+                    Settings = $"""firecloud.resp.users = [{string.Join(", ", users)}]""",
                 }
             );
             Cluster.Start(0, heapLimit: HeapBytes);

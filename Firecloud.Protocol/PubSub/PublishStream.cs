@@ -12,7 +12,9 @@ internal sealed class PublishStream(int member)
     /// <summary>The time after which an unacknowledged batch is sent again, in milliseconds.</summary>
     public const int RetransmitMs = 250;
 
-    /// <summary>The time after which publishers stop waiting for a member that does not respond to a batch, in milliseconds.</summary>
+    /// <summary>
+    /// The time after which publishers stop waiting for a member that does not respond to a batch, in milliseconds.
+    /// </summary>
     public const int AckTimeoutMs = 1000;
 
     // A start time that is computed from an uptime is late by the delay of the response, which is assumed to be below this.
@@ -117,8 +119,8 @@ internal sealed class PublishStream(int member)
     }
 
     /// <summary>
-    /// Addresses the stream to the current run of the member, if it has restarted or is new to this stream. Otherwise the member is
-    /// still delivering the batch, and publishers keep waiting, because they would overflow the stream.
+    /// Addresses the stream to the current run of the member, if it has restarted or is new to this stream. Otherwise the member
+    /// is still delivering the batch, and publishers keep waiting, because they would overflow the stream.
     /// </summary>
     public void OnRejection(PublishRejection rejection, long nowMs)
     {

@@ -226,7 +226,8 @@ public sealed class PublishOutboxTests
             _outbox.OnRejection(rejection, _now);
         if (frame is not PublishBatch batch)
             return null;
-        return batch.ReceiverBoot != _boot || _inbox.IsDelivering(batch) ? new PublishRejection(1, batch.Id, _boot, _now - _startedMs)
+        return batch.ReceiverBoot != _boot || _inbox.IsDelivering(batch)
+                ? new PublishRejection(1, batch.Id, _boot, _now - _startedMs)
             : _inbox.OnBatch(batch) is { } receivers ? new PublishAck(1, batch.Id, await receivers)
             : null;
     }

@@ -59,7 +59,10 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
     public async Task Command_is_rejected_before_it_is_planned_when_its_key_count_exceeds_the_limit(string command)
     {
         await using var client = await fixture.ConnectAsync();
-        var response = await RunAsync(client, command.Replace("#", string.Join(' ', Enumerable.Range(0, 1025)), StringComparison.Ordinal));
+        var response = await RunAsync(
+            client,
+            command.Replace("#", string.Join(' ', Enumerable.Range(0, 1025)), StringComparison.Ordinal)
+        );
         Assert.Contains("the limit is 1024 (firecloud.resp.max-pipeline)", response, StringComparison.Ordinal);
     }
 

@@ -29,7 +29,10 @@ internal static class PublishMessageSamples
         var indexes = Enumerable.Range(0, random.Next(5));
         return kind switch
         {
-            MessageKind.PublishBatch => new PublishBatch(from, id, boot, indexes.Select(_ => NextPart()).ToArray()) { FollowsLoss = random.Next(2) == 0 },
+            MessageKind.PublishBatch => new PublishBatch(from, id, boot, indexes.Select(_ => NextPart()).ToArray())
+            {
+                FollowsLoss = random.Next(2) == 0,
+            },
             MessageKind.PublishAck => new PublishAck(from, id, indexes.Select(_ => random.Next()).ToArray()),
             _ => new PublishRejection(from, id, boot, random.NextInt64()),
         };

@@ -59,7 +59,9 @@ internal static class CommandRules
         if (spec.Keys.Last >= 0 && !hasKeyCount)
             return null;
         var maxKeys = call.Server.Settings.MaxPipeline;
-        var keyCount = hasKeyCount ? spec.Keys.GetKeys(call.Arguments).Count() : (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
+        var keyCount = hasKeyCount
+            ? spec.Keys.GetKeys(call.Arguments).Count()
+            : (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
         return keyCount > maxKeys
             ? $"ERR {spec.Name} was called with {keyCount} keys, but the limit is {maxKeys} (firecloud.resp.max-pipeline). Use fewer keys per command."
             : null;
