@@ -15,6 +15,7 @@ usage: scripts/bench.sh --quick                     compare puts and gets with e
        scripts/bench.sh growth [--minutes M] [--out FOLDER]                             plot scaling by keys, clients and value size (M minutes to fill each store)
        scripts/bench.sh ranges [--keys N,N] [--rounds N] [--seconds S]                  compare prefix reads, watch starts and ordered reads with etcd
        scripts/bench.sh transfers [--rounds N] [--seconds S] [--warm S]                 compare two-key transactions with etcd on 10,000 and on 10 accounts
+       scripts/bench.sh scripts [--memory] [--rounds N] [--seconds S] [--warm S]        compare a Lua script that increments one hot key with INCR
        scripts/bench.sh replace [--keys N] [--memory]                                   measure the duration and client impact of replacing a dead node
        scripts/bench.sh clients [--callers N] [--rounds N]                              compare the client library with StackExchange.Redis on the same nodes
        scripts/bench.sh watch [--watchers N] [--rate N] [--keys N] [--clients N]        measure the CPU usage, memory usage and latency of watches
@@ -55,7 +56,7 @@ TEXT
 case "${1:-}" in
     -h|--help) usage; exit 0 ;;
     --quick) shift; set -- peers --quick "$@" ;;
-    transport|loss|overload|abuse|store|durable|watch|lane|peers|versions|telemetry|targets|growth|ranges|transfers|replace|clients) ;;
+    transport|loss|overload|abuse|store|durable|watch|lane|peers|versions|telemetry|targets|growth|ranges|transfers|scripts|replace|clients) ;;
     *) echo "'${1:-}' is not a known benchmark." >&2; usage >&2; exit 2 ;;
 esac
 
@@ -66,7 +67,7 @@ fi
 
 require_sdk
 case "$1" in
-    peers|versions|telemetry|targets|growth|ranges|transfers|replace|clients|watch|overload|abuse)
+    peers|versions|telemetry|targets|growth|ranges|transfers|scripts|replace|clients|watch|overload|abuse)
         ensure_build
         export FIRECLOUD_DLL="$dll" ;;
 esac

@@ -13,9 +13,12 @@ internal static class Poll
     /// Waits until the condition is true. If the condition is still false after one minute, fails the test with the given
     /// message.
     /// </summary>
-    public static async Task UntilAsync(Func<bool> condition, string message)
+    public static Task UntilAsync(Func<bool> condition, string message) => UntilAsync(() => Task.FromResult(condition()), message);
+
+    /// <inheritdoc cref="UntilAsync(Func{bool}, string)"/>
+    public static async Task UntilAsync(Func<Task<bool>> condition, string message)
     {
-        for (var clock = Stopwatch.StartNew(); !condition(); await Task.Delay(20))
+        for (var clock = Stopwatch.StartNew(); !await condition(); await Task.Delay(20))
             Assert.True(clock.Elapsed < Timeout, message);
     }
 

@@ -19,23 +19,26 @@ internal sealed class PythonRedisFactAttribute : FactAttribute
     public PythonRedisFactAttribute() => Skip = SkipReason;
 }
 
-/// <summary>Marks a test that needs node-redis. On first use, npm installs the library into the Clients directory.</summary>
+/// <summary>Marks a test that needs npm packages. On first use, npm installs them into the Clients directory.</summary>
 [AttributeUsage(AttributeTargets.Method)]
 internal sealed class NodeRedisTheoryAttribute : TheoryAttribute
 {
+    public static readonly string ClientsDirectory = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/Clients");
+
     private static readonly string? SkipReason = GetSkipReason();
 
     public NodeRedisTheoryAttribute() => Skip = SkipReason;
 
     private static string? GetSkipReason()
     {
-        var directory = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/Clients");
         if (Programs.GetFailureReason("node", "--version") is { } nodeError)
             return $"Node.js is not installed. Install the Debian packages nodejs and npm. {nodeError}";
-        if (Directory.Exists(Path.Combine(directory, "node_modules", "redis")))
+        // npm writes this file at the end of an installation. A missing file has a modification time in the year 1601.
+        var installed = File.GetLastWriteTimeUtc(Path.Combine(ClientsDirectory, "node_modules", ".package-lock.json"));
+        if (installed >= File.GetLastWriteTimeUtc(Path.Combine(ClientsDirectory, "package-lock.json")))
             return null;
-        return Programs.GetFailureReason("npm", "ci", "--prefix", directory) is { } reason
-            ? $"'npm ci' failed to install node-redis in Firecloud.IntegrationTests/Resp/Clients: {reason}"
+        return Programs.GetFailureReason("npm", "ci", "--prefix", ClientsDirectory) is { } reason
+            ? $"'npm ci' failed to install the packages in Firecloud.IntegrationTests/Resp/Clients: {reason}"
             : null;
     }
 }

@@ -11,7 +11,7 @@ namespace Firecloud.IntegrationTests.Resp;
 
 public sealed class ClientScenarioTests(ITestOutputHelper output)
 {
-    private static string ClientsDirectory { get; } = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/Clients");
+    private static string ClientsDirectory => NodeRedisTheoryAttribute.ClientsDirectory;
 
     [PythonRedisFact]
     public async Task Redis_py_gets_the_expected_responses_for_the_client_scenario() =>

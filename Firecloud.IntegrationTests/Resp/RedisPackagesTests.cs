@@ -1,6 +1,5 @@
 // Runs popular .NET Redis packages, unmodified, against both Firecloud and a real redis-server. Each package must behave as
-// documented on both servers. docs/reference/redis-commands.md lists the packages.
-using Firecloud.TestSupport.Clusters;
+// documented on both servers. docs/reference/redis-compatibility.md lists the packages.
 using Medallion.Threading.Redis;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.StackExchangeRedis;
@@ -14,7 +13,7 @@ namespace Firecloud.IntegrationTests.Resp;
 public sealed class RedisPackagesTests
 {
     [Theory]
-    [MemberData(nameof(Servers))]
+    [BothServers]
     public async Task RedisCache_stores_refreshes_expires_and_removes_entries(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
@@ -48,7 +47,7 @@ public sealed class RedisPackagesTests
     }
 
     [Theory]
-    [MemberData(nameof(Servers))]
+    [BothServers]
     public async Task StackExchange_Redis_lock_can_be_extended_and_released_only_by_its_holder(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
@@ -68,7 +67,7 @@ public sealed class RedisPackagesTests
     }
 
     [Theory]
-    [MemberData(nameof(Servers))]
+    [BothServers]
     public async Task StackExchange_Redis_transaction_commits_only_if_its_condition_holds(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
@@ -105,7 +104,7 @@ public sealed class RedisPackagesTests
     }
 
     [Theory]
-    [MemberData(nameof(Servers))]
+    [BothServers]
     public async Task DistributedLock_Redis_renews_its_lock_and_detects_a_lost_lock(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
@@ -137,7 +136,7 @@ public sealed class RedisPackagesTests
     }
 
     [Theory]
-    [MemberData(nameof(Servers))]
+    [BothServers]
     public async Task RedLock_net_renews_its_lock_and_excludes_other_clients(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
@@ -153,52 +152,5 @@ public sealed class RedisPackagesTests
         }
         using var next = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(3));
         Assert.True(next.IsAcquired, $"{next.Status}");
-    }
-
-    public static TheoryData<string> Servers => ["Firecloud", "redis-server"];
-}
-
-/// <summary>A Firecloud cluster or a real redis-server, together with a connected StackExchange.Redis client.</summary>
-internal sealed class RedisOrFirecloud(IAsyncDisposable server, ConnectionMultiplexer connection) : IAsyncDisposable
-{
-    public IConnectionMultiplexer Connection => connection;
-
-    public IDatabase Database => connection.GetDatabase();
-
-    public static async Task<RedisOrFirecloud> StartAsync(string server)
-    {
-        var options = new ConfigurationOptions { SyncTimeout = 20_000, AsyncTimeout = 20_000 };
-        if (server != "Firecloud")
-        {
-            var real = await RealRedis.StartAsync();
-            options.EndPoints.Add("127.0.0.1", real.Port);
-            return new RedisOrFirecloud(real, await ConnectionMultiplexer.ConnectAsync(options));
-        }
-        var cluster = await InProcessCluster.StartWithRespAsync();
-        for (var node = 0; node < cluster.Count; node++)
-            options.EndPoints.Add("127.0.0.1", cluster.RespPort(node));
-        return new RedisOrFirecloud(cluster, await ConnectionMultiplexer.ConnectAsync(options));
-    }
-
-    /// <summary>
-    /// Waits until the given time has passed on the server's clock. The method sets a key with that time to live and polls until
-    /// the key expires.
-    /// </summary>
-    /// <param name="seconds">The time to wait, in seconds.</param>
-    /// <param name="whileWaiting">An action to run repeatedly during the wait, or null for none.</param>
-    public async Task WaitOnServerClockAsync(int seconds, Func<Task>? whileWaiting = null)
-    {
-        await Database.StringSetAsync("clock", "", TimeSpan.FromSeconds(seconds));
-        while (await Database.KeyExistsAsync("clock"))
-        {
-            await (whileWaiting?.Invoke() ?? Task.CompletedTask);
-            await Task.Delay(50);
-        }
-    }
-
-    public async ValueTask DisposeAsync()
-    {
-        await connection.DisposeAsync();
-        await server.DisposeAsync();
     }
 }

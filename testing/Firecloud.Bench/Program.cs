@@ -24,6 +24,7 @@ root.Subcommands.Add(TargetsBench.Command());
 root.Subcommands.Add(GrowthBench.Command());
 root.Subcommands.Add(RangesBench.Command());
 root.Subcommands.Add(TransfersBench.Command());
+root.Subcommands.Add(ScriptsBench.Command());
 root.Subcommands.Add(ReplaceBench.Command());
 root.Subcommands.Add(ClientsBench.Command());
 root.Subcommands.Add(WatchBench.Command());

@@ -18,12 +18,7 @@ internal static class DurableBench
 
     public static Command Command()
     {
-        var seconds = new Option<double>("--seconds")
-        {
-            Description = "Duration of each run in seconds (1 to 600).",
-            DefaultValueFactory = _ => 3,
-        };
-        seconds.RequireRange(1, 600);
+        var seconds = RunOptions.Seconds(3, min: 1, max: 600);
         var command = new Command(
             "durable",
             "Compare put latency on four in-memory nodes and four durable nodes with the latency of one disk sync."

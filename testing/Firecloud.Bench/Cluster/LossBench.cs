@@ -19,12 +19,7 @@ internal static class LossBench
 
     private static Option<double> CreateSecondsOption()
     {
-        var seconds = new Option<double>("--seconds")
-        {
-            Description = "Duration of each run in seconds (1 to 600).",
-            DefaultValueFactory = _ => 4,
-        };
-        seconds.RequireRange(1, 600);
+        var seconds = RunOptions.Seconds(4, min: 1, max: 600);
         return seconds;
     }
 

@@ -25,16 +25,17 @@ internal static class WatchBench
         };
         var rate = new Option<int>("--rate") { Description = "Number of puts per second.", DefaultValueFactory = _ => 5000 };
         var keys = new Option<int>("--keys") { Description = "Number of distinct keys.", DefaultValueFactory = _ => 100 };
-        var seconds = new Option<int>("--seconds") { DefaultValueFactory = _ => 10 };
+        var seconds = RunOptions.Seconds(10, "Duration of the write load", 1, 86_400);
         var command = new Command(
             "watch",
             "Measure CPU usage, memory usage and event latency for watchers of one prefix under write load."
         );
-        foreach (var option in (Option<int>[])[watchers, clients, rate, keys, seconds])
+        foreach (var option in (Option<int>[])[watchers, clients, rate, keys])
         {
             option.RequireRange(1, option == clients ? 200 : 1_000_000);
             command.Options.Add(option);
         }
+        command.Options.Add(seconds);
         command.SetAction(parsed =>
             RunAsync(
                 parsed.GetValue(watchers),

@@ -21,12 +21,7 @@ internal static class AbuseBench
     public static Command Command()
     {
         var only = new Selection<Attack>(Attack.All, attack => attack.Name);
-        var seconds = new Option<double>("--seconds")
-        {
-            Description = "Duration of each attack in seconds (0.5 to 600). The run without the attack takes half as long.",
-            DefaultValueFactory = _ => 6,
-        };
-        seconds.RequireRange(0.5, 600);
+        var seconds = RunOptions.Seconds(6, "Duration of each attack, and twice that of the run without it", 0.5, 600);
         var command = new Command("abuse", "Measure the latency of a second user without and with each attack.")
         {
             only.Option,

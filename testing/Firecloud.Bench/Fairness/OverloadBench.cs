@@ -63,18 +63,8 @@ internal static class OverloadBench
     public static Command Command()
     {
         var only = new Selection<Case>(Cases, c => c.Name);
-        var seconds = new Option<double>("--seconds")
-        {
-            Description = "Duration of each overload run in seconds (0.5 to 600). The other runs are shorter.",
-            DefaultValueFactory = _ => 5,
-        };
-        var rounds = new Option<int>("--rounds")
-        {
-            Description = "Number of overload runs for each case (1 to 99).",
-            DefaultValueFactory = _ => 2,
-        };
-        seconds.RequireRange(0.5, 600);
-        rounds.RequireRange(1, 99);
+        var seconds = RunOptions.Seconds(5, "Duration of each overload run, which is the longest kind of run", 0.5, 600);
+        var rounds = RunOptions.Rounds(2, "Number of overload runs for each case");
         var command = new Command("overload", "Compare the goodput at 10 times the capacity with the peak goodput.")
         {
             only.Option,

@@ -26,13 +26,8 @@ internal static class ClientsBench
             Description = "Number of concurrent callers, each with one request in flight (1 to 10000).",
             DefaultValueFactory = _ => 64,
         };
-        var rounds = new Option<int>("--rounds")
-        {
-            Description = "Number of rounds (1 to 100). The report shows the median.",
-            DefaultValueFactory = _ => 3,
-        };
+        var rounds = RunOptions.Rounds(3);
         callers.RequireRange(1, 10_000);
-        rounds.RequireRange(1, 100);
         var command = new Command("clients", "Compare the Firecloud client library with StackExchange.Redis on the same cluster.")
         {
             callers,

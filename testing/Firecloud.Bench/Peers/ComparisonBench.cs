@@ -56,7 +56,7 @@ internal static class ComparisonBench
         {
             Description = "Duration of each run in seconds (0.2 to 60). The default is 3, or 0.8 with --quick.",
         };
-        var rounds = new Option<int>("--rounds") { Description = "Number of rounds (1 to 99).", DefaultValueFactory = _ => 3 };
+        var rounds = RunOptions.Rounds(3);
         var quick = new Option<bool>("--quick")
         {
             Description = "Measure only puts and gets, which takes less than five minutes.",
@@ -68,7 +68,6 @@ internal static class ComparisonBench
         };
         var directory = ReportDirectory.CreateOption();
         seconds.RequireRange(0.2, 60);
-        rounds.RequireRange(1, 99);
         var command = new Command("peers", "Compare Firecloud with etcd, Redis and other stores under the same workloads.")
         {
             seconds,

@@ -37,26 +37,14 @@ internal static class VersionsBench
 
     private static Command Command(string name, string description, Pair inMemory, Pair onDisk, int[] clients, Plan defaults)
     {
-        var seconds = new Option<double>("--seconds")
-        {
-            Description = "Duration of each run in seconds (0.2 to 60).",
-            DefaultValueFactory = _ => defaults.Time.TotalSeconds,
-        };
-        var warm = new Option<double>("--warm")
-        {
-            Description = "Duration of the unmeasured warm-up after each start, in seconds (0 to 600).",
-            DefaultValueFactory = _ => defaults.WarmUp.TotalSeconds,
-        };
+        var seconds = RunOptions.Seconds(defaults.Time.TotalSeconds);
+        var warm = RunOptions.Warm(defaults.WarmUp.TotalSeconds, "Duration of the unmeasured warm-up after each start");
         var starts = new Option<int>("--starts")
         {
             Description = "Number of times that both clusters are started (1 to 99).",
             DefaultValueFactory = _ => 5,
         };
-        var rounds = new Option<int>("--rounds")
-        {
-            Description = "Number of rounds after each start (1 to 99).",
-            DefaultValueFactory = _ => defaults.Rounds,
-        };
+        var rounds = RunOptions.Rounds(defaults.Rounds, "Number of rounds after each start");
         var disk = new Option<bool>("--disk") { Description = "Use disk storage instead of in-memory storage." };
         var inserts = new Option<bool>("--inserts") { Description = "Also measure puts of new keys in random order." };
         var interleave = new Option<bool>("--interleave")
@@ -65,10 +53,7 @@ internal static class VersionsBench
         };
         var callers = new Option<int?>("--clients") { Description = "Measure only this number of clients (1 to 1024)." };
         callers.RequireRange(1, 1024);
-        seconds.RequireRange(0.2, 60);
-        warm.RequireRange(0, 600);
         starts.RequireRange(1, 99);
-        rounds.RequireRange(1, 99);
         var command = new Command(name, description) { seconds, warm, starts, rounds, disk, inserts, interleave, callers };
         command.SetAction(
             (parsed, stop) =>

@@ -17,18 +17,12 @@ internal static class TargetsBench
 
     public static Command Command()
     {
-        var seconds = new Option<double>("--seconds")
-        {
-            Description = "Duration of each run in seconds (0.2 to 60).",
-            DefaultValueFactory = _ => 2,
-        };
-        var rounds = new Option<int>("--rounds") { Description = "Number of rounds (1 to 99).", DefaultValueFactory = _ => 5 };
+        var seconds = RunOptions.Seconds(2);
+        var rounds = RunOptions.Rounds(5);
         var only = new Option<string?>("--only")
         {
             Description = $"Comma-separated targets to measure: {string.Join(", ", Ids)}. The benchmarks page is not updated.",
         };
-        seconds.RequireRange(0.2, 60);
-        rounds.RequireRange(1, 99);
         var command = new Command("targets", "Measure the performance targets and report which are met.")
         {
             seconds,

@@ -37,12 +37,8 @@ internal static class TransportBench
 
     public static Command Command()
     {
-        var seconds = new Option<double>("--seconds")
-        {
-            Description = "Duration of each run in seconds (0.2 to 60).",
-            DefaultValueFactory = _ => 2,
-        };
-        var rounds = new Option<int>("--rounds") { Description = "Number of rounds (1 to 99).", DefaultValueFactory = _ => 3 };
+        var seconds = RunOptions.Seconds(2);
+        var rounds = RunOptions.Rounds(3);
         var pairs = new Option<int>("--pairs")
         {
             Description = "Number of actor pairs (1 to 1000).",
@@ -58,8 +54,6 @@ internal static class TransportBench
             Description = "Maximum datagram size of the UDP transport in bytes (1200 to 65507). Use 1472 for Ethernet.",
             DefaultValueFactory = _ => 16 * 1024,
         };
-        seconds.RequireRange(0.2, 60);
-        rounds.RequireRange(1, 99);
         pairs.RequireRange(1, 1000);
         depth.RequireRange(1, 10_000);
         datagram.RequireRange(1_200, 65_507);

@@ -20,24 +20,9 @@ internal static class RangesBench
             Description = $"Comma-separated numbers of keys to which the stores grow ({MinKeys} to {MaxKeys} each).",
             DefaultValueFactory = _ => "10000,100000,1000000",
         };
-        var rounds = new Option<int>("--rounds")
-        {
-            Description = "Number of rounds for each number of keys (1 to 99).",
-            DefaultValueFactory = _ => 5,
-        };
-        var seconds = new Option<double>("--seconds")
-        {
-            Description = "Duration of the prefix reads in each round, in seconds (0.2 to 60).",
-            DefaultValueFactory = _ => 2,
-        };
-        var warm = new Option<double>("--warm")
-        {
-            Description = "Duration of the unmeasured warm-up after each load, in seconds (0 to 600).",
-            DefaultValueFactory = _ => 30,
-        };
-        rounds.RequireRange(1, 99);
-        seconds.RequireRange(0.2, 60);
-        warm.RequireRange(0, 600);
+        var rounds = RunOptions.Rounds(5, "Number of rounds for each number of keys");
+        var seconds = RunOptions.Seconds(2, "Duration of the prefix reads in each round");
+        var warm = RunOptions.Warm(30, "Duration of the unmeasured warm-up after each load");
         var command = new Command("ranges", "Compare ordered range reads with etcd.") { keys, rounds, seconds, warm };
         command.SetAction(
             (parsed, stop) =>

@@ -13,20 +13,9 @@ internal static class TransfersBench
 
     public static Command Command()
     {
-        var rounds = new Option<int>("--rounds") { Description = "Number of rounds (1 to 99).", DefaultValueFactory = _ => 5 };
-        var seconds = new Option<double>("--seconds")
-        {
-            Description = "Duration of a round for each store and number of accounts, in seconds (0.2 to 60).",
-            DefaultValueFactory = _ => 2,
-        };
-        var warm = new Option<double>("--warm")
-        {
-            Description = "Duration of the unmeasured warm-up for each store and number of accounts, in seconds (0 to 600).",
-            DefaultValueFactory = _ => 7,
-        };
-        rounds.RequireRange(1, 99);
-        seconds.RequireRange(0.2, 60);
-        warm.RequireRange(0, 600);
+        var rounds = RunOptions.Rounds(5);
+        var seconds = RunOptions.Seconds(2, "Duration of a round for each store and number of accounts");
+        var warm = RunOptions.Warm(7, "Duration of the unmeasured warm-up for each store and number of accounts");
         var command = new Command("transfers", "Compare two-key transactions with etcd.") { rounds, seconds, warm };
         command.SetAction(
             (parsed, stop) =>

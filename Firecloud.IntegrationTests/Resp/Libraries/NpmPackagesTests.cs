@@ -1,0 +1,24 @@
+using Firecloud.TestSupport.Processes;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Resp.Libraries;
+
+/// <summary>Runs the checks in Clients/libraries.mjs, each of which uses one npm package on all nodes.</summary>
+[Collection(nameof(SharedRedisServers))]
+public sealed class NpmPackagesTests(SharedRedisServers servers)
+{
+    [NodeRedisTheory]
+    [BothServers("rate-limiter-flexible")]
+    [BothServers("rate-limit-redis")]
+    [BothServers("redlock")]
+    [BothServers("redis-semaphore")]
+    public async Task Npm_package_enforces_its_limit_when_clients_on_all_nodes_compete(string server, string package)
+    {
+        var redis = await servers.GetAsync(server);
+        var script = Path.Combine(NodeRedisTheoryAttribute.ClientsDirectory, "libraries.mjs");
+
+        var run = await Command.RunAsync(Command.Program("node", [script, package, .. redis.Ports.Select(port => $"{port}")]));
+
+        Assert.True(run.ExitCode == 0 && run.Output.Trim() == $"{package} passed", $"{run}");
+    }
+}

@@ -1,0 +1,128 @@
+using System.Net;
+using Firecloud.IntegrationTests.Processes;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using Orleans;
+using Orleans.Configuration;
+using Orleans.Hosting;
+using Orleans.Runtime;
+using StackExchange.Redis;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.IntegrationTests.Resp.Libraries;
+
+/// <summary>Runs two Orleans silos that use Redis for membership, grain state, the grain directory and reminders.</summary>
+[Collection(nameof(SharedCluster))]
+public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
+{
+    private const int Grains = 8;
+
+    // A single redis-server cannot fail over, so it only closes the connections of its clients.
+    [Theory]
+    [BothServers]
+    public async Task Orleans_keeps_state_reminders_and_membership_when_its_server_fails(string server)
+    {
+        await using var real = server == RedisOrFirecloud.RedisName ? await RealRedis.StartAsync() : null;
+        var cluster = real is null ? await shared.HealthyAsync() : null;
+        var (ports, service) = (real is null ? shared.RespPorts : [real.Port], $"orleans-{Guid.NewGuid():N}");
+        using var first = await StartSiloAsync(service, ports);
+        using var second = await StartSiloAsync(service, ports);
+        var factory = first.Services.GetRequiredService<IGrainFactory>();
+        var grains = Enumerable.Range(0, Grains).Select(i => factory.GetGrain<ICounterGrain>(i)).ToArray();
+        await Task.WhenAll(grains.Select(grain => grain.StartReminderAsync()));
+
+        // Every grain writes continuously, from before the failure until it has stored 20 more increments.
+        var counters = grains.Select(_ => new CounterHistory()).ToArray();
+        using var stop = new CancellationTokenSource();
+        var load = Task.WhenAll(grains.Select((grain, i) => IncrementAsync(grain, counters[i], stop.Token)));
+        try
+        {
+            await CounterHistory.UntilAcknowledgedAsync(counters, 20, load);
+            // The master is the first endpoint, so it is also the node to which the silos send their commands.
+            await (cluster?.Node(0).KillAsync() ?? RespClient.ExecuteOnceAsync(ports[0], "CLIENT", "KILL", "TYPE", "normal"));
+            await CounterHistory.UntilAcknowledgedAsync(counters, 20, load);
+        }
+        finally
+        {
+            await stop.CancelAsync();
+            await load;
+        }
+
+        await AssertStateAndRemindersAsync();
+        await AssertBothSilosAreActiveAsync(first, second);
+
+        // The first silo takes over the grains and reminders of the second, which it can only get from the server.
+        await second.StopAsync();
+        await AssertStateAndRemindersAsync();
+        await first.StopAsync();
+
+        Task AssertStateAndRemindersAsync() =>
+            Task.WhenAll(
+                grains.Select(
+                    async (grain, i) =>
+                    {
+                        counters[i].AssertConsistentWith(await grain.ReadStoredAsync());
+                        Assert.True(await grain.HasStoredReminderAsync());
+                        var ticks = await grain.GetTicksAsync();
+                        await Poll.UntilAsync(async () => await grain.GetTicksAsync() > ticks, "A reminder did not fire.");
+                    }
+                )
+            );
+    }
+
+    private static async Task AssertBothSilosAreActiveAsync(params IHost[] silos)
+    {
+        var addresses = silos.Select(silo => silo.Services.GetRequiredService<ILocalSiloDetails>().SiloAddress).Order();
+        var table = silos[0].Services.GetRequiredService<IMembershipTable>();
+        var now = DateTime.UtcNow;
+        await Poll.UntilAsync(
+            async () => (await table.ReadAllAsync()).Members.All(member => member.Item1.IAmAliveTime > now),
+            "A silo no longer updates its entry in the membership table."
+        );
+        var members = (await table.ReadAllAsync()).Members.Select(member => member.Item1).ToArray();
+        Assert.Equal(addresses, members.Select(member => member.SiloAddress).Order());
+        Assert.All(members, member => Assert.Equal(SiloStatus.Active, member.Status));
+    }
+
+    private static async Task<IHost> StartSiloAsync(string service, int[] ports)
+    {
+        var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
+        builder.UseOrleans(silo =>
+            silo.ConfigureEndpoints(IPAddress.Loopback, FreePorts.Tcp(1)[0], gatewayPort: 0)
+                .Configure<ClusterOptions>(options => options.ClusterId = options.ServiceId = service)
+                .Configure<ClusterMembershipOptions>(options => options.IAmAliveTablePublishTimeout = TimeSpan.FromSeconds(1))
+                .Configure<ReminderOptions>(options => options.MinimumReminderPeriod = CounterGrain.ReminderPeriod)
+                .UseRedisClustering(options => options.ConfigurationOptions = GetOptions())
+                .UseRedisReminderService(options => options.ConfigurationOptions = GetOptions())
+                .AddRedisGrainStorage(CounterGrain.Provider, options => options.ConfigurationOptions = GetOptions())
+                .AddRedisGrainDirectory(CounterGrain.Provider, options => options.ConfigurationOptions = GetOptions())
+        );
+        var host = builder.Build();
+        await host.StartAsync();
+        return host;
+
+        ConfigurationOptions GetOptions() => RedisOrFirecloud.GetOptions(ports);
+    }
+
+    private async Task IncrementAsync(ICounterGrain grain, CounterHistory counter, CancellationToken stop)
+    {
+        var reported = new HashSet<Type>();
+        while (!stop.IsCancellationRequested)
+        {
+            try
+            {
+                counter.AddAcknowledged(await grain.IncrementAsync());
+            }
+            catch (Exception e)
+            {
+                if (reported.Add(e.GetType()))
+                    output.WriteLine($"An increment failed: {e.Message}");
+                counter.AddUnknown();
+                await Task.Delay(50, CancellationToken.None);
+            }
+        }
+    }
+}

@@ -1,0 +1,66 @@
+using Firecloud.IntegrationTests.Processes;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.OutputCaching;
+using Microsoft.Extensions.DependencyInjection;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Resp.Libraries;
+
+/// <summary>Runs the Redis output cache of ASP.NET Core in two applications that use different nodes.</summary>
+[Collection(nameof(SharedRedisServers))]
+public sealed class OutputCacheTests(SharedRedisServers servers)
+{
+    [Theory]
+    [BothServers]
+    public async Task Output_cache_shares_responses_between_servers_and_evicts_them_by_tag(string server)
+    {
+        var redis = await servers.GetAsync(server);
+        await using var first = await StartAsync(redis.Ports[1]);
+        await using var second = await StartAsync(redis.Ports[2]);
+        using var http = new HttpClient();
+        // The host name is part of the cache key, so both servers must see the same name, as they do behind a load balancer.
+        http.DefaultRequestHeaders.Host = "shop.example";
+
+        string[] paths = ["/products/1", "/products/2", "/news"];
+        var cached = new Dictionary<string, string>();
+        foreach (var path in paths)
+        {
+            // The middleware stores a response after it has sent it.
+            await Poll.UntilAsync(
+                async () => (cached[path] = await GetAsync(first, path)) == await GetAsync(first, path),
+                $"The response for {path} was not cached."
+            );
+            Assert.Equal(cached[path], await GetAsync(second, path));
+        }
+
+        // The library does not wait for the commands that add a tag, so the eviction must wait for them.
+        await Poll.UntilAsync(
+            async () => await redis.Database.SortedSetLengthAsync("shop:__MSOCT_products") == 2,
+            "The responses were not tagged."
+        );
+        await second.Services.GetRequiredService<IOutputCacheStore>().EvictByTagAsync("products", CancellationToken.None);
+
+        foreach (var path in paths[..2])
+            await Poll.UntilAsync(async () => await GetAsync(first, path) != cached[path], $"{path} was not evicted.");
+        Assert.Equal(cached["/news"], await GetAsync(first, "/news"));
+
+        Task<string> GetAsync(WebApplication app, string path) => http.GetStringAsync(app.GetUrl(path));
+    }
+
+    // Every response that does not come from the cache is unique.
+    private static Task<WebApplication> StartAsync(int port) =>
+        WebApp.StartAsync(
+            services =>
+                services
+                    .AddOutputCache(options => options.DefaultExpirationTimeSpan = TimeSpan.FromHours(1))
+                    .AddStackExchangeRedisOutputCache(options =>
+                        (options.ConfigurationOptions, options.InstanceName) = (RedisOrFirecloud.GetOptions(port), "shop:")
+                    ),
+            app =>
+            {
+                app.UseOutputCache();
+                app.MapGet("/products/{id}", () => $"{Guid.NewGuid()}").CacheOutput(policy => policy.Tag("products"));
+                app.MapGet("/news", () => $"{Guid.NewGuid()}").CacheOutput(policy => policy.Tag("news"));
+            }
+        );
+}
