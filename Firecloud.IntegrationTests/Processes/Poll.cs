@@ -13,7 +13,8 @@ internal static class Poll
     /// Waits until the condition is true. If the condition is still false after one minute, fails the test with the given
     /// message.
     /// </summary>
-    public static Task UntilAsync(Func<bool> condition, string message) => UntilAsync(() => Task.FromResult(condition()), message);
+    public static Task UntilAsync(Func<bool> condition, string message) =>
+        UntilAsync(() => Task.FromResult(condition()), message);
 
     /// <inheritdoc cref="UntilAsync(Func{bool}, string)"/>
     public static async Task UntilAsync(Func<Task<bool>> condition, string message)

@@ -27,7 +27,11 @@ public sealed class ScriptFailoverTests(SharedCluster shared)
         var cluster = await shared.HealthyAsync();
         var prefix = shared.NewKeyPrefix();
         // A script commits one key with a compare-and-set, and two keys with a transaction.
-        string[][] keySets = [[$"{prefix}single"], [$"{prefix}left", $"{prefix}right"]];
+        string[][] keySets =
+        [
+            [$"{prefix}single"],
+            [$"{prefix}left", $"{prefix}right"],
+        ];
         var counters = keySets.Select(_ => new CounterHistory()).ToArray();
         using var stop = new CancellationTokenSource();
         Task[] clients =

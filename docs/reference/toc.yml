@@ -8,6 +8,8 @@
   href: redis-protocol.md
 - name: Redis commands
   href: redis-commands.md
+- name: Redis library compatibility
+  href: redis-compatibility.md
 - name: HTTP API
   href: http-api.md
 - name: Transaction format

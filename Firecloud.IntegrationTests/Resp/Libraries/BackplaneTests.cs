@@ -92,7 +92,9 @@ public sealed class BackplaneTests(SharedRedisServers servers)
                 DefaultEntryOptions = new FusionCacheEntryOptions(TimeSpan.FromHours(1)),
             }
         );
-        cache.SetupBackplane(new RedisBackplane(new RedisBackplaneOptions { ConfigurationOptions = RedisOrFirecloud.GetOptions(port) }));
+        cache.SetupBackplane(
+            new RedisBackplane(new RedisBackplaneOptions { ConfigurationOptions = RedisOrFirecloud.GetOptions(port) })
+        );
         return cache;
     }
 

@@ -76,7 +76,11 @@ public sealed class DistributedLockTests(SharedRedisServers servers)
         await Poll.UntilAsync(async () => await database.KeyExpireTimeAsync(key) > before, $"The key {key} was not renewed.");
     }
 
-    private static async Task AssertRenewedUntilDeletedAsync(IDatabase database, string key, IDistributedSynchronizationHandle held)
+    private static async Task AssertRenewedUntilDeletedAsync(
+        IDatabase database,
+        string key,
+        IDistributedSynchronizationHandle held
+    )
     {
         var lost = held.HandleLostToken;
         await UntilRenewedAsync(database, key);

@@ -85,19 +85,41 @@ public sealed class RateLimiterTests(SharedRedisServers servers)
         {
             FixedWindow => new RedisFixedWindowRateLimiter<string>(
                 partition,
-                new() { PermitLimit = limit, Window = period, ConnectionMultiplexerFactory = () => connection }
+                new()
+                {
+                    PermitLimit = limit,
+                    Window = period,
+                    ConnectionMultiplexerFactory = () => connection,
+                }
             ),
             SlidingWindow => new RedisSlidingWindowRateLimiter<string>(
                 partition,
-                new() { PermitLimit = limit, Window = period, ConnectionMultiplexerFactory = () => connection }
+                new()
+                {
+                    PermitLimit = limit,
+                    Window = period,
+                    ConnectionMultiplexerFactory = () => connection,
+                }
             ),
             TokenBucket => new RedisTokenBucketRateLimiter<string>(
                 partition,
-                new() { TokenLimit = limit, TokensPerPeriod = limit, ReplenishmentPeriod = period, ConnectionMultiplexerFactory = () => connection }
+                new()
+                {
+                    TokenLimit = limit,
+                    TokensPerPeriod = limit,
+                    ReplenishmentPeriod = period,
+                    ConnectionMultiplexerFactory = () => connection,
+                }
             ),
             _ => new RedisConcurrencyRateLimiter<string>(
                 partition,
-                new() { PermitLimit = limit, QueueLimit = queue, TryDequeuePeriod = period, ConnectionMultiplexerFactory = () => connection }
+                new()
+                {
+                    PermitLimit = limit,
+                    QueueLimit = queue,
+                    TryDequeuePeriod = period,
+                    ConnectionMultiplexerFactory = () => connection,
+                }
             ),
         };
 }

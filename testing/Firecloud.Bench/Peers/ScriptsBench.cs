@@ -108,7 +108,9 @@ internal static class ScriptsBench
         public async Task<double> RunAsync(TimeSpan time, CancellationToken stop)
         {
             var clients = await Task.WhenAll(
-                Enumerable.Range(0, Connections).Select(i => RespClient.ConnectAsync("127.0.0.1", ports[i % ports.Length], null, stop))
+                Enumerable
+                    .Range(0, Connections)
+                    .Select(i => RespClient.ConnectAsync("127.0.0.1", ports[i % ports.Length], null, stop))
             );
             var clock = Stopwatch.StartNew();
             var results = await Task.WhenAll(clients.Select(client => RunClientAsync(client, clock, time, stop)));
