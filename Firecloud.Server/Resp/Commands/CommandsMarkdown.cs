@@ -29,6 +29,7 @@ internal static class CommandsMarkdown
 
         This page is generated from the server's command table by `Firecloud.Host commands-md`, and a test checks that it is up to date. To enable
         the Redis protocol and to configure users, TLS and limits, see [Redis protocol](redis-protocol.md).
+        [Redis library compatibility](redis-compatibility.md) lists the libraries that work with these commands.
 
         Every node accepts every command, over both RESP2 and RESP3. A read returns the latest value regardless of which node receives it. All
         commands on a single key are linearizable ([Guarantees](../concepts/guarantees.md)), unless the command's "Atomicity" note states otherwise.
@@ -60,42 +61,10 @@ internal static class CommandsMarkdown
 
         """;
 
-    private static readonly (string Package, string Compatibility)[] Packages =
-    [
-        (
-            "StackExchange.Redis",
-            "Supported: strings, hashes, sets, sorted sets, expiration, locks (`LockTake`, `LockExtend`, `LockRelease`), transactions and conditions, `KEYS` and `SCAN`, scripts, publish and subscribe, and keyspace notifications (`__keyspace@0__:…`). "
-                + "Not supported: lists and streams."
-        ),
-        (
-            "Microsoft.Extensions.Caching.StackExchangeRedis",
-            "Supported, including as the backend of HybridCache. `AddFirecloudCache` in Firecloud.Extensions provides the same interfaces without the Redis protocol."
-        ),
-        (
-            "DistributedLock.Redis",
-            "`RedisDistributedLock` is supported, with one Firecloud cluster as its only database. Reader-writer locks and semaphores are not supported, because they require sets."
-        ),
-        (
-            "RedLock.net",
-            "Supported, with one Firecloud cluster as its only endpoint. The cluster provides the fault tolerance that RedLock otherwise gets from several Redis servers."
-        ),
-    ];
-
     /// <summary>Returns the complete command reference as Markdown.</summary>
     public static string Print()
     {
         var text = new StringBuilder(Introduction.ReplaceLineEndings("\n"));
-        AppendLine(text, "");
-        AppendLine(text, "## Compatible .NET packages");
-        AppendLine(
-            text,
-            "These NuGet packages work without modification. Tests cover the features that are listed as supported."
-        );
-        AppendLine(text, "");
-        AppendLine(text, "| Package | Compatibility |");
-        AppendLine(text, "| --- | --- |");
-        foreach (var (package, compatibility) in Packages)
-            AppendLine(text, $"| {package} | {compatibility} |");
         AppendLine(text, "");
         AppendLine(text, "## Firecloud-specific errors");
         AppendLine(text, "Redis client libraries do not automatically retry any of these errors.");
