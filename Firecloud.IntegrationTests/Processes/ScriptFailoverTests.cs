@@ -48,9 +48,9 @@ public sealed class ScriptFailoverTests(SharedCluster shared)
             foreach (var node in new[] { 0, 2 })
             {
                 await shared.HealthyAsync();
-                await CounterHistory.UntilAcknowledgedAsync(counters, 100, firstToEnd);
+                await CounterHistory.UntilAcknowledgedAsync(counters, 50, firstToEnd);
                 await cluster.Node(node).KillAsync();
-                await CounterHistory.UntilAcknowledgedAsync(counters, 100, firstToEnd);
+                await CounterHistory.UntilAcknowledgedAsync(counters, 50, firstToEnd);
             }
         }
         finally

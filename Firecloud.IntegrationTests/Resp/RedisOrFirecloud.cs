@@ -54,6 +54,14 @@ internal sealed class RedisOrFirecloud : IAsyncDisposable
         return options;
     }
 
+    /// <summary>Returns the options of <see cref="GetOptions"/> with the failover settings of the compatibility page.</summary>
+    public static ConfigurationOptions GetFailoverOptions(int[] ports)
+    {
+        var options = GetOptions(ports);
+        (options.BacklogPolicy, options.ReconnectRetryPolicy) = (BacklogPolicy.FailFast, new LinearRetry(500));
+        return options;
+    }
+
     /// <summary>Returns one client for each node. The clients are shared, and the caller must not dispose them.</summary>
     public Task<ConnectionMultiplexer[]> GetNodeConnectionsAsync() => _nodeConnections.Value;
 

@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Net;
 using Firecloud.IntegrationTests.Processes;
 using Firecloud.TestSupport.Clients;
@@ -64,8 +65,8 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
                 grains.Select(
                     async (grain, i) =>
                     {
-                        counters[i].AssertConsistentWith(await grain.ReadStoredAsync());
-                        Assert.True(await grain.HasStoredReminderAsync());
+                        counters[i].AssertConsistentWith(await RetryAsync(grain.ReadStoredAsync));
+                        Assert.True(await RetryAsync(grain.HasStoredReminderAsync));
                         var ticks = await grain.GetTicksAsync();
                         await Poll.UntilAsync(async () => await grain.GetTicksAsync() > ticks, "A reminder did not fire.");
                     }
@@ -79,12 +80,28 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
         var table = silos[0].Services.GetRequiredService<IMembershipTable>();
         var now = DateTime.UtcNow;
         await Poll.UntilAsync(
-            async () => (await table.ReadAllAsync()).Members.All(member => member.Item1.IAmAliveTime > now),
+            async () => (await RetryAsync(() => table.ReadAllAsync())).Members.All(member => member.Item1.IAmAliveTime > now),
             "A silo no longer updates its entry in the membership table."
         );
-        var members = (await table.ReadAllAsync()).Members.Select(member => member.Item1).ToArray();
+        var members = (await RetryAsync(() => table.ReadAllAsync())).Members.Select(member => member.Item1).ToArray();
         Assert.Equal(addresses, members.Select(member => member.SiloAddress).Order());
         Assert.All(members, member => Assert.Equal(SiloStatus.Active, member.Status));
+    }
+
+    // Each provider of each silo has its own connection, and the connections do not all fail over at the same moment.
+    private static async Task<T> RetryAsync<T>(Func<Task<T>> read)
+    {
+        for (var clock = Stopwatch.StartNew(); ; await Task.Delay(50))
+        {
+            try
+            {
+                return await read();
+            }
+            catch (Exception) when (clock.Elapsed < TimeSpan.FromMinutes(1))
+            {
+                // The filter lets the last error fail the test.
+            }
+        }
     }
 
     private static async Task<IHost> StartSiloAsync(string service, int[] ports)
@@ -104,7 +121,7 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
         await host.StartAsync();
         return host;
 
-        ConfigurationOptions GetOptions() => RedisOrFirecloud.GetOptions(ports);
+        ConfigurationOptions GetOptions() => RedisOrFirecloud.GetFailoverOptions(ports);
     }
 
     private async Task IncrementAsync(ICounterGrain grain, CounterHistory counter, CancellationToken stop)

@@ -13,7 +13,7 @@ public sealed class SubscriberFailoverTests(SharedCluster shared)
     public async Task StackExchange_Redis_subscribes_at_another_node_when_its_node_is_killed()
     {
         var cluster = await shared.HealthyAsync();
-        await using var client = await ConnectionMultiplexer.ConnectAsync(RedisOrFirecloud.GetOptions(shared.RespPorts));
+        await using var client = await ConnectionMultiplexer.ConnectAsync(RedisOrFirecloud.GetFailoverOptions(shared.RespPorts));
         var (subscriber, received) = (client.GetSubscriber(), new ConcurrentQueue<string?>());
         var channel = RedisChannel.Literal($"{shared.NewKeyPrefix()}channel");
         await subscriber.SubscribeAsync(channel, (_, message) => received.Enqueue(message));
