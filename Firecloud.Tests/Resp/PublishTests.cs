@@ -99,6 +99,19 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
     }
 
     [Fact]
+    public async Task Script_publishes_once_after_its_commit_and_in_the_order_of_the_pipeline()
+    {
+        await using RespTestClient client = await ConnectAsync("app", 0),
+            subscriber = await ConnectAsync("app", 1, "SUBSCRIBE", "lua");
+        // The undeclared key makes the script run three times, and the unsupported command stops the second script.
+        const string Repeated = "redis.call('PUBLISH','lua',2)redis.call('INCR','lua')";
+        const string Stopped = "redis.call('PUBLISH','lua',0)redis.call('LPUSH','lua',1)";
+        await RunAsync(client, $"PUBLISH lua 1;EVAL {Repeated} 0;EVAL {Stopped} 0;PUBLISH lua 3");
+        foreach (var payload in new[] { "1", "2", "3" })
+            Assert.Equal(Message("lua", payload), await subscriber.ReadAsync());
+    }
+
+    [Fact]
     public async Task Script_cannot_hold_more_messages_than_its_memory_limit()
     {
         await using var client = await ConnectAsync("app", 0);

@@ -1,6 +1,4 @@
-using Orleans;
 using Orleans.GrainDirectory;
-using Orleans.Runtime;
 
 namespace Firecloud.IntegrationTests.Resp.Libraries;
 

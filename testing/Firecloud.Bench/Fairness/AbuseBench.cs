@@ -1,4 +1,3 @@
-using System.CommandLine;
 using System.Diagnostics;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers;
