@@ -9,7 +9,7 @@ namespace Firecloud.Protocol.PubSub;
 /// <param name="member">The index of the receiving member.</param>
 internal sealed class PublishStream(int member)
 {
-    /// <summary>The time after which an unacknowledged batch is sent again, in milliseconds.</summary>
+    /// <summary>The time after which an unacknowledged batch is retransmitted, in milliseconds.</summary>
     public const int RetransmitMs = 250;
 
     /// <summary>
@@ -32,7 +32,7 @@ internal sealed class PublishStream(int member)
     private long _silentSinceMs;
     private long _lastDroppedMs; // The latest time at which a discarded message was published.
     private long _droppedBeforeBatch;
-    private long _reportedDropped; // The number of discarded messages about which the member need not be told anymore.
+    private long _reportedDropped; // The number of discarded messages that no longer have to be reported to the member.
 
     /// <summary>Gets the total size of the messages that have not been sent completely, in bytes.</summary>
     public long UnsentBytes { get; private set; }
@@ -65,10 +65,10 @@ internal sealed class PublishStream(int member)
         if (_batch is not null || IsEmpty)
             return;
         var parts = new List<MessagePart>();
-        for (var room = maxBytes; _unsent.TryPeek(out var next); )
+        for (var remainingBytes = maxBytes; _unsent.TryPeek(out var next); )
         {
             var message = next.Source.Messages[next.Index];
-            if ((room -= message.Size - _offset) < 0 && parts.Count > 0)
+            if ((remainingBytes -= message.Size - _offset) < 0 && parts.Count > 0)
                 break;
             var (payload, length) = (message.Payload, Math.Min(maxBytes, message.Payload.Length - _offset));
             var bytes = length == payload.Length ? payload : payload[_offset..(_offset + length)];
