@@ -148,9 +148,6 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case RequestReport report:
                 _meter.Record(report);
                 break;
-            case FloorQuery query:
-                query.Completion.TrySetResult(_coordinator.Gateway.GetFloor(query.Shard));
-                break;
             case RaiseFloors raise:
                 _coordinator.Gateway.RaiseFloors(raise.Floor);
                 break;
@@ -487,11 +484,4 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         public static readonly Recheck Instance = new();
     }
-}
-
-/// <summary>Requests the highest version in a shard that this node knows to be committed.</summary>
-/// <param name="Shard">The shard index.</param>
-internal sealed record FloorQuery(int Shard)
-{
-    public TaskCompletionSource<RecordVersion> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 }

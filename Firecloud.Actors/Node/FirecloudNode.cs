@@ -170,17 +170,6 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <inheritdoc cref="ILocalGateway.RaiseFloors"/>
     internal void RaiseFloors(RecordVersion floor) => _coordinator.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
 
-    /// <summary>
-    /// Returns the highest version in a key's shard that this node knows to be committed (the shard's floor).
-    /// </summary>
-    /// <param name="key">The key that identifies the shard.</param>
-    internal Task<RecordVersion> FloorAsync(Key key)
-    {
-        var query = new Coordinator.FloorQuery(key.Shard(Configuration.Shards));
-        _coordinator.Tell(query, ActorRefs.NoSender);
-        return query.Completion.Task;
-    }
-
     /// <summary>Sends the node's current state to an actor as <see cref="INodeEvent"/>s, followed by all later changes.</summary>
     /// <remarks>The subscription ends when the actor stops or unsubscribes from the EventStream.</remarks>
     /// <param name="subscriber">An actor in this process.</param>

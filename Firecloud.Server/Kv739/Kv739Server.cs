@@ -1,7 +1,7 @@
 // Serves the legacy kv739 text protocol (docs/reference/kv739.md) on the node's UDP port.
 //
 // A client may send the same PUT to several nodes. The client address and the request ID identify the request. The first node to
-// receive the request stores a claim, which is an internal key that records the latest known version in the target key's shard.
+// receive the request stores a claim, which is an internal key that records a version below all later writes to the key.
 // Every node then submits the PUT with the same request ID and the version from the claim. The store therefore treats the copies
 // as retries of one write and applies the PUT at most once. See "deduplication watermark" in docs/internals/protocol.md.
 //
@@ -152,7 +152,12 @@ internal sealed class Kv739Server : IAsyncDisposable
             return (OperationResult.Refused(RefusalCode.Busy, $"{message} Retry later."), false);
         }
         var (key, claim) = (new Key(request.Key), ReservedKeys.Create($"kv739 {client} {request.Id}"));
-        var floor = await _node.FloorAsync(key);
+        // The node's own floor is too low if the shard has had no owner since a restart, and the PUT would then end as unknown.
+        var peek = new PendingCall(key, TransactionStep.CreatePeek(TransactionStep.AlwaysWaits), TimeoutMs) { IsInternal = true };
+        var read = await RunAsync(peek, client);
+        if (read.Kind != ResultKind.Done)
+            return (read, false);
+        var floor = read.Chosen;
         var claimOperation = Operation.FromUpdate(CreateClaim, Encoding.ASCII.GetBytes(floor.ToString()), ClaimLifetimeMs) with
         {
             ExpiresFromNow = true,

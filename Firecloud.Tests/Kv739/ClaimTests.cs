@@ -10,6 +10,21 @@ namespace Firecloud.Tests.Kv739;
 public sealed class ClaimTests
 {
     [Fact]
+    public async Task Kv739Server_applies_the_first_put_after_a_restart_to_a_key_that_was_written_often()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], onDisk: true);
+        for (var i = 0; i < 10; i++)
+            Assert.Equal(ResultKind.Done, (await cluster.PutAsync(0, "k", $"{i}")).Kind);
+        await cluster.CrashAsync(0);
+        cluster.StartNode(0);
+        await cluster.UntilAsync(0, status => status.Serving);
+        await using var server = await Kv739Server.StartAsync(cluster.System(0), cluster.Node(0));
+        using var client = new TextProtocolClient();
+
+        Assert.Equal("OK [1] [9]", await client.RequestAsync(cluster.Ports[0], "PUT [k] [new] [1]"));
+    }
+
+    [Fact]
     public async Task Kv739Server_records_a_request_ID_with_a_ten_minute_expiration()
     {
         await using var cluster = await InProcessCluster.StartAsync([2, 1]);
