@@ -1,6 +1,7 @@
 using System.Numerics;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -180,6 +181,4 @@ internal static class BitCommands
         }
         return -1;
     }
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

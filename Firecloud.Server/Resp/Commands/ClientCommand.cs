@@ -3,6 +3,7 @@ using System.Net;
 using System.Text;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -238,6 +239,4 @@ internal static class ClientCommand
         ClientTypes.Any(t => CommandCall.Is(type, t)) ? null : $"ERR Unknown client type '{RespErrors.Excerpt(type)}'";
 
     private static bool IsPrintableAscii(ReadOnlySpan<byte> text) => text.IndexOfAnyExceptInRange((byte)'!', (byte)'~') < 0;
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

@@ -1,6 +1,7 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -166,9 +167,6 @@ internal static class CollectionCommands
                 WriteWithRepeats(writer, call, members, count, withScores);
         });
     }
-
-    /// <summary>Returns a response that consists of an error.</summary>
-    public static ResponseWriter Fail(string error) => writer => writer.Error(error);
 
     private static CollectionQuery CreateQuery(CollectionOrder order, long count) =>
         new CollectionQuery { Order = order, Seed = order == CollectionOrder.Shuffled ? Random.Shared.NextInt64() : 0 }.Take(

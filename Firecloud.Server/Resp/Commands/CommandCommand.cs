@@ -1,5 +1,6 @@
 using System.Text;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -143,6 +144,4 @@ internal static class CommandCommand
             writer.Bulk(spec.Group);
         }
     }
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

@@ -10,6 +10,7 @@ using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -19,7 +20,6 @@ namespace Firecloud.Server.Resp.Commands;
 /// <param name="watched">The keys that must not have changed, or null.</param>
 internal sealed class CommandTransaction(CommandCall call, List<ITransactionCommand> commands, WatchedKeys? watched)
 {
-    private static readonly OperationResult Committed = new(ResultKind.Done) { Outcome = Outcome.Applied };
     private static readonly OperationResult WatchedKeyChanged = new(ResultKind.Done) { Outcome = Outcome.NotMatched };
     private static readonly OperationResult NoMemory = OperationResult.Refused(RefusalCode.Busy, RespErrors.NoMemoryReason);
 
@@ -56,8 +56,6 @@ internal sealed class CommandTransaction(CommandCall call, List<ITransactionComm
             : writer => writer.NullArray();
     }
 
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
-
     private TransactionKeySet CreateKeySet() =>
         new(
             Server,
@@ -89,7 +87,8 @@ internal sealed class CommandTransaction(CommandCall call, List<ITransactionComm
         return NoMemory;
     }
 
-    private async Task<OperationResult> RunWithoutKeysAsync() => await EvaluateAsync((_, _) => default, null) ?? Committed;
+    private async Task<OperationResult> RunWithoutKeysAsync() =>
+        await EvaluateAsync((_, _) => default, null) ?? KeyCommitQueue.Committed;
 
     private Task<OperationResult> RunOnOneKeyAsync(TransactionKey key) =>
         Server.KeyCommits.RunAsync(

@@ -3,6 +3,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -228,6 +229,4 @@ internal static class ConnectionCommands
             return writer => writer.Error("ERR DB index is out of range");
         return writer => writer.Ok();
     }
-
-    internal static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

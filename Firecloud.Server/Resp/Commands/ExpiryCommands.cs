@@ -1,6 +1,7 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
 using Firecloud.Transport.Timing;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -172,6 +173,4 @@ internal static class ExpiryCommands
         : call.Is(index, "GT") ? ExpiryConditions.Later
         : call.Is(index, "LT") ? ExpiryConditions.Earlier
         : ExpiryConditions.None;
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

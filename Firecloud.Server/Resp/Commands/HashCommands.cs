@@ -1,6 +1,7 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -392,6 +393,4 @@ internal static class HashCommands
             }
         });
     }
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

@@ -2,6 +2,7 @@ using Firecloud.Client;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -244,6 +245,4 @@ internal static class KeyCommands
         var put = replace ? Operation.Put(value) : Operation.FromUpdate(ifAbsent, value);
         return put.WithExpiryOf(source.ExpiresAt, source.LeaseMs) with { ValueKind = source.ValueKind };
     }
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

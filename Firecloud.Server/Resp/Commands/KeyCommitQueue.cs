@@ -32,10 +32,11 @@ internal sealed class KeyCommitQueue(RespServer server)
     /// <summary>The operation that reads the state from which a <see cref="KeyTransaction"/> starts.</summary>
     public static readonly Operation Read = Operation.Get with { ReturnsExpiry = true };
 
+    /// <summary>The result of a transaction that has taken effect.</summary>
+    public static readonly OperationResult Committed = new(ResultKind.Done) { Outcome = Outcome.Applied };
+
     private const int MaxGroupSize = 256;
     private const int MaxOptimisticAttempts = 12;
-
-    private static readonly OperationResult Committed = new(ResultKind.Done) { Outcome = Outcome.Applied };
 
     // A group ends early after this time, so that its write is unlikely to fail and its lock does not become overdue.
     private static readonly TimeSpan MaxEvaluationTime = TimeSpan.FromMilliseconds(20);

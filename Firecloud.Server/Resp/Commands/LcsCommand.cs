@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -137,6 +138,4 @@ internal static class LcsCommand
         }
         return matches;
     }
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

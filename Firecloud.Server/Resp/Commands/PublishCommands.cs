@@ -3,6 +3,7 @@ using Firecloud.Protocol.PubSub;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -43,7 +44,7 @@ internal static class PublishCommands
     {
         var (message, publisher) = (new ChannelMessage(call[1], call[2]), call.Connection.Publisher);
         if (Validate(call) is { } error)
-            return ConnectionCommands.Fail(error);
+            return Fail(error);
         var pending = new PendingMessage(message);
         if (call.CommitActions is { } actions)
             actions.Add(() => publisher.Add(pending));
@@ -86,12 +87,12 @@ internal static class PublishCommands
     private static async Task<ResponseWriter> ListChannelsAsync(CommandCall call, byte[] pattern)
     {
         if (Glob.Validate(pattern) is { } error)
-            return ConnectionCommands.Fail(error);
+            return Fail(error);
         var (cpu, user, names) = (call.Connection.Cpu, call.Session.User!, new List<byte[]?>());
         foreach (var name in call.Server.Channels.Channels.Names)
         {
             if (cpu.IsExhausted && !await cpu.TakeTurn(canRefuse: true))
-                return ConnectionCommands.Fail(RespErrors.NoTurn(call));
+                return Fail(RespErrors.NoTurn(call));
             var startedAt = Stopwatch.GetTimestamp();
             if (ChannelNames.IsVisible(user, name) && Glob.Matches(pattern, name))
                 names.Add(name);

@@ -3,6 +3,7 @@ using System.Text;
 using System.Text.Unicode;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -193,6 +194,4 @@ internal static class PushCommands
             || EventChannels.Any(e => isPattern ? Glob.Matches(channel, e) : channel.AsSpan().SequenceEqual(e));
         return coversAllKeys ? [] : null;
     }
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

@@ -5,6 +5,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
 using Firecloud.Server.Shared;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -283,6 +284,4 @@ internal static class RangeCommands
 
     private static ResponseWriter FailWithUsage(CommandCall call) =>
         Fail($"{RespErrors.Syntax}. Use {call.Spec.Name} {call.Spec.Syntax}.");
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

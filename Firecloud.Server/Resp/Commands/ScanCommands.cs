@@ -5,6 +5,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
 using Firecloud.Server.Shared;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -196,8 +197,6 @@ internal static class ScanCommands
 
         static long ToNumber(ReadOnlySpan<byte> bytes) => BinaryPrimitives.ReadUInt32BigEndian([.. bytes, 0, 0, 0, 0]);
     }
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 
     private sealed record ScanOptions(byte[]? Pattern, int Count, string? Type)
     {

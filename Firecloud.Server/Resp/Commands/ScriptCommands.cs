@@ -1,6 +1,7 @@
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -111,6 +112,4 @@ internal static class ScriptCommands
             Array.ForEach(areCached, writer.Flag);
         };
     }
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

@@ -4,6 +4,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -173,6 +174,4 @@ internal static class ServerCommands
     }
 
     private static string FormatNumber(long number) => number.ToString(CultureInfo.InvariantCulture);
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

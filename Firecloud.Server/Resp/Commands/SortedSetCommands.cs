@@ -2,6 +2,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
 using static Firecloud.Server.Resp.Commands.CollectionCommands;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 

@@ -1,6 +1,7 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -342,6 +343,4 @@ internal static class StringCommands
     /// <summary>Returns the first failure among the requests, or null if none of them failed.</summary>
     public static string? FirstError(RespRequest[] requests) =>
         requests.Select(r => r.Failure).FirstOrDefault(e => e is not null);
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

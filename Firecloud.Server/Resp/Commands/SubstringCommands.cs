@@ -1,6 +1,7 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -128,6 +129,4 @@ internal static class SubstringCommands
         end = Math.Min(length - 1, Math.Max(0, end < 0 ? end + length : end));
         return start > end ? ..0 : (int)start..(int)(end + 1);
     }
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

@@ -1,6 +1,7 @@
 using System.Text;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -109,6 +110,4 @@ internal static class TrackingCommands
             ? "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode."
             : null;
     }
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

@@ -4,6 +4,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
+using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -214,6 +215,4 @@ internal static class TransactionCommands
         writer.Array(commands.Count);
         connection.AddElements(commands.ConvertAll(command => (command.Call, command.Response)));
     }
-
-    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

@@ -13,7 +13,6 @@ namespace Firecloud.Server.Resp.Scripts;
 /// <param name="invocation">The script and its arguments.</param>
 internal sealed class ScriptTransaction(ScriptInvocation invocation)
 {
-    private static readonly OperationResult Committed = new(ResultKind.Done) { Outcome = Outcome.Applied };
     private static readonly OperationResult NeedsOtherKeys = new(ResultKind.Done) { Outcome = Outcome.Conflict };
 
     private HashSet<Key> _keys = invocation.DeclaredKeys;
@@ -33,7 +32,7 @@ internal sealed class ScriptTransaction(ScriptInvocation invocation)
         {
             _result = _keys.Count switch
             {
-                0 => await EvaluateAsync((_, _) => default) ?? Committed,
+                0 => await EvaluateAsync((_, _) => default) ?? KeyCommitQueue.Committed,
                 1 => await Server.KeyCommits.RunAsync(
                     invocation.Flow,
                     _keys.First(),
