@@ -130,6 +130,10 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("local t = {} for i = 1, 32769 do t[-i] = 1 end", "more than 32768 keys")]
     [InlineData("string.rep('x', 24 * 2^16):upper()", Memory)] // The buffer has the size of a hash part, but is not one.
     [InlineData("redis.call('SETRANGE', KEYS[1], 2e6, 'x')", "firecloud.limits.value")]
+    [InlineData("redis.call('APPEND', KEYS[1], ('x'):rep(2^20))", "firecloud.limits.value")]
+    [InlineData("for i = 1, 2 do redis.call('HSET', KEYS[1] .. 1, i, ('x'):rep(53e4)) end", "firecloud.limits.value")]
+    [InlineData("redis.call('PUBLISH', 'c', ('x'):rep(2^20 + 1))", "firecloud.limits.value")]
+    [InlineData("redis.call('SADD', KEYS[1] .. 1, 'x') redis.call('SRANDMEMBER', KEYS[1] .. 1, -1e9)", "firecloud.limits.value")]
     [InlineData("redis.call('SET', string.rep('k', 1e5), 'x')", "firecloud.limits.key")]
     [InlineData("redis.call('LPUSH', KEYS[1], 'x')", "LPUSH, which Firecloud does not support")]
     [InlineData("redis.call('SCAN', 0)", "SCAN, which cannot be part of a transaction")]

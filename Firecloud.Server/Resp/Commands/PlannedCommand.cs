@@ -27,7 +27,7 @@ internal sealed class PlannedCommand : ITransactionCommand
         if (Requests.Find(request => request.Result.Kind == ResultKind.Refused)?.Failure is { } failure)
         {
             Requests.Clear();
-            (error, ExceedsSizeLimit) = (failure, true);
+            (error, IsRefused) = (failure, true);
         }
         Response = _planned = error is null ? planned! : writer => writer.Error(error);
     }
@@ -41,8 +41,8 @@ internal sealed class PlannedCommand : ITransactionCommand
 
     public ResponseWriter Response { get; private set; }
 
-    /// <summary>Gets a value indicating whether the command has failed because of the limits for keys and values.</summary>
-    public bool ExceedsSizeLimit { get; private set; }
+    /// <summary>Gets a value indicating whether the command was refused because of an invalid key or value.</summary>
+    public bool IsRefused { get; }
 
     /// <inheritdoc/>
     public IEnumerable<(Key Key, bool MayWrite, bool NeedsValue)> KeyUses =>
@@ -71,11 +71,10 @@ internal sealed class PlannedCommand : ITransactionCommand
         return bytes;
     }
 
-    private void Evaluate(RespRequest request, Func<Key, Operation, OperationResult> run)
+    private static void Evaluate(RespRequest request, Func<Key, Operation, OperationResult> run)
     {
         var operation = request.CreateOperation is { } create ? create() : request.Operation;
         request.SetResult(operation is null ? Skipped : run(request.Key, operation));
-        ExceedsSizeLimit |= request.Result.Outcome == Outcome.TooLarge;
     }
 
     // A short response about a large value, such as that of STRLEN, is encoded immediately, so that the intermediate value does

@@ -153,7 +153,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
         for (command.Response(writer); writer.HasPending; writer.WritePending())
             writer.ResetBytesWritten();
         // Redis has no such size limits, so the author of a script does not expect it to end halfway because of one.
-        if (step == LuaStep.Call && command.ExceedsSizeLimit && writer.FirstError is { } error)
+        if (step == LuaStep.Call && writer.FirstError is { } error && (command.IsRefused || NamesSizeLimit(error)))
             throw new ScriptStoppedException(error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..]);
         if (command.CommitActions.Count > 0)
         {
@@ -163,6 +163,9 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
         }
         return buffer.ToArray();
     }
+
+    // Handlers check the size limits in many places, but each of their errors names the setting.
+    private static bool NamesSizeLimit(string error) => error.Contains("firecloud.limits.", StringComparison.Ordinal);
 
     private OperationResult Run(Key key, Operation operation)
     {
