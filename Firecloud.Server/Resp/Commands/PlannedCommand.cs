@@ -29,7 +29,7 @@ internal sealed class PlannedCommand : ITransactionCommand
             Requests.Clear();
             (error, IsRefused) = (failure, true);
         }
-        Response = _planned = error is null ? planned! : writer => writer.Error(error);
+        Response = _planned = error is null ? planned! : Responses.Fail(error);
     }
 
     public CommandCall Call { get; }

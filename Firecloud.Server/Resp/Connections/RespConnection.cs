@@ -348,7 +348,7 @@ internal sealed class RespConnection
             }
             else if (error is not null)
             {
-                _responses.Enqueue((call, RespondWithError(error)));
+                _responses.Enqueue((call, Responses.Fail(error)));
             }
             else if (spec!.Plan is { } plan)
             {
@@ -388,9 +388,6 @@ internal sealed class RespConnection
         return result;
     }
 
-    // This is a separate method because a lambda in the command loop would allocate a closure for every command.
-    private static ResponseWriter RespondWithError(string error) => writer => writer.Error(error);
-
     // The parser reuses one name array for consecutive commands with the same name, so a reference comparison can skip the
     // lookup. An unknown name is not kept, because it can have any length.
     private CommandSpec? FindCommand(byte[] name)
@@ -429,7 +426,7 @@ internal sealed class RespConnection
                 next.Response =
                     Session.Flow.IsClosed || !spec.IsSlowRead
                         ? throw new OperationCanceledException()
-                        : RespondWithError(RespErrors.NoTurn(next.Call));
+                        : Responses.Fail(RespErrors.NoTurn(next.Call));
             _responses.Dequeue();
             WriteResponse(next.Call, next.Response, isMeasured, areElements);
             for (; _writer.HasPending; _writer.WritePending())

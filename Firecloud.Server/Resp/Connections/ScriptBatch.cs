@@ -60,7 +60,7 @@ internal sealed class ScriptBatch(RespConnection connection) : ITransactionBatch
         var bytes = _expectedBytes + connection.Batch.Bytes;
         if (_expectedBytes >= ClientReservations.MinBytes && !await connection.Reservations.TryReserveOutputAsync(bytes))
         {
-            _failure = writer => writer.Error(RespErrors.NoMemory);
+            _failure = Responses.Fail(RespErrors.NoMemory);
             return;
         }
         await Task.WhenAll(_scripts.Select(script => script.RunAsync())).WaitAsync(connection.Terminated);

@@ -9,9 +9,8 @@ internal sealed class ScriptStoppedException(OperationResult result) : Exception
 #pragma warning restore CA1032, CA1064
 {
     /// <param name="reason">The limit that the script has exceeded and the remedy, as full sentences.</param>
-    /// <param name="code">The kind of refusal.</param>
-    public ScriptStoppedException(string reason, RefusalCode code = RefusalCode.BadRequest)
-        : this(OperationResult.Refused(code, $"{reason} Nothing was written.")) { }
+    public ScriptStoppedException(string reason)
+        : this(OperationResult.Refused(RefusalCode.BadRequest, $"{reason} Nothing was written.")) { }
 
     public OperationResult Result => result;
 }
