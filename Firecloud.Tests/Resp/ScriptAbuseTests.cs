@@ -98,7 +98,8 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
         var (waiting, arguments) = Enqueue();
         await termination.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => waiting.WaitAsync(TimeSpan.FromSeconds(30)));
-        Assert.True(SpinWait.SpinUntil(IsCollected, TimeSpan.FromSeconds(30)));
+        // The wait must not block, because this code may be running on the stack of the method that has been canceled.
+        await RespFairnessTests.UntilAsync(IsCollected);
         gate.SetResult(null);
         await blocker;
 
