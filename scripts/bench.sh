@@ -11,7 +11,7 @@ usage: scripts/bench.sh --quick                     compare puts and gets with e
        scripts/bench.sh peers [--seconds S] [--rounds N] [--only A,B] [--out FOLDER]    compare more workloads (mixed, compare-and-set, skewed, value sizes, fixed rates)
        scripts/bench.sh versions COMMIT [--disk] [--inserts] [--interleave] [--starts N]  compare this build with an older commit to detect regressions
        scripts/bench.sh telemetry [--disk] [--starts N] [--rounds N]                    measure the overhead of metrics, tracing and the status page
-       scripts/bench.sh targets [--only ROW,ROW] [--rounds N] [--seconds S]             check the performance targets (--help lists the rows)
+       scripts/bench.sh targets [--only ROW,ROW] [--rounds N] [--seconds S] [--warm S] [--sustain S]   check the performance targets (--help lists the rows), and update the README
        scripts/bench.sh growth [--minutes M] [--out FOLDER]                             plot scaling by keys, clients and value size (M minutes to fill each store)
        scripts/bench.sh ranges [--keys N,N] [--rounds N] [--seconds S]                  compare prefix reads, watch starts and ordered reads with etcd
        scripts/bench.sh transfers [--rounds N] [--seconds S] [--warm S]                 compare two-key transactions with etcd on 10,000 and on 10 accounts

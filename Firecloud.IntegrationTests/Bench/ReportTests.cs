@@ -4,6 +4,7 @@ using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers;
 using Firecloud.Bench.Peers.Resp;
 using Firecloud.Bench.Report;
+using Firecloud.Bench.Targets;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 
@@ -17,9 +18,10 @@ public sealed class ReportTests
     [Fact]
     public void Readme_shows_the_summary_of_the_stored_benchmark_results()
     {
-        var tsv = File.ReadAllText(Path.Combine(Command.Root, "docs", "benchmarks", "data", $"{ReadmeSummary.Source}.tsv"));
+        var page = File.ReadAllText(Path.Combine(Command.Root, ReportDirectory.Page));
+        var results = page[ReportDirectory.FindSection(page, ReadmeSummary.Source)!.Value];
         var readme = File.ReadAllText(Path.Combine(Command.Root, ReadmeSummary.Page));
-        Assert.Equal(readme, ReportDirectory.ReplaceSection(readme, ReadmeSummary.Section, ReadmeSummary.FromTsv(tsv)));
+        Assert.Equal(readme, ReportDirectory.ReplaceSection(readme, ReadmeSummary.Section, ReadmeSummary.FromResults(results)));
     }
 
     [Fact]

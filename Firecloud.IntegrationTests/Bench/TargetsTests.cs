@@ -59,5 +59,39 @@ public sealed class TargetsTests
         );
     }
 
+    [Fact]
+    public void TargetsTable_gives_no_verdict_when_a_row_has_no_threshold_or_an_invalid_run()
+    {
+        var (ours, invalid, interrupted) = (Figure("ours"), Figure("invalid"), Figure("interrupted"));
+        PerformanceTarget[] rows =
+        [
+            new("a", "reported", null, ours),
+            new("b", "invalid", 1, ours) { Baseline = invalid },
+            new("c", "interrupted", 1, interrupted),
+        ];
+        var measured = new Dictionary<Metric, List<double>>
+        {
+            [ours] = [2, 2, 2],
+            [invalid] = [1, 1, double.NaN],
+            [interrupted] = [],
+        };
+        Assert.EndsWith(
+            "| reported | a |  | 2 |  |\n| invalid | b | at least 1 |  | not measured |\n"
+                + "| interrupted | c | at least 1 |  | not measured |\n",
+            TargetsBench.TargetsTable(rows, measured).ToMarkdown(),
+            StringComparison.Ordinal
+        );
+    }
+
+    [Fact]
+    public void ReadmeSummary_shows_the_median_of_each_measured_metric()
+    {
+        var (store, puts, _) = PerformanceTargets.Summary[0];
+        var metrics = MetricRunner.ToTable(new Dictionary<Metric, List<double>> { [puts] = [1000, 3000, 2000] });
+        var summary = ReadmeSummary.FromResults($"{metrics.ToMarkdown()}\nMedians; commit abc, 2 cores; 9 minutes.\n");
+        Assert.Contains($"| {store} | 2,000 |  |\n", summary, StringComparison.Ordinal);
+        Assert.EndsWith(": commit abc, 2 cores.\n", summary, StringComparison.Ordinal);
+    }
+
     private static Metric Figure(string title) => new(title, Contender.Etcd, (_, _) => Task.FromResult(0.0));
 }

@@ -1,6 +1,6 @@
-using Firecloud.Lab.Network;
 using Firecloud.Lab.Report;
 using Firecloud.Lab.Runs;
+using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 using Xunit.Abstractions;

@@ -22,6 +22,10 @@ internal static class RunOptions
     public static Option<double> Warm(double defaultValue, string description) =>
         Create("--warm", $"{description}, in seconds", defaultValue, 0, 600);
 
+    // Longer runs could fill etcd's storage quota of 8 GiB.
+    public static Option<double> Sustain(double defaultValue) =>
+        Create("--sustain", "Duration of each run with large values, in seconds", defaultValue, 1, 60);
+
     private static Option<T> Create<T>(string name, string description, T defaultValue, T min, T max)
         where T : struct, INumber<T>
     {

@@ -6,6 +6,7 @@ using System.Text.Json;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Report;
 using Firecloud.Lab.Runs;
+using Firecloud.TestSupport.Network;
 using Grpc.Core;
 
 namespace Firecloud.Lab;

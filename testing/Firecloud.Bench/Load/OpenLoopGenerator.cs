@@ -130,13 +130,6 @@ internal sealed class OpenLoopGenerator : ILoadGenerator, ICaller
         _ = NanoSleep(in time, 0);
     }
 
-    [StructLayout(LayoutKind.Sequential)]
-    private struct TimeSpec
-    {
-        public long Seconds;
-        public long Nanoseconds;
-    }
-
     // DllImport is used because LibraryImport requires unsafe code, which this project does not enable.
     [DllImport("libc", EntryPoint = "nanosleep")]
     private static extern int NanoSleep(in TimeSpec time, nint rest);

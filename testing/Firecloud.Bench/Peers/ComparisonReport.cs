@@ -52,10 +52,7 @@ internal sealed class ComparisonReport(
     /// <summary>Writes the TSV file and the plots, and updates the report section of the benchmarks page.</summary>
     public void Write(ReportDirectory directory, string name)
     {
-        var tsv = ToTsv();
-        directory.Write($"{name}.tsv", tsv);
-        if (name == ReadmeSummary.Source)
-            directory.UpdatePageSection(ReadmeSummary.Section, ReadmeSummary.FromTsv(tsv), ReadmeSummary.Page);
+        directory.Write($"{name}.tsv", ToTsv());
         var text = new StringBuilder();
         foreach (var (title, table) in Tables)
             text.Append(title).Append("\n\n").Append(table.ToMarkdown()).Append('\n');

@@ -208,6 +208,9 @@ internal sealed class FirecloudResp(FirecloudNodes nodes, int[] ports) : IRespSt
 
     public int[] Ports => ports;
 
+    /// <summary>Gets the UDP address (host:port) of each node.</summary>
+    public string[] Addresses => nodes.Addresses;
+
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
         Task.FromResult(_loop.Connect(connections, ports, new RespDialect(RespCompareAndSetMode.IfEqual, 0), data));
 

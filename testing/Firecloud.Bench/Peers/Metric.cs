@@ -2,6 +2,33 @@ using Firecloud.Bench.Load;
 
 namespace Firecloud.Bench.Peers;
 
+/// <summary>
+/// A part of a benchmark. The phases run in this order, and all rounds of a phase finish before the next begins.
+/// </summary>
+internal enum Phase
+{
+    /// <summary>Short runs under load. The same loads warm up the stores.</summary>
+    Main,
+
+    /// <summary>
+    /// Runs with a shortened network delay. The delay is never lengthened again, because a store may remember its lowest
+    /// round-trip time.
+    /// </summary>
+    ShortDelay,
+
+    /// <summary>Runs of the command-line client against a store without other load.</summary>
+    CommandLine,
+
+    /// <summary>Samples of idle stores. All stores of this phase run at the same time.</summary>
+    Idle,
+
+    /// <summary>Long runs, whose data and background work would distort the earlier phases.</summary>
+    Sustained,
+
+    /// <summary>Slow measurements that are taken once instead of in every round.</summary>
+    Once,
+}
+
 /// <summary>A quantity, such as throughput or latency, that is measured on one store.</summary>
 /// <param name="Title">The display name of the metric, including its unit.</param>
 /// <param name="Contender">The store that is measured.</param>
@@ -9,15 +36,15 @@ namespace Firecloud.Bench.Peers;
 internal sealed record Metric(string Title, Contender Contender, Func<IBenchmarkStore, TimeSpan, Task<double>> MeasureAsync)
 {
     private const int ColdStartOperations = 20_000;
+    private const double MaxFailedFraction = 0.01;
+
+    private static readonly TimeSpan MaxLeadIn = TimeSpan.FromSeconds(1);
 
     /// <summary>Gets the external program needed to take the measurement, or null if none is needed.</summary>
     public ExternalProgram? RequiredProgram { get; private init; }
 
-    /// <summary>
-    /// Gets a value indicating whether the metric is measured once at the end instead of in every repetition. This suits slow
-    /// measurements.
-    /// </summary>
-    public bool IsMeasuredOnce { get; init; }
+    /// <summary>Gets the phase in which the metric is measured.</summary>
+    public Phase Phase { get; init; }
 
     /// <summary>Creates a metric for the calls per second, measured with the built-in load generator.</summary>
     public static Metric PerSecond(Contender contender, Workload workload) =>
@@ -58,10 +85,19 @@ internal sealed record Metric(string Title, Contender Contender, Func<IBenchmark
             new RedisBenchmark("set", clients: 64).RunAsync(peer.Ports, ColdStartOperations)
         );
 
+    // The result is NaN if many calls failed, because a store that refuses calls, for example at its quota, is not comparable.
     private static Metric FromLoadRun(Contender contender, Workload workload, string title, Func<Measurement, double> selector) =>
         new(title, contender, async (peer, time) =>
-            selector(await LoadRun.RunAsync(peer, workload, time / 4, time, Environment.TickCount))
-        );
+        {
+            var leadIn = time / 4 < MaxLeadIn ? time / 4 : MaxLeadIn;
+            var run = await LoadRun.RunAsync(peer, workload, leadIn, time, Environment.TickCount);
+            if (run.FailedCount < MaxFailedFraction * run.PerSecond * time.TotalSeconds)
+                return selector(run);
+            await Console.Error.WriteLineAsync(
+                $"{contender.Title}: {title}: the run is invalid. Failed calls: {run.FailedCount}."
+            );
+            return double.NaN;
+        });
 
     private static Metric FromRedisBenchmark(
         string title,

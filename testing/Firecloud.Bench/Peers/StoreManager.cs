@@ -1,4 +1,5 @@
 using Firecloud.Bench.Load;
+using Firecloud.Bench.Peers.Delay;
 using Firecloud.Bench.Peers.Etcd;
 using Firecloud.TestSupport.Processes;
 
@@ -20,13 +21,33 @@ internal sealed record Contender(string Id, string Title, bool Durable)
     {
         RequiredProgram = new ExternalProgram("etcd", "etcd-server"),
     };
+    public static readonly Contender FourMemberEtcd = new("etcd-four", "etcd, four members", true)
+    {
+        RequiredProgram = Etcd.RequiredProgram,
+        WarmsUpQuickly = true,
+    };
+    public static readonly Contender DelayedFirecloud = new("disk-delayed", "Firecloud, RESP, delayed links", true)
+    {
+        IsDelayed = true,
+    };
+    public static readonly Contender DelayedEtcd = new("etcd-delayed", "etcd, delayed links", true)
+    {
+        RequiredProgram = Etcd.RequiredProgram,
+        WarmsUpQuickly = true,
+        IsDelayed = true,
+    };
     public static readonly Contender RedisSynced = new("redis-synced", "Redis, synced and WAIT 2", true)
     {
         RequiredProgram = Redis,
+        WarmsUpQuickly = true,
     };
     public static readonly Contender MemoryLibrary = new("memory", "Firecloud in memory, library", false);
     public static readonly Contender MemoryResp = new("memory-resp", "Firecloud in memory, RESP", false);
-    public static readonly Contender RedisAsync = new("redis-async", "Redis, asynchronous", false) { RequiredProgram = Redis };
+    public static readonly Contender RedisAsync = new("redis-async", "Redis, asynchronous", false)
+    {
+        RequiredProgram = Redis,
+        WarmsUpQuickly = true,
+    };
     public static readonly Contender Nats = new("nats", "NATS KV, not synced", false)
     {
         RequiredProgram = new ExternalProgram("nats-server", "nats-server"),
@@ -88,6 +109,15 @@ internal sealed record Contender(string Id, string Title, bool Durable)
     /// monitoring clients attached.
     /// </summary>
     public bool IsMonitored { get; private init; }
+
+    /// <summary>
+    /// Gets a value indicating whether a short warm-up is enough. This is true if the servers need no JIT compilation and the
+    /// client is either small or lightly loaded.
+    /// </summary>
+    public bool WarmsUpQuickly { get; private init; }
+
+    /// <summary>Gets a value indicating whether the members communicate through a <see cref="DelayedNetwork"/>.</summary>
+    public bool IsDelayed { get; private init; }
 
     public static readonly Contender[] All =
     [
@@ -164,6 +194,17 @@ internal sealed class StoreManager : IAsyncDisposable
         return peer;
     }
 
+    /// <summary>Starts or resumes several stores and pauses all others.</summary>
+    public async Task<Dictionary<Contender, IBenchmarkStore>> ActivateTogetherAsync(IEnumerable<Contender> contenders)
+    {
+        var peers = new Dictionary<Contender, IBenchmarkStore>();
+        foreach (var contender in contenders)
+            peers.Add(contender, await ActivateAsync(contender));
+        await ServerProcess.PauseAsync([.. peers.Values.SelectMany(p => p.Servers)], pause: false);
+        _serving = null;
+        return peers;
+    }
+
     /// <summary>Stops a store. The next call to <see cref="ActivateAsync"/> starts a new instance.</summary>
     public async Task StopAsync(Contender contender)
     {
@@ -188,6 +229,12 @@ internal sealed class StoreManager : IAsyncDisposable
             return new RawUdpQuorum();
         if (contender == Contender.Etcd)
             return await EtcdServers.StartAsync(_directory.CreateSubdirectory(contender.Id));
+        if (contender == Contender.FourMemberEtcd)
+            return await EtcdServers.StartAsync(_directory.CreateSubdirectory(contender.Id), count: 4);
+        if (contender == Contender.DelayedEtcd)
+            return await DelayedEtcd.StartAsync(_directory.CreateSubdirectory(contender.Id));
+        if (contender == Contender.DelayedFirecloud)
+            return await DelayedFirecloud.StartAsync(_directory.CreateSubdirectory(contender.Id));
         if (contender == Contender.RedisSynced)
             return await RedisServers.StartAsync(_directory.CreateSubdirectory(contender.Id), RedisDurability.SyncedAndWaited);
         if (contender == Contender.RedisAsync)

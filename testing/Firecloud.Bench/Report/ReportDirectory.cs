@@ -9,8 +9,9 @@ namespace Firecloud.Bench.Report;
 /// </summary>
 internal sealed class ReportDirectory(string? customDirectory)
 {
+    public const string Page = "docs/benchmarks/results.md";
+
     private const string Default = "docs/benchmarks/data";
-    private const string Page = "docs/benchmarks/results.md";
 
     private readonly string _directory = customDirectory ?? Default;
 
@@ -61,11 +62,17 @@ internal sealed class ReportDirectory(string? customDirectory)
     }
 
     /// <summary>Returns the page with a named section replaced, or null if the page has no markers for that section.</summary>
-    public static string? ReplaceSection(string page, string name, string text)
+    public static string? ReplaceSection(string page, string name, string text) =>
+        FindSection(page, name) is { } section ? page[..section.Start] + text + page[section.End..] : null;
+
+    /// <summary>
+    /// Returns the range of the text between the markers of a named section, or null if the page has no such markers.
+    /// </summary>
+    public static Range? FindSection(string page, string name)
     {
         var (begin, end) = ($"<!-- begin {name} -->\n", $"<!-- end {name} -->");
         var from = page.IndexOf(begin, StringComparison.Ordinal);
         var to = page.IndexOf(end, StringComparison.Ordinal);
-        return from < 0 || to < from ? null : page[..(from + begin.Length)] + text + page[to..];
+        return from < 0 || to < from ? null : (from + begin.Length)..to;
     }
 }

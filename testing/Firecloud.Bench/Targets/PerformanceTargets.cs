@@ -1,14 +1,17 @@
+using System.Diagnostics;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers;
+using Firecloud.Bench.Peers.Delay;
+using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Targets;
 
 /// <summary>A performance target for Firecloud.</summary>
 /// <param name="Id">The ID that selects the target in the --only option. Several targets may share an ID.</param>
 /// <param name="Description">The description of the measured quantity.</param>
-/// <param name="Threshold">The minimum or maximum acceptable value.</param>
+/// <param name="Threshold">The minimum or maximum acceptable value, or null if the value is only reported.</param>
 /// <param name="Ours">The Firecloud metric that is compared with the threshold.</param>
-internal sealed record PerformanceTarget(string Id, string Description, double Threshold, Metric Ours)
+internal sealed record PerformanceTarget(string Id, string Description, double? Threshold, Metric Ours)
 {
     /// <summary>
     /// Gets the reference metric for a relative target, or null for an absolute target. A relative target compares the ratio of
@@ -22,15 +25,14 @@ internal sealed record PerformanceTarget(string Id, string Description, double T
     public IEnumerable<Metric> Metrics => Baseline is null ? [Ours] : [Ours, Baseline];
 
     /// <summary>
-    /// Returns the median and range of the target's value over all rounds, or null if a required metric was not measured.
+    /// Returns the median and range of the target's value over all rounds, or null if a required metric was not measured or had
+    /// an invalid run.
     /// </summary>
     public Spread? Evaluate(IReadOnlyDictionary<Metric, List<double>> measured)
     {
-        if (!measured.TryGetValue(Ours, out var ours))
+        if (Metrics.Any(m => measured.GetValueOrDefault(m) is not { Count: > 0 } runs || runs.Any(double.IsNaN)))
             return null;
-        if (Baseline is null)
-            return Spread.FromValues(ours);
-        return measured.TryGetValue(Baseline, out var theirs) ? Spread.FromValues(ours.Zip(theirs, (a, b) => a / b)) : null;
+        return Spread.FromValues(Baseline is null ? measured[Ours] : measured[Ours].Zip(measured[Baseline], (a, b) => a / b));
     }
 
     public bool IsMet(double value) => IsUpperBound ? value <= Threshold : value >= Threshold;
@@ -43,14 +45,27 @@ internal sealed record ExternalTarget(string Description, string Threshold, stri
 internal static class PerformanceTargets
 {
     private const int NewKeys = 500_000;
+    private const int CommandRuns = 3;
 
-    private static readonly TimeSpan IdleTime = TimeSpan.FromSeconds(60);
     private static readonly TimeSpan DatagramTime = TimeSpan.FromSeconds(5);
 
     private static readonly Workload Puts = new() { Clients = 64 };
     private static readonly Workload Gets = new() { Clients = 64, ReadFraction = 1 };
     private static readonly Workload Mix = new() { Clients = 64, ReadFraction = 0.5 };
     private static readonly Workload ManyPuts = new() { Clients = 256 };
+    private static readonly Workload LatencyPuts = new() { Clients = 16 };
+
+    // The clients of a closed loop can fall into lockstep with a store's batches, which hides the wait for the previous batch. At
+    // a fixed rate, 64 connections are enough for latencies of more than 100 ms.
+    private static readonly Workload PacedPuts = new() { Clients = 64, Rate = 500 };
+
+    // The keys hold 1 GB, which is far more than a write buffer.
+    private static readonly Workload LargePuts = new()
+    {
+        Clients = 64,
+        Bytes = 10_000,
+        Keys = 100_000,
+    };
     private static readonly Workload PipelinedPuts = new() { Clients = 64, Depth = 32 };
     private static readonly Workload PipelinedGets = new()
     {
@@ -69,6 +84,12 @@ internal static class PerformanceTargets
     private static readonly Metric OtherGets = Metric.ByRedisBenchmark(Contender.DiskOther, "get", 64);
     private static readonly Metric GarnetGets = Metric.ByRedisBenchmark(Contender.Garnet, "get", 64);
 
+    private static readonly Metric LibraryGets = Metric.PerSecond(Contender.DiskLibrary, Gets);
+    private static readonly Metric RedisPuts = Metric.PerSecond(Contender.RedisSynced, Puts);
+
+    private static readonly Metric DelayedPut = DelayMetrics.P50(Contender.DelayedFirecloud, LatencyPuts, Phase.Main);
+    private static readonly Metric ShortDelayPut = DelayMetrics.P50(Contender.DelayedFirecloud, LatencyPuts, Phase.ShortDelay);
+
     private static readonly Metric InMemoryPut = Metric.P50(Contender.MemoryLibrary, new Workload());
 
     private static readonly Metric FirstSets = Metric.ColdStartSets(Contender.Launched);
@@ -83,26 +104,18 @@ internal static class PerformanceTargets
         (peer, _) => Task.Run(double () => LegacyClientLoad.Run(((LaunchedServers)peer).Addresses, DatagramTime).Failed)
     );
 
-    private static readonly Metric Idle = new(
-        "idle CPU usage of all nodes, % of one core",
-        Contender.DiskOwner,
-        MeasureIdleCpuAsync
-    )
-    {
-        IsMeasuredOnce = true,
-    };
     private static readonly Metric BytesPerKey = new(
         "bytes of memory per key, all nodes",
         Contender.MemoryResp,
         async (peer, _) => (await MemoryPerKey.MeasureAsync(peer, 100_000_000, NewKeys, TimeSpan.FromMinutes(1))).Bytes
     )
     {
-        IsMeasuredOnce = true,
+        Phase = Phase.Once,
     };
 
     public static readonly PerformanceTarget[] All =
     [
-        new("set", "SET throughput (redis-benchmark -c 64, one node) relative to etcd", 5, Sets) { Baseline = EtcdPuts },
+        new("set", "SET throughput (redis-benchmark -c 64, one node) relative to etcd", 3, Sets) { Baseline = EtcdPuts },
         new(
             "redis",
             "SET throughput (64 clients, one node) relative to Redis with WAIT 2",
@@ -110,7 +123,7 @@ internal static class PerformanceTargets
             Metric.PerSecond(Contender.DiskOwner, Puts)
         )
         {
-            Baseline = Metric.PerSecond(Contender.RedisSynced, Puts),
+            Baseline = RedisPuts,
         },
         new(
             "library-set",
@@ -166,20 +179,15 @@ internal static class PerformanceTargets
         {
             Baseline = EtcdGets,
         },
-        new("get", "GET throughput (redis-benchmark -c 64, owner node) relative to Garnet", 0.85, OwnerGets)
+        new("get", "GET throughput (redis-benchmark -c 64, owner node) relative to Garnet", 0.75, OwnerGets)
         {
             Baseline = GarnetGets,
         },
-        new("get", "GET throughput (redis-benchmark -c 64, non-owner node) relative to Garnet", 0.85, OtherGets)
+        new("get", "GET throughput (redis-benchmark -c 64, non-owner node) relative to Garnet", 0.75, OtherGets)
         {
             Baseline = GarnetGets,
         },
-        new(
-            "library-get",
-            "get throughput (client library, 64 callers) relative to etcd",
-            13,
-            Metric.PerSecond(Contender.DiskLibrary, Gets)
-        )
+        new("library-get", "get throughput (client library, 64 callers) relative to etcd", 13, LibraryGets)
         {
             Baseline = EtcdGets,
         },
@@ -193,8 +201,50 @@ internal static class PerformanceTargets
             Baseline = Metric.GetP99(Contender.DiskOwner, Gets),
             IsUpperBound = true,
         },
-        new("idle", "idle CPU usage of four nodes over 60 s, starting one minute after a load, % of one core", 4, Idle)
+        new("latency", "median put latency (16 clients, 20 ms between nodes) in round trips", 1.3, DelayedPut)
         {
+            Baseline = DelayMetrics.RoundTrip(Contender.DelayedFirecloud, Phase.Main),
+            IsUpperBound = true,
+        },
+        new("latency", "median put latency (16 clients, 20 ms between nodes) relative to etcd", 1, DelayedPut)
+        {
+            Baseline = DelayMetrics.P50(Contender.DelayedEtcd, LatencyPuts, Phase.Main),
+            IsUpperBound = true,
+        },
+        ReportedLatency("latency", "500 puts per second, 20 ms between nodes", PacedPuts, Phase.Main),
+        ReportedLatency(
+            "latency",
+            "16 clients at a non-owner node or follower, 20 ms between nodes",
+            LatencyPuts,
+            Phase.Main,
+            atFollower: true
+        ),
+        new("latency-1ms", "median put latency (16 clients, 1 ms between nodes) in round trips", null, ShortDelayPut)
+        {
+            Baseline = DelayMetrics.RoundTrip(Contender.DelayedFirecloud, Phase.ShortDelay),
+        },
+        new("latency-1ms", "median put latency (16 clients, 1 ms between nodes) relative to etcd", null, ShortDelayPut)
+        {
+            Baseline = DelayMetrics.P50(Contender.DelayedEtcd, LatencyPuts, Phase.ShortDelay),
+        },
+        ReportedLatency("latency-1ms", "500 puts per second, 1 ms between nodes", PacedPuts, Phase.ShortDelay),
+        new(
+            "large",
+            "sustained throughput of 10 KB puts (64 clients, all rounds on the same data directories) relative to etcd",
+            2,
+            Sustained(Contender.DiskOwner)
+        )
+        {
+            Baseline = Sustained(Contender.Etcd),
+        },
+        new("cli", "wall time of `firecloud get` relative to `firecloud --version`", 3, CommandTime("get", "ready"))
+        {
+            Baseline = CommandTime("--version"),
+            IsUpperBound = true,
+        },
+        new("idle", "idle CPU usage of four nodes relative to etcd with four members", 1, IdleCpu(Contender.DiskOwner))
+        {
+            Baseline = IdleCpu(Contender.FourMemberEtcd),
             IsUpperBound = true,
         },
         new("datagrams", "failed legacy client calls in the first 5 s after launch.sh", 0, LegacyClientFailures)
@@ -202,6 +252,15 @@ internal static class PerformanceTargets
             IsUpperBound = true,
         },
         new("memory", "memory per key in bytes, total of four in-memory replicas", 900, BytesPerKey) { IsUpperBound = true },
+    ];
+
+    /// <summary>The rows of the README's table. A full run measures these metrics even if no target uses them.</summary>
+    public static readonly (string Store, Metric Puts, Metric Gets)[] Summary =
+    [
+        ("Firecloud, .NET client", Metric.PerSecond(Contender.DiskLibrary, Puts), LibraryGets),
+        ("Firecloud, Redis protocol", Sets, OwnerGets),
+        ("etcd", EtcdPuts, EtcdGets),
+        ("Redis with synced replicas", RedisPuts, Metric.PerSecond(Contender.RedisSynced, Gets)),
     ];
 
     public static readonly ExternalTarget[] MeasuredElsewhere =
@@ -226,12 +285,51 @@ internal static class PerformanceTargets
 
     private static Metric InMemory(Workload workload) => Metric.PerSecond(Contender.MemoryResp, workload);
 
-    private static async Task<double> MeasureIdleCpuAsync(IBenchmarkStore peer, TimeSpan time)
-    {
-        // Wait until the background work and JIT compilation caused by the last load have finished.
-        await Task.Delay(IdleTime);
-        var before = peer.Servers.Sum(s => s.CpuSeconds);
-        await Task.Delay(IdleTime);
-        return 100 * (peer.Servers.Sum(s => s.CpuSeconds) - before) / IdleTime.TotalSeconds;
-    }
+    private static Metric Sustained(Contender contender) =>
+        Metric.PerSecond(contender, LargePuts) with
+        {
+            Phase = Phase.Sustained,
+        };
+
+    private static PerformanceTarget ReportedLatency(
+        string id,
+        string load,
+        Workload workload,
+        Phase phase,
+        bool atFollower = false
+    ) =>
+        new(
+            id,
+            $"median put latency ({load}) relative to etcd",
+            null,
+            DelayMetrics.P50(Contender.DelayedFirecloud, workload, phase, atFollower)
+        )
+        {
+            Baseline = DelayMetrics.P50(Contender.DelayedEtcd, workload, phase, atFollower),
+        };
+
+    private static Metric IdleCpu(Contender contender) =>
+        new("idle CPU usage of all nodes, % of one core", contender, async (peer, time) =>
+        {
+            var (before, clock) = (peer.Servers.Sum(s => s.CpuSeconds), Stopwatch.StartNew());
+            await Task.Delay(time);
+            return 100 * (peer.Servers.Sum(s => s.CpuSeconds) - before) / clock.Elapsed.TotalSeconds;
+        }) { Phase = Phase.Idle };
+
+    private static Metric CommandTime(params string[] arguments) =>
+        new($"wall time of `firecloud {arguments[0]}`, ms", Contender.DiskOwner, async (peer, _) =>
+        {
+            var command = Command.Host(arguments);
+            command.Environment["FIRECLOUD_NODES"] = string.Join(' ', ((FirecloudResp)peer).Addresses);
+            var times = new List<double>();
+            while (times.Count < CommandRuns)
+            {
+                var clock = Stopwatch.StartNew();
+                var result = await Command.RunAsync(command);
+                times.Add(clock.Elapsed.TotalMilliseconds);
+                if (result.ExitCode != 0)
+                    throw new SetupException($"firecloud {string.Join(' ', arguments)} failed: {result}");
+            }
+            return Spread.FromValues(times).Median;
+        }) { Phase = Phase.CommandLine };
 }

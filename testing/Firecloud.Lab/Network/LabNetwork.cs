@@ -1,10 +1,10 @@
 // Each node runs in its own network namespace and is connected to a bridge on which this process also has an address. Network
 // faults are iptables rules that drop packets at the receiver, by source address. Clients use the address of the bridge, so
 // faults never affect the link between a client and its node.
-using System.Diagnostics;
 using System.Globalization;
 using System.Text;
 using Firecloud.Lab.Runs;
+using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Network;
@@ -37,7 +37,7 @@ internal sealed class LabNetwork : IAsyncDisposable
         var network = new LabNetwork(await LabSlot.AcquireAsync(), members);
         try
         {
-            await network.BuildAsync();
+            await network.Slot.CreateNetworkAsync(members);
             return network;
         }
         catch
@@ -48,10 +48,6 @@ internal sealed class LabNetwork : IAsyncDisposable
     }
 
     public string Address(int member) => Slot.Address(member);
-
-    /// <summary>Returns the start information for running a program in a node's network namespace.</summary>
-    public ProcessStartInfo InNamespace(int member, string program, params string[] arguments) =>
-        Command.Program("ip", ["netns", "exec", Slot.Namespace(member), program, .. arguments]);
 
     /// <summary>Applies the link failures and packet loss of a fault state.</summary>
     /// <param name="state">The fault state, indexed by scenario node.</param>
@@ -67,30 +63,19 @@ internal sealed class LabNetwork : IAsyncDisposable
                     if (rules == _rules[member])
                         return;
                     // iptables-restore replaces all rules of a node atomically.
-                    EnsureSuccess(await Command.RunAsync(InNamespace(member, "iptables-restore", "-w", "5"), rules));
+                    await LabSlot.ConfigureAsync(Slot.InNamespace(member, "iptables-restore", "-w", "5"), rules);
                     _rules[member] = rules;
                 })
         );
 
     public ValueTask DisposeAsync() => Slot.DisposeAsync();
 
-    private static void EnsureSuccess(ProcessResult finished)
-    {
-        if (finished.ExitCode != 0)
-            throw new InvalidOperationException($"Failed to configure the test network: {finished.Errors.Trim()}");
-    }
-
     private static async Task<string?> FindReasonAsync()
     {
-        if (!OperatingSystem.IsLinux())
-            return "Network namespaces require Linux.";
-        if (!Environment.IsPrivilegedProcess)
-            return "Network namespaces require root privileges.";
-        foreach (var (program, package) in new[] { ("ip", "iproute2"), ("iptables-restore", "iptables") })
-        {
-            if (!Command.IsInstalled(program))
-                return $"{program} is not installed (package {package}).";
-        }
+        if (LabSlot.UnsupportedReason is { } reason)
+            return reason;
+        if (!Command.IsInstalled("iptables-restore"))
+            return "iptables-restore is not installed (package iptables).";
         try
         {
             await using var probe = await CreateAsync(2);
@@ -121,27 +106,5 @@ internal sealed class LabNetwork : IAsyncDisposable
                 );
         }
         return text.Append("COMMIT\n").ToString();
-    }
-
-    private async Task BuildAsync()
-    {
-        var lines = new StringBuilder(
-            $"link add {Slot.Bridge} type bridge\naddr add {Slot.HostAddress}/24 dev {Slot.Bridge}\nlink set {Slot.Bridge} up\n"
-        );
-        for (var i = 0; i < _members; i++)
-        {
-            EnsureSuccess(await Command.RunAsync(Command.Program("ip", "netns", "add", Slot.Namespace(i))));
-            lines.Append(
-                CultureInfo.InvariantCulture,
-                $"link add {Slot.Link(i)} type veth peer name eth0 netns {Slot.Namespace(i)}\nlink set {Slot.Link(i)} master {Slot.Bridge} up\n"
-            );
-        }
-        EnsureSuccess(await Command.RunAsync(Command.Program("ip", "-batch", "-"), lines.ToString()));
-        for (var i = 0; i < _members; i++)
-        {
-            var inner = $"addr add {Address(i)}/24 dev eth0\nlink set eth0 up\nlink set lo up\n";
-            EnsureSuccess(await Command.RunAsync(Command.Program("ip", "-n", Slot.Namespace(i), "-batch", "-"), inner));
-        }
-        Directory.CreateDirectory(Slot.WorkDirectory);
     }
 }

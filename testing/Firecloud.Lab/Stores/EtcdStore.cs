@@ -24,7 +24,7 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
     {
         EtcdMember[] group = [.. Enumerable.Range(0, Members).Select(i => new EtcdMember(i, PeerUrl(i), ClientUrl(i)))];
         var state = _replaced.Contains(member) ? "existing" : "new";
-        var command = Network.InNamespace(
+        var command = Network.Slot.InNamespace(
             member,
             "etcd",
             group[member].Arguments(group, GetDataDirectory(member), "--log-level", "warn", "--initial-cluster-state", state)

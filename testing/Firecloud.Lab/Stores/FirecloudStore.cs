@@ -44,7 +44,11 @@ internal sealed class FirecloudStore : LabStore
                 {(settings is null ? "" : $"include \"{settings}\"")}
                 """,
                 WrapCommand = (node, command) =>
-                    network.InNamespace(node < members ? node : _extraMemberHost, command.FileName, [.. command.ArgumentList]),
+                    network.Slot.InNamespace(
+                        node < members ? node : _extraMemberHost,
+                        command.FileName,
+                        [.. command.ArgumentList]
+                    ),
             }
         );
     }

@@ -5,29 +5,39 @@ using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers.Ranges;
 using Firecloud.Bench.Peers.Transfers;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
 using Grpc.Net.Client;
 
 namespace Firecloud.Bench.Peers.Etcd;
 
-/// <summary>Runs a three-member etcd cluster with default settings and accesses it over gRPC.</summary>
+/// <summary>Runs an etcd cluster with default settings and accesses it over gRPC.</summary>
 internal sealed class EtcdServers : IRangeStore, ITransferStore
 {
-    private const int Members = 3;
+    public const int DefaultMembers = 3;
+
     private const int MaxChannels = 12;
 
     private readonly List<ServerProcess> _servers = [];
     private readonly List<GrpcChannel> _channels = [];
-    private int[] _ports = [];
+    private readonly EtcdMember[] _members;
 
-    private EtcdServers() { }
+    private EtcdServers(EtcdMember[] members) => _members = members;
 
     public IReadOnlyList<ServerProcess> Servers => _servers;
 
-    public static async Task<EtcdServers> StartAsync(string directory)
+    /// <summary>Starts the members and waits until each has completed a put.</summary>
+    /// <param name="directory">The directory for the data of the members.</param>
+    /// <param name="count">The number of members.</param>
+    /// <param name="slot">The network namespaces in which the members run, or null to use the loopback interface.</param>
+    public static async Task<EtcdServers> StartAsync(string directory, int count = DefaultMembers, LabSlot? slot = null)
     {
-        var etcd = new EtcdServers { _ports = FreePorts.Tcp(Members) };
-        EtcdMember[] members = [.. FreePorts.Tcp(Members).Select((port, i) => new EtcdMember(i, Url(port), Url(etcd._ports[i])))];
+        var ports = FreePorts.Tcp(2 * count);
+        EtcdMember[] members =
+        [
+            .. Enumerable.Range(0, count).Select(i => new EtcdMember(i, Url(i, ports[i]), Url(i, ports[count + i]))),
+        ];
+        var etcd = new EtcdServers(members);
         try
         {
             foreach (var member in members)
@@ -43,7 +53,8 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
                     "--quota-backend-bytes",
                     "8589934592"
                 );
-                etcd._servers.Add(ServerProcess.Start(Command.Program("etcd", arguments)));
+                var command = slot?.InNamespace(member.Number, "etcd", arguments) ?? Command.Program("etcd", arguments);
+                etcd._servers.Add(ServerProcess.Start(command));
             }
             await Readiness.WaitAsync("etcd", etcd._servers, etcd.IsReadyAsync);
             return etcd;
@@ -53,6 +64,9 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
             await etcd.DisposeAsync();
             throw;
         }
+
+        string Url(int member, int port) =>
+            string.Create(CultureInfo.InvariantCulture, $"http://{slot?.Address(member) ?? "127.0.0.1"}:{port}");
     }
 
     /// <summary>
@@ -61,26 +75,30 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
     /// </summary>
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
     {
-        while (_channels.Count < Math.Min(connections, MaxChannels))
-            _channels.Add(Channel(_channels.Count));
+        var channels = Math.Min(connections, MaxChannels);
+        OpenChannels(channels);
         return Task.FromResult<IReadOnlyList<IConnection>>([
             .. Enumerable
                 .Range(0, connections)
-                .Select(i => new EtcdConnection(_channels[i % _channels.Count].CreateCallInvoker(), data)),
+                .Select(i => new EtcdConnection(_channels[i % channels].CreateCallInvoker(), data)),
         ]);
     }
 
     /// <summary>Connects to the current leader, which serves linearizable reads with the fewest messages.</summary>
-    public async Task<IRangeClient> ConnectRangesAsync()
+    public async Task<IRangeClient> ConnectRangesAsync() =>
+        new EtcdRangeClient(_channels[await FindMemberAsync(leader: true)].CreateCallInvoker());
+
+    /// <summary>Creates connections to the current leader or to one follower. Each connection has its own gRPC channel.</summary>
+    public async Task<IReadOnlyList<IConnection>> ConnectToMemberAsync(bool leader, int connections, Dataset data)
     {
-        await ConnectAsync(Members, PrefixedKeys.Data);
-        foreach (var channel in _channels.Take(Members))
-        {
-            var status = await new Maintenance.MaintenanceClient(channel).StatusAsync(new StatusRequest());
-            if (status.Leader == status.Header.MemberId)
-                return new EtcdRangeClient(channel.CreateCallInvoker());
-        }
-        throw new SetupException("etcd has no leader. Run the benchmark again on an idle machine.");
+        var member = await FindMemberAsync(leader);
+        OpenChannels(connections * _members.Length);
+        return
+        [
+            .. Enumerable
+                .Range(0, connections)
+                .Select(i => new EtcdConnection(_channels[member + (i * _members.Length)].CreateCallInvoker(), data)),
+        ];
     }
 
     public async Task<IReadOnlyList<ITransferClient>> ConnectTransfersAsync(int clients)
@@ -102,9 +120,28 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
             await server.DisposeAsync();
     }
 
+    private async Task<int> FindMemberAsync(bool leader)
+    {
+        OpenChannels(_members.Length);
+        for (var i = 0; i < _members.Length; i++)
+        {
+            var status = await new Maintenance.MaintenanceClient(_channels[i]).StatusAsync(new StatusRequest());
+            if (status.Leader != 0 && (status.Leader == status.Header.MemberId) == leader)
+                return i;
+        }
+        throw new SetupException("etcd has no leader. Run the benchmark again on an idle machine.");
+    }
+
+    // A channel opens its TCP connection on first use.
+    private void OpenChannels(int count)
+    {
+        while (_channels.Count < count)
+            _channels.Add(Channel(_channels.Count));
+    }
+
     private async Task<bool> IsReadyAsync()
     {
-        for (var i = 0; i < Members; i++)
+        for (var i = 0; i < _members.Length; i++)
         {
             using var channel = Channel(i);
             using var client = new EtcdClient(channel.CreateCallInvoker());
@@ -114,7 +151,8 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
     }
 
     private GrpcChannel Channel(int index) =>
-        GrpcChannel.ForAddress(Url(_ports[index % Members]), new GrpcChannelOptions { MaxReceiveMessageSize = null });
-
-    private static string Url(int port) => string.Create(CultureInfo.InvariantCulture, $"http://127.0.0.1:{port}");
+        GrpcChannel.ForAddress(
+            _members[index % _members.Length].ClientUrl,
+            new GrpcChannelOptions { MaxReceiveMessageSize = null }
+        );
 }

@@ -27,9 +27,6 @@ internal sealed class RespConnection : IConnection
     private bool _callSucceeded = true;
     private bool _broken;
 
-    public RespConnection(RespLoop loop, int port, RespDialect dialect, Dataset data)
-        : this(loop, Connect(port), dialect, data) { }
-
     /// <summary>Takes ownership of a connected socket, for example one that has logged in.</summary>
     public RespConnection(RespLoop loop, Socket socket, RespDialect dialect, Dataset data)
     {
@@ -45,11 +42,11 @@ internal sealed class RespConnection : IConnection
     /// <summary>Gets a value indicating whether the connection has failed or the server has closed it.</summary>
     public bool IsBroken => Volatile.Read(ref _broken);
 
-    /// <summary>Opens a blocking socket to a local port.</summary>
-    public static Socket Connect(int port)
+    /// <summary>Opens a blocking socket to a port of the given host, or of the loopback address if the host is null.</summary>
+    public static Socket Connect(int port, IPAddress? host = null)
     {
         var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
-        socket.Connect(new IPEndPoint(IPAddress.Loopback, port));
+        socket.Connect(new IPEndPoint(host ?? IPAddress.Loopback, port));
         return socket;
     }
 

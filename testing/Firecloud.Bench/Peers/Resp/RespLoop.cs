@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Collections.Concurrent;
 using System.ComponentModel;
+using System.Net;
 using System.Runtime.InteropServices;
 using Firecloud.Bench.Load;
 
@@ -35,9 +36,21 @@ internal sealed class RespLoop : IDisposable
         _thread.Start();
     }
 
-    /// <summary>Opens connections that are distributed over the given local ports.</summary>
-    public IReadOnlyList<IConnection> Connect(int connections, int[] ports, RespDialect dialect, Dataset data) =>
-        [.. Enumerable.Range(0, connections).Select(i => new RespConnection(this, ports[i % ports.Length], dialect, data))];
+    /// <summary>
+    /// Opens connections that are distributed over the given ports of one host, by default the loopback address.
+    /// </summary>
+    public IReadOnlyList<IConnection> Connect(
+        int connections,
+        int[] ports,
+        RespDialect dialect,
+        Dataset data,
+        IPAddress? host = null
+    ) =>
+        [
+            .. Enumerable
+                .Range(0, connections)
+                .Select(i => new RespConnection(this, RespConnection.Connect(ports[i % ports.Length], host), dialect, data)),
+        ];
 
     /// <summary>Gets a value indicating whether the current thread is the event loop thread.</summary>
     public bool IsCurrent => Environment.CurrentManagedThreadId == _thread.ManagedThreadId;

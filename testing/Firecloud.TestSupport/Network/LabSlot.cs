@@ -1,10 +1,12 @@
 // Each test run reserves a slot, which is a set of network namespaces, interface names and addresses. The reservation is a file
 // lock, which the operating system releases when the process exits.
 // A process that acquires a slot first removes anything that the slot's previous user left behind.
+using System.Diagnostics;
 using System.Globalization;
+using System.Text;
 using Firecloud.TestSupport.Processes;
 
-namespace Firecloud.Lab.Network;
+namespace Firecloud.TestSupport.Network;
 
 /// <summary>
 /// A reserved set of namespace names, interface names, a subnet and a directory, which lets several test runs share one machine.
@@ -20,6 +22,13 @@ internal sealed class LabSlot : IAsyncDisposable
         (Number, _lock) = (number, lockFile);
         WorkDirectory = Path.Combine(Root, Text(number));
     }
+
+    /// <summary>Gets the reason why this process cannot create network namespaces, or null if none is known.</summary>
+    public static string? UnsupportedReason =>
+        !OperatingSystem.IsLinux() ? "Network namespaces require Linux."
+        : !Environment.IsPrivilegedProcess ? "Network namespaces require root privileges."
+        : !Command.IsInstalled("ip") ? "ip is not installed (package iproute2)."
+        : null;
 
     public int Number { get; }
 
@@ -68,6 +77,45 @@ internal sealed class LabSlot : IAsyncDisposable
 
     /// <summary>Removes the resources left behind by runs that crashed or were killed.</summary>
     public static async Task CleanAllAsync() => await (await AcquireAsync()).DisposeAsync();
+
+    /// <summary>Runs a command that configures the network.</summary>
+    /// <exception cref="InvalidOperationException">The command failed. The message contains its error output.</exception>
+    public static async Task ConfigureAsync(ProcessStartInfo command, string input = "")
+    {
+        var finished = await Command.RunAsync(command, input);
+        if (finished.ExitCode != 0)
+            throw new InvalidOperationException($"Failed to configure the test network: {finished.Errors.Trim()}");
+    }
+
+    /// <summary>
+    /// Creates the directory, the bridge and one network namespace per member, which is connected to the bridge.
+    /// </summary>
+    /// <exception cref="InvalidOperationException">A network command failed.</exception>
+    public async Task CreateNetworkAsync(int members)
+    {
+        var lines = new StringBuilder(
+            $"link add {Bridge} type bridge\naddr add {HostAddress}/24 dev {Bridge}\nlink set {Bridge} up\n"
+        );
+        for (var i = 0; i < members; i++)
+        {
+            await ConfigureAsync(Command.Program("ip", "netns", "add", Namespace(i)));
+            lines.Append(
+                CultureInfo.InvariantCulture,
+                $"link add {Link(i)} type veth peer name eth0 netns {Namespace(i)}\nlink set {Link(i)} master {Bridge} up\n"
+            );
+        }
+        await ConfigureAsync(Command.Program("ip", "-batch", "-"), lines.ToString());
+        for (var i = 0; i < members; i++)
+        {
+            var inner = $"addr add {Address(i)}/24 dev eth0\nlink set eth0 up\nlink set lo up\n";
+            await ConfigureAsync(InNamespace(i, "ip", "-batch", "-"), inner);
+        }
+        Directory.CreateDirectory(WorkDirectory);
+    }
+
+    /// <summary>Returns the start information for running a program in a member's network namespace.</summary>
+    public ProcessStartInfo InNamespace(int member, string program, params string[] arguments) =>
+        Command.Program("ip", ["netns", "exec", Namespace(member), program, .. arguments]);
 
     public async ValueTask DisposeAsync()
     {

@@ -1,0 +1,11 @@
+using System.Runtime.InteropServices;
+
+namespace Firecloud.Bench.Load;
+
+/// <summary>The C structure timespec, which holds the duration of a wait.</summary>
+[StructLayout(LayoutKind.Sequential)]
+internal struct TimeSpec
+{
+    public long Seconds;
+    public long Nanoseconds;
+}
