@@ -22,7 +22,7 @@ internal static class RunOptions
     public static Option<double> Warm(double defaultValue, string description) =>
         Create("--warm", $"{description}, in seconds", defaultValue, 0, 600);
 
-    // Longer runs could fill etcd's storage quota of 8 GiB.
+    // Longer runs could fill etcd's storage quota of 32 GiB.
     public static Option<double> Sustain(double defaultValue) =>
         Create("--sustain", "Duration of each run with large values, in seconds", defaultValue, 1, 60);
 

@@ -42,7 +42,7 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
         {
             foreach (var member in members)
             {
-                // Raise etcd's storage quota, because the benchmarks with millions of keys exceed the default of 2 GiB.
+                // Raise etcd's storage quota to 32 GiB, because millions of keys or large values exceed the default of 2 GiB.
                 var arguments = member.Arguments(
                     members,
                     Path.Combine(directory, member.Name),
@@ -51,7 +51,7 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
                     "--log-level",
                     "error",
                     "--quota-backend-bytes",
-                    "8589934592"
+                    "34359738368"
                 );
                 var command = slot?.InNamespace(member.Number, "etcd", arguments) ?? Command.Program("etcd", arguments);
                 etcd._servers.Add(ServerProcess.Start(command));
