@@ -24,8 +24,7 @@ internal static class TargetsBench
         var sustain = RunOptions.Sustain(24);
         var only = new Option<string?>("--only")
         {
-            Description =
-                $"Comma-separated targets to measure: {string.Join(", ", Ids)}. The benchmarks page and the README are not updated.",
+            Description = $"Comma-separated targets to measure: {string.Join(", ", Ids)}. No files are updated.",
         };
         var command = new Command("targets", "Measure the performance targets and report which are met.")
         {
