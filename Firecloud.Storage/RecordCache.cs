@@ -5,6 +5,7 @@
 // Lim, Han, Andersen and Kaminsky, "MICA", NSDI 2014.
 using System.Buffers.Binary;
 using System.Numerics;
+using System.Runtime.InteropServices;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -14,12 +15,12 @@ namespace Firecloud.Storage;
 /// <summary>Caches the latest record of recently used keys, including the fact that a key has no record.</summary>
 /// <param name="bytes">
 /// The size in bytes of the buffer that holds the cached records. The size must be at least 4096 and is rounded down to a power
-/// of two. The index uses an additional eighth of this size.
+/// of two. The index uses an additional quarter of this size.
 /// </param>
 internal sealed class RecordCache(int bytes)
 {
     private const int Ways = 4;
-    private const int BytesPerSlot = 128;
+    private const int BytesPerSlot = 64;
 
     // The size of an entry's header, which stores the combined length of the key and the record.
     private const int HeaderBytes = 4;
@@ -27,9 +28,12 @@ internal sealed class RecordCache(int bytes)
     // Entries are padded to a multiple of this size, so that a record that grows slightly can be updated in place.
     private const int UnitBytes = 32;
 
-    // Limits a cached record to 1/512 of the cache (or 1 KiB if that is larger), so that one large record cannot evict many
-    // others.
-    private const int MinRecordsInLog = 512;
+    // Only the metadata of a record is cached if the record is larger than 1/2048 of the cache and than 1 KiB. A large record
+    // then cannot evict many others, and a write can still replace it without reading it from disk.
+    private const int MinRecordsInLog = 2048;
+
+    // The first byte after the key of an entry that holds only metadata. An encoded record starts with RecordCodec.ExistsFlag.
+    private const byte MetadataMarker = 0;
 
     private readonly byte[] _log = GC.AllocateUninitializedArray<byte>(1 << BitOperations.Log2((uint)bytes), pinned: true);
     private readonly Slot[] _slots = new Slot[(1 << BitOperations.Log2((uint)bytes)) / BytesPerSlot];
@@ -41,7 +45,7 @@ internal sealed class RecordCache(int bytes)
     /// <summary>Gets the latest record of a key. Returns false if the key is not cached.</summary>
     public bool TryGet(Key key, out StoredRecord stored)
     {
-        var isCached = TryFind(key, out var reader);
+        var isCached = TryFind(key, out var reader) && (reader.AtEnd || reader.NextByte != MetadataMarker);
         stored = isCached && !reader.AtEnd ? RecordCodec.Read(ref reader) : StoredRecord.None;
         return isCached;
     }
@@ -52,29 +56,50 @@ internal sealed class RecordCache(int bytes)
     public bool TryGetMetadata(Key key, out RecordMetadata metadata)
     {
         var isCached = TryFind(key, out var reader);
-        metadata = isCached && !reader.AtEnd ? RecordCodec.ReadMetadata(ref reader, key) : default;
+        metadata =
+            !isCached || reader.AtEnd ? default
+            : reader.NextByte == MetadataMarker ? ReadMetadata(ref reader)
+            : RecordCodec.ReadMetadata(ref reader, key);
         return isCached;
     }
 
-    /// <summary>Caches the latest record of a key. If the record is too large to cache, the key is evicted instead.</summary>
-    public void Set(Key key, in StoredRecord stored)
+    /// <summary>Caches the latest record of a key, or only its metadata if the record is large.</summary>
+    /// <param name="key">The key.</param>
+    /// <param name="stored">The record, which need not exist.</param>
+    /// <param name="metadata">The metadata of the record if the caller has already computed it.</param>
+    public void Set(Key key, in StoredRecord stored, in RecordMetadata? metadata = null)
     {
         ref var slot = ref FindSlot(key);
-        if (Batching.SizeOf(key, stored.Record) > Math.Max(1024, _log.Length / MinRecordsInLog))
+        _writer.Reset();
+        _writer.WriteKey(key);
+        var maxBytes = Math.Max(1024, _log.Length / MinRecordsInLog);
+        if (stored.Record.Exists && Batching.SizeOf(key, stored.Record) > maxBytes)
+            WriteMetadata(metadata ?? RecordMetadata.From(key, stored));
+        else if (stored.Record.Exists)
+            RecordCodec.Write(_writer, stored);
+        if (_writer.Length > 2 * maxBytes) // The key itself is too long.
         {
             if (slot.Hash == key.Hash)
                 slot = default;
             return;
         }
-        _writer.Reset();
-        _writer.WriteKey(key);
-        if (stored.Record.Exists)
-            RecordCodec.Write(_writer, stored);
         var entrySize = GetEntrySize(_writer.Length);
         if (!IsLiveEntry(slot, key) || GetEntrySize(GetEntry(slot.Position).Length) < entrySize)
             slot = new Slot(key.Hash, Allocate(entrySize));
         BinaryPrimitives.WriteInt32LittleEndian(GetSpan(slot.Position), _writer.Length);
         _writer.WrittenSpan.CopyTo(GetSpan(slot.Position)[HeaderBytes..]);
+    }
+
+    private void WriteMetadata(in RecordMetadata metadata)
+    {
+        _writer.WriteByte(MetadataMarker);
+        _writer.WriteBytes(MemoryMarshal.AsBytes(new ReadOnlySpan<RecordMetadata>(in metadata)));
+    }
+
+    private static RecordMetadata ReadMetadata(ref ByteReader reader)
+    {
+        reader.ReadByte();
+        return MemoryMarshal.Read<RecordMetadata>(reader.ReadSpan());
     }
 
     private bool TryFind(Key key, out ByteReader reader)

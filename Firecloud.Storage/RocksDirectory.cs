@@ -25,6 +25,7 @@ internal sealed class RocksDirectory : IDisposable
     private readonly Stopwatch _sinceFlush = Stopwatch.StartNew();
     private long _bufferedBytes; // An estimate of the bytes written since the write buffer was last flushed.
     private ulong _lastSyncedBatch;
+    private double _blobAgeCutoff;
     private long _garbageBytes; // An estimate of the bytes of records that were replaced since the last flush.
 
     public RocksDirectory(RocksStoreOptions options, bool isReadOnly = false)
@@ -144,16 +145,30 @@ internal sealed class RocksDirectory : IDisposable
 
     public string? GetProperty(string name) => _db.GetProperty(name);
 
-    /// <summary>Returns the total size of all table files and the number of bytes that await compaction.</summary>
-    public (long SizeBytes, long PendingCompactionBytes) GetSize()
-    {
-        return (
-            GetNumericProperty("rocksdb.total-sst-files-size"),
+    /// <summary>Returns the total size of all table and blob files, and the number of bytes that await compaction.</summary>
+    public (long SizeBytes, long PendingCompactionBytes) GetSize() =>
+        (
+            GetNumericProperty("rocksdb.total-sst-files-size") + GetNumericProperty("rocksdb.total-blob-file-size"),
             GetNumericProperty("rocksdb.estimate-pending-compaction-bytes")
         );
 
-        long GetNumericProperty(string name) =>
-            long.TryParse(GetProperty(name), CultureInfo.InvariantCulture, out var number) ? number : 0;
+    /// <summary>Starts or stops the garbage collection of blob files. See <see cref="BlobCollector"/>.</summary>
+    public void CollectBlobGarbage()
+    {
+        var garbageBytes = GetNumericProperty("rocksdb.live-blob-file-garbage-size");
+        var totalBytes = garbageBytes == 0 ? 0 : GetNumericProperty("rocksdb.live-blob-file-size");
+        var cutoff = BlobCollector.GetAgeCutoff(totalBytes, garbageBytes, Space.FreeBytes, isCollecting: _blobAgeCutoff > 0);
+        if (cutoff == _blobAgeCutoff)
+            return;
+        try
+        {
+            _db.SetOptions([new("blob_garbage_collection_age_cutoff", cutoff.ToString("F12", CultureInfo.InvariantCulture))]);
+            _blobAgeCutoff = cutoff;
+        }
+        catch (RocksDbException)
+        {
+            // The next call retries. If the disk has failed, the next write reports it.
+        }
     }
 
     /// <summary>Starts flushing the write buffer to a table file without waiting for the flush to complete.</summary>
@@ -179,6 +194,9 @@ internal sealed class RocksDirectory : IDisposable
         if (_garbageBytes >= _writeBufferBytes / 8 && _sinceFlush.Elapsed >= _idleFlushDelay)
             Flush();
     }
+
+    private long GetNumericProperty(string name) =>
+        long.TryParse(GetProperty(name), CultureInfo.InvariantCulture, out var number) ? number : 0;
 
     // Flushes early if buffered writes have made a large amount of data obsolete. Deletes take little space in the write buffer,
     // so waiting for the buffer to fill would leave the deleted data on disk for a long time.

@@ -248,7 +248,8 @@ internal sealed class RocksRecordStore : IOpenStore
 
     /// <inheritdoc/>
     /// <remarks>
-    /// This method also flushes buffered deletes, so that the disk space of the deleted values can be reclaimed.
+    /// This method also flushes buffered deletes and controls the garbage collection of blob files, so that the disk space of
+    /// obsolete values is reclaimed.
     /// </remarks>
     public DiskSpaceStatus Poll()
     {
@@ -258,6 +259,8 @@ internal sealed class RocksRecordStore : IOpenStore
         _isExhausted = _directory.Space.IsExhausted || (_isExhausted && _directory.IsFlushPending);
         if (_syncTask.IsCompleted && !_isExhausted)
             _directory.FlushIdleGarbage();
+        if (!_isExhausted)
+            _directory.CollectBlobGarbage();
         return new DiskSpaceStatus(IsFull, IsExhausted, FreeBytes);
     }
 
@@ -397,7 +400,7 @@ internal sealed class RocksRecordStore : IOpenStore
             _tombstones.Put(shard, key, after.Record.Version);
         else if (wasTombstone)
             _tombstones.Remove(key);
-        _cache.Set(key, after);
+        _cache.Set(key, after, metadata);
     }
 
     private void Write(RocksChanges changes)

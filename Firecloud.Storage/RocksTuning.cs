@@ -19,6 +19,12 @@ internal static class RocksTuning
     // The memtable Bloom filter takes this fraction of the write buffer size.
     private const double MemtableBloomRatio = 0.01;
 
+    // Larger rows are stored in blob files, so that compaction moves only their keys (WiscKey, Lu et al. 2016).
+    private const ulong MinBlobBytes = 4096;
+
+    // Small files let the garbage collection proceed in small steps, which matters on a nearly full disk.
+    private const ulong BlobFileBytes = 32 << 20;
+
     private const long RefillMicroseconds = 100_000;
     private const int Fairness = 10;
 
@@ -41,7 +47,6 @@ internal static class RocksTuning
         var cache = native.rocksdb_cache_create_lru_opts(cacheOptions);
         native.rocksdb_lru_cache_options_destroy(cacheOptions);
         native.rocksdb_block_based_options_set_block_cache(tables.Handle, cache);
-        native.rocksdb_cache_destroy(cache); // The table options keep their own reference to the cache.
         // Log files are recycled, because appending to a file costs an extra file system commit per sync and overwriting does
         // not.
         //
@@ -67,6 +72,16 @@ internal static class RocksTuning
         // searching for them takes a quarter of the read time.
         native.rocksdb_options_set_memtable_prefix_bloom_size_ratio(database.Handle, MemtableBloomRatio);
         native.rocksdb_options_set_memtable_whole_key_filtering(database.Handle, 1);
+        native.rocksdb_options_set_enable_blob_files(database.Handle, 1);
+        native.rocksdb_options_set_min_blob_size(database.Handle, MinBlobBytes);
+        native.rocksdb_options_set_blob_compression_type(database.Handle, (int)Compression.Lz4);
+        native.rocksdb_options_set_blob_file_size(database.Handle, BlobFileBytes);
+        native.rocksdb_options_set_enable_blob_gc(database.Handle, 1);
+        // RocksDB collects garbage exactly while BlobCollector has raised the age cutoff.
+        native.rocksdb_options_set_blob_gc_age_cutoff(database.Handle, 0);
+        native.rocksdb_options_set_blob_gc_force_threshold(database.Handle, 0);
+        native.rocksdb_options_set_blob_cache(database.Handle, cache);
+        native.rocksdb_cache_destroy(cache); // The options keep their own references to the cache.
         native.rocksdb_options_set_avoid_flush_during_recovery(database.Handle, 0);
         native.rocksdb_options_set_track_and_verify_wals_in_manifest(database.Handle, 1);
         native.rocksdb_options_add_compact_on_deletion_collector_factory(database.Handle, DeletionWindow, DeletionTrigger);

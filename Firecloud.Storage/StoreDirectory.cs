@@ -269,7 +269,7 @@ internal static partial class StoreDirectory
         file.Flush(flushToDisk: true);
     }
 
-    [GeneratedRegex(@"^(\d{6,}\.(log|sst)|(MANIFEST|OPTIONS)-\d{6,})$")]
+    [GeneratedRegex(@"^(\d{6,}\.(log|sst|blob)|(MANIFEST|OPTIONS)-\d{6,})$")]
     private static partial Regex DatabaseFileRegex();
 
     private static class Libc

@@ -20,7 +20,8 @@ public sealed class RecordCacheTests
         for (var i = 1ul; i <= 30_000; i++)
         {
             var key = StoreFixture.KeyOf(random.Next(keys));
-            Assert.Equal(cache.TryGet(key, out _), cache.TryGetMetadata(key, out var metadata));
+            if (cache.TryGetMetadata(key, out var metadata))
+                Assert.Equal(RecordMetadata.From(key, newest[key]), metadata);
             if (cache.TryGet(key, out var cached))
             {
                 StoreFixture.AssertSame(newest[key], cached);
@@ -31,12 +32,26 @@ public sealed class RecordCacheTests
             newest[key] = random.Next(8) switch
             {
                 0 => StoredRecord.None,
-                // Some of these records are too large to be cached.
+                // Some of these records are so large that only their metadata is cached.
                 1 => new StoredRecord(Record.ForBlindPut(version, Make.Id(i), new byte[random.Next(2000)]), false),
                 _ => StoreFixture.RandomRecord(random, version),
             };
             cache.Set(key, newest[key]);
         }
         Assert.InRange(hits, 1000, 29_000);
+    }
+
+    [Fact]
+    public void RecordCache_keeps_only_the_metadata_of_large_records()
+    {
+        var (cache, keys) = (new RecordCache(1 << 20), Enumerable.Range(0, 1000).Select(StoreFixture.KeyOf).ToList());
+        var stored = new StoredRecord(Record.ForBlindPut(Make.Version(1, 1), Make.Id(1), new byte[10_000]), false);
+        keys.ForEach(key => cache.Set(key, stored));
+        Assert.All(keys, key =>
+        {
+            Assert.False(cache.TryGet(key, out _));
+            Assert.True(cache.TryGetMetadata(key, out var metadata));
+            Assert.Equal(RecordMetadata.From(key, stored), metadata);
+        });
     }
 }

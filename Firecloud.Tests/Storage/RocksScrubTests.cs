@@ -100,6 +100,24 @@ public sealed class RocksScrubTests : IDisposable
         );
     }
 
+    [Theory, InlineData("flip", "Corruption"), InlineData("truncate", "Corruption"), InlineData("delete", "No such file")]
+    public async Task Scrub_detects_a_damaged_blob_file(string damage, string expectedFragment)
+    {
+        await FillAsync(keyCount: 20, valueBytes: 10_000);
+        _fixture.Open().Dispose(); // Opening the store flushes the log.
+        var file = Assert.Single(_fixture.Files("*.blob"));
+        var bytes = File.ReadAllBytes(file);
+        bytes[bytes.Length / 2] ^= 1;
+        if (damage == "delete")
+            File.Delete(file);
+        else
+            File.WriteAllBytes(file, damage == "flip" ? bytes : bytes[..(bytes.Length / 2)]);
+        await AssertScrubDetectsCorruptionAsync(
+            _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30 }),
+            expectedFragment
+        );
+    }
+
     [Fact]
     public async Task Scrub_does_not_exceed_its_rate_limit()
     {

@@ -1,6 +1,7 @@
 // Verifies that the store automatically reclaims the disk space of deleted records, and that deleted records do not slow down
 // later operations.
 using System.Diagnostics;
+using System.Text;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -41,6 +42,60 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
             store.Poll();
         }
     }
+
+    // Every blob file keeps some live values, so no file can be deleted without copying them.
+    [Fact]
+    public async Task Store_reclaims_the_disk_space_of_blob_files_that_are_partly_obsolete()
+    {
+        var store = _fixture.Open(_fixture.Options with { IdleFlushDelay = TimeSpan.FromMilliseconds(1) });
+        var (random, bytes, values) = (new Random(1), new byte[12 << 10], new string?[3000]);
+        for (var round = 1ul; round <= 2; round++)
+        {
+            for (var i = 0; i < values.Length; i++)
+            {
+                if (round == 2 && i % 10 == 0)
+                    continue;
+                random.NextBytes(bytes);
+                values[i] = round == 1 ? Convert.ToBase64String(bytes) : "small";
+                StoreFixture.Put(store, StoreFixture.KeyOf(i), StoreFixture.Value(round, values[i]));
+                if (i % 50 == 49)
+                    await store.SyncAsync();
+            }
+        }
+        for (var stopwatch = Stopwatch.StartNew(); store.GetSize().SizeBytes > 24 << 20; await Task.Delay(20))
+        {
+            Assert.True(stopwatch.Elapsed < TimeSpan.FromMinutes(1), $"The store still uses {store.GetSize().SizeBytes} bytes.");
+            store.Poll();
+        }
+        Assert.True(store.GetSize().SizeBytes > 300 * (12 << 10), "The size must include the blob files.");
+        store.Dispose();
+        store = _fixture.Open();
+        Assert.All(values, (value, i) =>
+        {
+            var key = StoreFixture.KeyOf(i);
+            Assert.Equal(value, Encoding.ASCII.GetString(store.Get(StoreFixture.ShardOf(key), key).Record.Value!));
+        });
+    }
+
+    [Theory]
+    [InlineData(1000, 900, 100_000, false, 0)]
+    [InlineData(1000, 1100, 100_000, false, 0.25)]
+    [InlineData(1000, 900, 100_000, true, 0.25)]
+    [InlineData(1000, 800, 100_000, true, 0)]
+    [InlineData(0, 10, 100_000, false, 0)]
+    [InlineData(10_000, 400, 200, false, 0)]
+    [InlineData(10_000, 600, 200, false, 1.0 / 128)]
+    public void BlobCollector_copies_values_only_if_there_is_much_garbage_and_the_copies_fit_on_the_disk(
+        long liveMiB,
+        long garbageMiB,
+        long freeMiB,
+        bool isCollecting,
+        double expected
+    ) =>
+        Assert.Equal(
+            expected,
+            BlobCollector.GetAgeCutoff((liveMiB + garbageMiB) << 20, garbageMiB << 20, freeMiB << 20, isCollecting)
+        );
 
     [Fact]
     public async Task Store_flushes_deletions_from_the_memtable_without_waiting_for_further_writes()
