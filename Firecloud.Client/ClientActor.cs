@@ -463,7 +463,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     {
         for (var member = 0; member < _nodes.Length; member++)
         {
-            foreach (var chunk in Batching.Split(_gateway!.TakeBatch(member), 48 * 1024))
+            foreach (var chunk in Batching.Split(_gateway!.TakeBatch(member, NowMs), 48 * 1024))
                 Send(member, new RequestBatch(_clientId, ++_serial, chunk));
         }
         if (_reporter.HasFullReport)

@@ -161,7 +161,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 break;
             case Recheck:
                 _isRecheckScheduled = false;
-                // Nothing else is needed here. This method ends by scheduling a flush, which sends any hedged requests and queued
+                // Nothing else is needed here. This method ends by scheduling a flush, which sends any requests and queued
                 // replies that are due.
                 break;
             case ConfigurationInstalled installed:
@@ -470,11 +470,11 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
     }
 
-    // Schedules a delayed flush to check whether a hedged or paced request is due and whether queued replies can be sent. Without
+    // Schedules a delayed flush to check whether a held-back request is due and whether queued replies can be sent. Without
     // this timer, the checks would not run until the next message arrives.
     private void ScheduleRecheck()
     {
-        if (_isRecheckScheduled || (!_coordinator.MayNeedHedging && _replies.IsEmpty && !_pacer.IsPausing))
+        if (_isRecheckScheduled || (!_coordinator.NeedsRecheck && _replies.IsEmpty && !_pacer.IsPausing))
             return;
         _isRecheckScheduled = true;
         Timers.StartSingleTimer(Recheck.Instance, Recheck.Instance, RecheckDelay);

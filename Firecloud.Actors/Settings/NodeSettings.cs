@@ -47,6 +47,7 @@ internal sealed class NodeSettings
         {
             MaxValueBytes = Limits.MaxValueBytes,
             MaxBatches = reader.ReadInt("coordinator.max-batches", 1, 1000),
+            AcceptDelayMs = reader.ReadMilliseconds("coordinator.accept-delay", 0, 100),
             HedgeAfterMs = reader.ReadMilliseconds("coordinator.hedge-after", 0, 10_000),
             ReclaimAfterGets = reader.ReadInt("coordinator.reclaim-after-gets", 0, 1_000_000),
             MaxMemoryBytes = reader.ReadMemoryLimit("coordinator.memory", 256 << 20),

@@ -114,16 +114,16 @@ internal sealed class Gateway
     /// Removes and returns the queued requests for a coordinator. Returns an empty array if too many batches to that coordinator
     /// are already in flight.
     /// </summary>
-    public Request[] TakeBatch(int member)
+    public Request[] TakeBatch(int member, long nowMs)
     {
         var requests = Outbox[member];
-        if (requests.Count == 0 || !_windows[member].IsOpen)
+        if (!_windows[member].Poll(nowMs) || requests.Count == 0)
             return [];
         // Only this gateway's own requests count towards the limit on batches in flight. Replies to forwarded requests go
         // directly to the originating gateway, so they never arrive here.
         var firstLocalIndex = requests.FindIndex(r => r.Id.Client == _gatewayId);
         if (firstLocalIndex >= 0)
-            _windows[member].OnSent(requests[firstLocalIndex].Id.Number, _nowMs);
+            _windows[member].OnSent(requests[firstLocalIndex].Id.Number, nowMs);
         Request[] taken = [.. requests];
         requests.Clear();
         return taken;
@@ -185,7 +185,7 @@ internal sealed class Gateway
     public void OnReply(int from, Reply reply)
     {
         _shards.OnReply(from, reply);
-        _windows[from].OnResponse(reply.Id.Number);
+        _windows[from].OnResponse(reply.Id.Number, isExecuted: reply.Status == ReplyStatus.Done);
         if (!_pending.TryGetValue(reply.Id, out var pending))
             return;
         if (reply.Status == ReplyStatus.Done)
@@ -271,8 +271,6 @@ internal sealed class Gateway
         // A new gateway cannot know how long the quorum has been missing, so it assumes that the quorum was lost just now.
         // Requests then wait for the grace period before they are refused.
         _quorumLostMs ??= nowMs;
-        foreach (var window in _windows)
-            window.OnTick(nowMs);
         _queue.OnTick(nowMs);
         foreach (var pending in _pending.Values.ToArray())
         {

@@ -268,10 +268,14 @@ internal sealed class Coordinator
     }
 
     /// <summary>
-    /// Gets a value indicating whether any in-flight call was sent to only some of the replicas. If true, the hosting actor must
-    /// call <see cref="Flush"/> within a few milliseconds, so that overdue calls are sent to the remaining replicas.
+    /// Gets a value indicating whether a message may become due without any further input, such as a hedged read, a delayed
+    /// Accept or a paced batch. If true, the hosting actor must call <see cref="Flush"/> again within a few milliseconds.
     /// </summary>
-    public bool MayNeedHedging => _context.Calls.HedgedReads.MayNeedHedging;
+    public bool NeedsRecheck =>
+        _context.Calls.HedgedReads is { MayNeedHedging: true } or { HasUnsent: true }
+        || _context.DelayedAccepts.HasUnsent
+        || Proposer.Outbox.ToAll.Count > 0
+        || Array.Exists(Gateway.Outbox, requests => requests.Count > 0);
 
     /// <summary>Advances the clock and handles timeouts and retransmissions.</summary>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
@@ -318,7 +322,10 @@ internal sealed class Coordinator
         _clientRequests.StartWaiting(_context.NowMs);
         RunLocally();
         Proposer.Flush();
-        SendToReplicas(_configuration.Votes.AllMembers, Proposer.Outbox.TakeToAll(_context.NowMs));
+        var writes = Proposer.Outbox.TakeToAll(_context.NowMs);
+        SendToReplicas(_context.DelayedAccepts.Add(writes, _context.NowMs), writes);
+        var (otherMembers, delayed) = _context.DelayedAccepts.TakeDue(_context.NowMs);
+        SendToReplicas(otherMembers, delayed);
         var (recipients, reads) = _context.Calls.HedgedReads.TakeBatch(_context.NowMs, _context.Reachability.Responsive);
         SendToReplicas(recipients, reads);
         for (var member = 0; member < _configuration.Members.Count; member++)
@@ -326,7 +333,7 @@ internal sealed class Coordinator
             SendToReplicas([member], Drain(Proposer.Outbox.ToMember[member]));
             if (member == _self)
                 continue;
-            foreach (var part in Batching.Split(Gateway.TakeBatch(member), _limits.FrameSize))
+            foreach (var part in Batching.Split(Gateway.TakeBatch(member, _context.NowMs), _limits.FrameSize))
             {
                 output.ToCoordinator.Add((member, new RequestBatch(_gatewayId, ++_serial, part)));
             }

@@ -45,7 +45,7 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
     /// <param name="responsive">The members that are reachable and not suspected.</param>
     public (MemberSet Members, ReplicaItem[] Items) TakeBatch(long nowMs, MemberSet responsive)
     {
-        if (_unsent.Count == 0 || !Window.IsOpen)
+        if (!Window.Poll(nowMs) || _unsent.Count == 0)
             return (MemberSet.Empty, []);
         QuorumCall[] batchCalls = [.. _unsent.Where(calls.Contains)];
         _unsent.Clear();

@@ -65,6 +65,7 @@ internal sealed class Proposer
     {
         var reconnected = Reachability.Update(members, suspected);
         Outbox.Window.Clear();
+        Context.DelayedAccepts.Reset();
         Calls.HedgedReads.Window.Clear();
         if (!Reachability.HasQuorum)
             OnQuorumLost();
@@ -157,8 +158,6 @@ internal sealed class Proposer
     {
         Calls.NowMs = nowMs;
         Context.Leases.AddCheckpoint(Context.LastSequence, nowMs);
-        Outbox.Window.OnTick(nowMs);
-        Calls.HedgedReads.Window.OnTick(nowMs);
         Calls.HedgedReads.HedgeOverdue(nowMs);
         _purger.OnTick();
         Context.LockWaits.OnTick(nowMs);
@@ -225,7 +224,7 @@ internal sealed class Proposer
         // still count as in flight and would delay the next one.
         var isKnown = Calls.TryGetValue(item.CallId, out var call);
         if (!isKnown || item.Status is ReplicaStatus.Refused or ReplicaStatus.TooOld)
-            Calls.Acknowledge(item.CallId);
+            Calls.Acknowledge(item.CallId, hasQuorum: false);
         if (call is null)
             return;
         switch (item.Status)
@@ -249,7 +248,7 @@ internal sealed class Proposer
         }
         if (!call.IsDone && call.Tally.IsQuorum(Configuration.Votes, Rules))
         {
-            Calls.Acknowledge(item.CallId);
+            Calls.Acknowledge(item.CallId, hasQuorum: true);
             OnQuorumReached(call);
         }
         if (!call.IsDone)
@@ -277,6 +276,7 @@ internal sealed class Proposer
         switch (call)
         {
             case AcceptCall accept:
+                Context.DelayedAccepts.OnQuorum(accept.Tally.Responded);
                 accept.Owner!.OnAccepted(accept);
                 break;
             case ConfirmCall confirm:

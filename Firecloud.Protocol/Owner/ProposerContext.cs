@@ -21,6 +21,7 @@ internal sealed class ProposerContext
         (Configuration, Self, Boot, Limits, Rules) = (configuration, self, boot, limits, rules);
         Cache = new KeyCache(limits.MaxCachedKeys, limits.MaxMemoryBytes / 4);
         Outbox = new ProposerOutbox(configuration.Members.Count, limits.MaxBatches);
+        DelayedAccepts = new DelayedAccepts(configuration.Votes.AllMembers, self, limits.AcceptDelayMs);
         Calls = new QuorumCallTable(configuration, self, limits, Outbox, previous?.Calls);
         Reachability = new Reachability(configuration, self);
         (LastSequence, WallMs) = (previous?.LastSequence ?? 0, previous?.WallMs ?? 0);
@@ -47,6 +48,8 @@ internal sealed class ProposerContext
     public QuorumCallTable Calls { get; }
 
     public ProposerOutbox Outbox { get; }
+
+    public DelayedAccepts DelayedAccepts { get; }
 
     /// <summary>Gets the record cache that all shards share.</summary>
     public KeyCache Cache { get; }

@@ -47,6 +47,12 @@ internal sealed record ProposerLimits(
     public int HedgeAfterMs { get; init; }
 
     /// <summary>
+    /// Gets the minimum time between write batches to the members outside the fastest quorum, in milliseconds. If the interval is
+    /// 0, every batch goes to all members immediately.
+    /// </summary>
+    public int AcceptDelayMs { get; init; }
+
+    /// <summary>
     /// Gets the number of consecutive quorum reads that a node serves for a shard that it used to own before it takes the shard
     /// back. A value of 0 disables this behavior.
     /// </summary>

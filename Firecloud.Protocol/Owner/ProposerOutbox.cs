@@ -44,7 +44,7 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     /// </summary>
     public ReplicaItem[] TakeToAll(long nowMs)
     {
-        if (ToAll.Count == 0 || !Window.IsOpen)
+        if (!Window.Poll(nowMs) || ToAll.Count == 0)
             return [];
         // Track the batch by its first operation that expects a response. Purge operations have call ID 0 and receive no
         // response.

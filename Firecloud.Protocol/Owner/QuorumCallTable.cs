@@ -110,7 +110,8 @@ internal sealed class QuorumCallTable(
     /// Marks the batch that contains the given call as acknowledged, so that the next batch can be sent. The call does not need
     /// to be in the table.
     /// </summary>
-    public void Acknowledge(ulong id) => (IsReadCall(id) ? HedgedReads.Window : outbox.Window).OnResponse(id);
+    public void Acknowledge(ulong id, bool hasQuorum) =>
+        (IsReadCall(id) ? HedgedReads.Window : outbox.Window).OnResponse(id, hasQuorum);
 
     /// <summary>Adds the size of a record that a replica returned to the call's memory usage.</summary>
     public void OnRecordReceived(RecordCall call, Record record)

@@ -12,15 +12,15 @@ public sealed class BatchWindowTests
     public void BatchWindow_blocks_new_batches_at_the_in_flight_limit_until_a_response_arrives()
     {
         var window = new BatchWindow(2);
-        Assert.True(window.IsOpen);
+        Assert.True(window.Poll(0));
         window.OnSent(1, 0);
-        Assert.True(window.IsOpen);
+        Assert.True(window.Poll(0));
         window.OnSent(5, 0);
-        Assert.False(window.IsOpen);
-        window.OnResponse(0); // Call 0 was sent before both in-flight batches, so its response completes neither.
-        Assert.False(window.IsOpen);
-        window.OnResponse(4); // Call 4 is the last item of the first batch, so its response completes that batch.
-        Assert.True(window.IsOpen);
+        Assert.False(window.Poll(0));
+        window.OnResponse(0, isExecuted: true); // Call 0 was sent before both in-flight batches, so its response completes neither.
+        Assert.False(window.Poll(0));
+        window.OnResponse(4, isExecuted: true); // Call 4 is the last item of the first batch, so its response completes that batch.
+        Assert.True(window.Poll(0));
     }
 
     [Fact]
@@ -29,9 +29,9 @@ public sealed class BatchWindowTests
         var window = new BatchWindow(2);
         window.OnSent(1, 0);
         window.OnSent(5, 0);
-        window.OnResponse(5);
+        window.OnResponse(5, isExecuted: true);
         window.OnSent(9, 0);
-        Assert.True(window.IsOpen);
+        Assert.True(window.Poll(0));
     }
 
     [Fact]
@@ -39,10 +39,49 @@ public sealed class BatchWindowTests
     {
         var window = new BatchWindow(1);
         window.OnSent(1, 1000);
-        window.OnTick(1099);
-        Assert.False(window.IsOpen);
-        window.OnTick(1100);
-        Assert.True(window.IsOpen);
+        Assert.False(window.Poll(1099));
+        Assert.True(window.Poll(1100));
+    }
+
+    [Theory, InlineData(0, 1), InlineData(1, 1), InlineData(2, 2), InlineData(20, 11), InlineData(5000, 65)]
+    public void BatchWindow_grows_with_the_response_time(int responseMs, int expectedBatches)
+    {
+        var window = new BatchWindow(1);
+        Exchange(window, sentMs: 0, responseMs);
+        Assert.Equal(expectedBatches, Fill(window, responseMs));
+    }
+
+    [Fact]
+    public void BatchWindow_paces_batches_when_it_is_full_on_a_slow_path()
+    {
+        var window = new BatchWindow(1);
+        Exchange(window, sentMs: 0, responseMs: 20);
+        Fill(window, 20);
+        Assert.Equal([0, 1, 0, 1], [Fill(window, 21), Fill(window, 22), Fill(window, 23), Fill(window, 24)]);
+    }
+
+    [Fact]
+    public void BatchWindow_ignores_slow_responses_until_the_last_fast_response_is_two_periods_old()
+    {
+        var window = new BatchWindow(1);
+        Exchange(window, sentMs: 0, responseMs: 0);
+        Exchange(window, sentMs: 1000, responseMs: 20);
+        Assert.Equal(1, Fill(window, 1020));
+        window.Clear();
+        Exchange(window, sentMs: 2000, responseMs: 20);
+        Assert.Equal(11, Fill(window, 2020));
+        window.Clear();
+        Exchange(window, sentMs: 2100, responseMs: 1);
+        Assert.Equal(1, Fill(window, 2101));
+    }
+
+    [Fact]
+    public void BatchWindow_does_not_shrink_after_a_fast_rejection()
+    {
+        var window = new BatchWindow(1);
+        Exchange(window, sentMs: 0, responseMs: 20);
+        Exchange(window, sentMs: 20, responseMs: 0, isExecuted: false);
+        Assert.Equal(11, Fill(window, 20));
     }
 
     [Fact]
@@ -52,13 +91,13 @@ public sealed class BatchWindowTests
         bench.Submit(Make.Put("a"));
         bench.Submit(Make.Put("b"));
         var owner = Array.FindIndex(bench.Gateway.Outbox, o => o.Count > 0);
-        var first = bench.Gateway.TakeBatch(owner);
+        var first = bench.Gateway.TakeBatch(owner, nowMs: 0);
         Assert.Equal(2, first.Length);
         bench.Submit(Make.Put("c"));
         bench.Submit(Make.Put("d"));
-        Assert.Empty(bench.Gateway.TakeBatch(owner));
+        Assert.Empty(bench.Gateway.TakeBatch(owner, nowMs: 0));
         bench.ReplyDone((owner, first[1]));
-        Assert.Equal(2, bench.Gateway.TakeBatch(owner).Length);
+        Assert.Equal(2, bench.Gateway.TakeBatch(owner, nowMs: 0).Length);
     }
 
     [Fact]
@@ -102,9 +141,9 @@ public sealed class BatchWindowTests
         Assert.Equal(2, outbox.TakeToAll(0).Length);
         outbox.ToAll.Add(CreatePurgeItem());
         Assert.Empty(outbox.TakeToAll(0));
-        outbox.Window.OnResponse(6); // Call 6 was sent before the in-flight batch, so that batch stays in flight.
+        outbox.Window.OnResponse(6, isExecuted: true); // Call 6 was sent before the in-flight batch, so that batch stays in flight.
         Assert.Empty(outbox.TakeToAll(0));
-        outbox.Window.OnResponse(7);
+        outbox.Window.OnResponse(7, isExecuted: true);
         Assert.Single(outbox.TakeToAll(0));
 
         static ReplicaItem CreatePurgeItem() =>
@@ -130,6 +169,22 @@ public sealed class BatchWindowTests
         proposer.Flush();
         Assert.Empty(proposer.Outbox.TakeToAll(0));
         Assert.Empty(TakeReadItems(proposer));
+    }
+
+    private static void Exchange(BatchWindow window, long sentMs, long responseMs, bool isExecuted = true)
+    {
+        window.OnSent(1, sentMs);
+        window.OnResponse(1, isExecuted);
+        Assert.True(window.Poll(sentMs + responseMs));
+    }
+
+    // Sends batches until the window closes, and returns their number.
+    private static int Fill(BatchWindow window, long nowMs)
+    {
+        var count = 0;
+        for (; window.Poll(nowMs); count++)
+            window.OnSent(2, nowMs);
+        return count;
     }
 
     private static ReplicaItem[] TakeReadItems(Proposer proposer) =>

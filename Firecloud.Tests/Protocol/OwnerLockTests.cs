@@ -210,13 +210,13 @@ public sealed class OwnerLockTests
         );
         var waiting = harness.Submit(Get);
         var member = Array.FindIndex(harness.Gateway.Outbox, requests => requests.Count > 0);
-        var sent = Assert.Single(harness.Gateway.TakeBatch(member));
+        var sent = Assert.Single(harness.Gateway.TakeBatch(member, nowMs: 0));
         harness.Submit(Finish(Holder, "v"));
         Assert.Empty(harness.TakeAllRequests());
 
         harness.Reply((member, sent), ReplyStatus.Waiting);
 
-        var finish = Assert.Single(harness.Gateway.TakeBatch(member));
+        var finish = Assert.Single(harness.Gateway.TakeBatch(member, nowMs: 0));
         harness.ReplyDone((member, finish));
         harness.AdvanceTime(TransactionLock.MaxWaitMs + 100);
         Assert.Empty(harness.TakeAllRequests());

@@ -15,7 +15,7 @@ public class SteadyLoadTests
     // These limits match the defaults in reference.conf.
     private static readonly CoordinatorLimits Limits = new(
         new GatewayLimits(16384, 1500, 20, 300) { MaxBatches = 1 },
-        new ProposerLimits(65536, 100_000, 16384, 500, 30, 2000, 5000) { MaxBatches = 1 },
+        new ProposerLimits(65536, 100_000, 16384, 500, 30, 2000, 5000) { MaxBatches = 1, AcceptDelayMs = 10 },
         65536,
         48 << 10
     );
@@ -52,6 +52,72 @@ public class SteadyLoadTests
                 SubmitNext();
             };
         }
+    }
+
+    [Theory, InlineData(0, 20), InlineData(1, 40)]
+    public void Puts_do_not_wait_for_earlier_batches_on_a_slow_network(int nodeIndex, int networkMs)
+    {
+        var nodes = new VirtualTimeCluster(Limits, shards: 4) { DelayMs = 10 };
+        var calls = new List<TimedCall>();
+        for (var ms = 0; ms < 4000; ms++)
+        {
+            nodes.RunUntil(ms);
+            calls.Add(nodes.Call(nodeIndex, new Key($"k{ms % 500}"), Make.Put("v")));
+        }
+        nodes.RunUntil(5000);
+        Assert.All(calls[3000..], call => Assert.InRange(call.CompletedAtMs - call.CalledAtMs, networkMs, networkMs * 1.1));
+    }
+
+    [Fact]
+    public void Members_outside_the_fastest_quorum_receive_every_write_in_fewer_batches()
+    {
+        var nodes = new VirtualTimeCluster(Limits, shards: 4);
+        nodes.ExtraResponseDelayMs[1] = nodes.ExtraResponseDelayMs[3] = 1;
+        PutSequentially(nodes, "warm-up", 100);
+        Array.Clear(nodes.AcceptBatches);
+        var latenciesMs = PutSequentially(nodes, "key", 100);
+        nodes.RunUntil(nodes.NowMs + 20);
+        Assert.All(latenciesMs, latencyMs => Assert.InRange(latencyMs, 2, 4));
+        Assert.Equal((100, 100), (nodes.AcceptBatches[0], nodes.AcceptBatches[2]));
+        Assert.All([nodes.AcceptBatches[1], nodes.AcceptBatches[3]], batches => Assert.InRange(batches, 10, 45));
+        Assert.All(nodes.Stores, store => Assert.Equal(200, store.Count));
+    }
+
+    [Fact]
+    public void An_isolated_write_is_sent_to_all_members_immediately()
+    {
+        var nodes = new VirtualTimeCluster(Limits, shards: 4);
+        PutSequentially(nodes, "warm-up", 100);
+        nodes.RunUntil(nodes.NowMs + 30);
+        PutSequentially(nodes, "key", 1);
+        Assert.All(nodes.Stores, store => Assert.Equal(101, store.Count));
+    }
+
+    [Fact]
+    public void A_stalled_member_of_the_fastest_quorum_delays_only_one_write()
+    {
+        var nodes = new VirtualTimeCluster(Limits, shards: 4);
+        nodes.ExtraResponseDelayMs[1] = nodes.ExtraResponseDelayMs[3] = 1;
+        PutSequentially(nodes, "warm-up", 100);
+        nodes.ExtraResponseDelayMs[2] = 1000;
+        var latenciesMs = PutSequentially(nodes, "key", 100).OrderDescending().ToList();
+        Assert.InRange(latenciesMs[0], 3, 20);
+        Assert.InRange(latenciesMs[1], 3, 6);
+    }
+
+    // Writes new keys through the owner's gateway, and returns the latency of each put in milliseconds.
+    private static List<long> PutSequentially(VirtualTimeCluster nodes, string prefix, int count)
+    {
+        var latenciesMs = new List<long>();
+        while (latenciesMs.Count < count)
+        {
+            var call = nodes.Call(0, new Key($"{prefix}{latenciesMs.Count}"), Make.Put("v"));
+            while (call.CompletedAtMs < 0)
+                nodes.RunUntil(nodes.NowMs + 1);
+            Assert.Equal(ResultKind.Done, call.Result.Kind);
+            latenciesMs.Add(call.CompletedAtMs - call.CalledAtMs);
+        }
+        return latenciesMs;
     }
 
     // Replicas respond so slowly that retries arrive while their first attempts are still in flight. The owner must keep the

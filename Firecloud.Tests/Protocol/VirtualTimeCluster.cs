@@ -13,12 +13,14 @@ namespace Firecloud.Tests.Protocol;
 internal sealed class VirtualTimeCluster
 {
     private const int TickMs = 50;
+    private const int RecheckMs = 5;
     private static readonly Requester Member = new(null, null, IsTrusted: true);
 
     private readonly PriorityQueue<Action, (long AtMs, long Order)> _events = new();
     private readonly Acceptor[] _acceptors;
     private readonly TombstoneScanner[] _tombstones;
     private readonly Configuration _configuration;
+    private readonly HashSet<int> _rechecking = [];
     private long _order;
 
     public VirtualTimeCluster(CoordinatorLimits limits, int shards)
@@ -49,6 +51,12 @@ internal sealed class VirtualTimeCluster
 
     /// <summary>Gets or sets the time that a replica takes to respond, in milliseconds.</summary>
     public int ResponseDelayMs { get; set; }
+
+    /// <summary>Gets the additional time that each replica takes to respond, in milliseconds.</summary>
+    public int[] ExtraResponseDelayMs { get; } = new int[Votes.MaxMembers];
+
+    /// <summary>Gets the number of batches with Accept requests that each replica has received.</summary>
+    public int[] AcceptBatches { get; } = new int[Votes.MaxMembers];
 
     /// <summary>Gets the index of the member that is down and known to be unreachable, or -1 if all members are up.</summary>
     public int FailedMember { get; private set; } = -1;
@@ -115,7 +123,16 @@ internal sealed class VirtualTimeCluster
 
     private void Flush(int from)
     {
+        Nodes[from].Wake(NowMs);
         var output = Nodes[from].Flush();
+        if (Nodes[from].NeedsRecheck && _rechecking.Add(from))
+        {
+            Schedule(RecheckMs, () =>
+            {
+                _rechecking.Remove(from);
+                Flush(from);
+            });
+        }
         foreach (var (members, request) in output.ToReplicas)
         {
             for (var to = 0; to < Nodes.Length; to++)
@@ -132,9 +149,11 @@ internal sealed class VirtualTimeCluster
 
     private void SendToReplica(int from, int to, ReplicaRequest request) => Send(from, to, () =>
         {
+            if (request.Items.Any(item => item.Operation == ReplicaOperation.Accept))
+                AcceptBatches[to]++;
             if (_acceptors[to].Handle(request) is not { Items.Count: > 0 } response)
                 return;
-            Schedule(ResponseDelayMs, () => Send(to, from, () => Nodes[from].Proposer.OnResponse(response)));
+            Schedule(ResponseDelayMs + ExtraResponseDelayMs[to], () => Send(to, from, () => Nodes[from].Proposer.OnResponse(response)));
         });
 
     private void Send(int from, int to, Action action)

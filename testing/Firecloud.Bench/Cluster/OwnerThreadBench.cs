@@ -91,7 +91,7 @@ internal sealed class OwnerThreadBench
             for (var i = 0; i < batch; i++)
                 _client.Submit(new MustSucceedRequest(new Key(_data.Key(Random.Shared.Next(keys))), operation));
             while (_client.Queue.Count > 0)
-                Serve(_codec.Encode(new RequestBatch(1, ++_serial, _client.TakeBatch(0))));
+                Serve(_codec.Encode(new RequestBatch(1, ++_serial, _client.TakeBatch(0, nowMs: 0))));
         }
         return (_ownerTime.Elapsed.TotalMicroseconds / done, _replicaTime.Elapsed.TotalMicroseconds / done);
     }

@@ -119,7 +119,7 @@ internal sealed class SimClient : ISimEndpoint
         for (var member = 0; member < Configuration.Members.Count; member++)
         {
             var node = SimGroup.NodeAt(Configuration, member);
-            foreach (var part in Batching.Split(Gateway.TakeBatch(member), _simulation.Options.FrameSize))
+            foreach (var part in Batching.Split(Gateway.TakeBatch(member, _simulation.NowMs), _simulation.Options.FrameSize))
             {
                 if (node >= 0)
                     _simulation.Network.Send(Id, node, new RequestBatch(_gatewayId, ++_serial, part), Configuration.Epoch);

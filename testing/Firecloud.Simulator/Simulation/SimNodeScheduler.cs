@@ -26,6 +26,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
             if (
                 proposer.ToAll.Count > 0
                 || Coordinator.Proposer.Context.Calls.HedgedReads.HasUnsent
+                || Coordinator.Proposer.Context.DelayedAccepts.HasUnsent
                 || proposer.Replies.Count > 0
                 || Coordinator.Proposer.Context.LockWaits.Overdue.Count > 0
             )
@@ -120,6 +121,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
         var busy =
             Coordinator.Gateway.Queue.Count > 0
             || Coordinator.Proposer.Context.Calls.Count > 0
+            || Coordinator.Proposer.Context.DelayedAccepts.HasUnsent
             || Coordinator.Proposer.PendingPurgeCount > 0
             || !Coordinator.Proposer.Context.LockWaits.IsIdle
             || (simulation.Options.HasSmallWindow && Coordinator.HasClientRequests)

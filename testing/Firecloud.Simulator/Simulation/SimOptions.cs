@@ -276,8 +276,8 @@ internal sealed record SimOptions
         };
 
     /// <summary>
-    /// Returns a copy of these options that limits the in-flight batches for 40% of all seeds. The choice consumes no random
-    /// numbers, so the other options of a seed stay unchanged.
+    /// Returns a copy of these options that limits the in-flight batches for 40% of all seeds, and delays Accepts for half of
+    /// those. The choice consumes no random numbers, so the other options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithBatchWindows(ulong seed)
     {
@@ -289,7 +289,7 @@ internal sealed record SimOptions
         };
         return this with
         {
-            Proposer = Proposer with { MaxBatches = maxBatches },
+            Proposer = Proposer with { MaxBatches = maxBatches, AcceptDelayMs = seed % 5 == 1 ? 10 : 0 },
             Gateway = Gateway with { MaxBatches = maxBatches },
         };
     }
