@@ -7,6 +7,7 @@ using Akka.Event;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Common;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 
@@ -70,6 +71,19 @@ internal static class ClientSystem
         {
             throw new FirecloudRefusedException($"The client cannot start: {e.GetBaseException().Message}", e);
         }
+    }
+
+    /// <summary>Sends the queued frames, notifies the nodes, closes the socket and terminates the actor system.</summary>
+    /// <remarks>
+    /// The task normally completes as soon as the socket is closed, and the actors stop in the background. A process that exits
+    /// next therefore does not have to load and compile Akka's shutdown code.
+    /// </remarks>
+    public static async Task CloseAsync(ActorSystem system)
+    {
+        if (await UdpTransport.Manage(system, new ShutDownEarly()).ConfigureAwait(false))
+            _ = Task.Run(system.Terminate);
+        else
+            await system.Terminate().ConfigureAwait(false);
     }
 
     private sealed class ErrorLogActor(ClientLog log) : UntypedActor

@@ -106,7 +106,7 @@ internal sealed class DeferredConnection : IClusterConnection
         if (_connection is { } connection)
         {
             await connection.DisposeAsync().ConfigureAwait(false);
-            await (await connection.SystemTask.ConfigureAwait(false)).Terminate().ConfigureAwait(false);
+            await ClientSystem.CloseAsync(await connection.SystemTask.ConfigureAwait(false)).ConfigureAwait(false);
         }
         _closing.Dispose();
     }

@@ -1,4 +1,6 @@
 using System.Runtime.InteropServices;
+using System.Runtime.Versioning;
+using Firecloud.Host.Jobs;
 
 namespace Firecloud.Host;
 
@@ -9,6 +11,12 @@ namespace Firecloud.Host;
 internal static class PrivateFiles
 {
     private const uint GroupAndOthers = 0b000_111_111;
+    private const int WorkingDirectory = -100; // AT_FDCWD
+    private const uint OwnerField = 8; // STATX_UID
+
+    // The size of struct statx and the position of its field stx_uid, in 32-bit words.
+    private const int StatusWords = 64;
+    private const int OwnerWord = 5;
 
     /// <summary>
     /// Sets the umask so that new files get at most mode 0600 and new directories at most mode 0700. The umask also applies to
@@ -19,6 +27,46 @@ internal static class PrivateFiles
         if (!OperatingSystem.IsWindows())
             _ = umask(GroupAndOthers);
     }
+
+    /// <summary>
+    /// Creates a directory that only the current user can access, unless the directory exists. Nothing is created in a directory
+    /// of another user, such as the home directory that sudo has preserved.
+    /// </summary>
+    /// <param name="path">The full path of the directory. At most the last two components are created.</param>
+    /// <returns>True if the directory is private, and the directory and its parent belong to the current user.</returns>
+    /// <exception cref="IOException">The directory cannot be created.</exception>
+    /// <exception cref="UnauthorizedAccessException">The directory cannot be created.</exception>
+    [SupportedOSPlatform("linux")]
+    public static bool TryCreateDirectory(string path)
+    {
+        var parent = Path.GetDirectoryName(path);
+        if (!IsOwned(Directory.Exists(parent) ? parent : Path.GetDirectoryName(parent)))
+            return false;
+        Directory.CreateDirectory(path, UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.UserExecute);
+        return IsOwned(path) && ((uint)File.GetUnixFileMode(path) & GroupAndOthers) == 0;
+    }
+
+    private static bool IsOwned(string? path)
+    {
+        var status = new uint[StatusWords];
+        try
+        {
+            return path is not null
+                && statx(WorkingDirectory, Libc.ToCString(path), 0, OwnerField, status) == 0
+                && (status[0] & OwnerField) != 0
+                && status[OwnerWord] == geteuid();
+        }
+        catch (EntryPointNotFoundException)
+        {
+            return false; // Older versions of musl have no statx.
+        }
+    }
+
+    [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static extern int statx(int directory, byte[] path, int flags, uint fields, [Out] uint[] status);
+
+    [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static extern uint geteuid();
 
     [DllImport("libc"), DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
     private static extern uint umask(uint mask);

@@ -34,9 +34,15 @@ try
 {
     // Only commands that contact the cluster, which are all asynchronous, need CommandCancellation. A node installs its own
     // signal handlers, and a signal can safely terminate any other command.
-    return isNode || parsed.Action is SynchronousCommandLineAction
-        ? await parsed.InvokeAsync(invocation)
-        : await CommandCancellation.RunAsync(stop => parsed.InvokeAsync(invocation, stop));
+    if (isNode || parsed.Action is SynchronousCommandLineAction)
+        return await parsed.InvokeAsync(invocation);
+
+    // Akka compiles regular expressions and actor constructors that a client uses only a few times, so interpreting them is
+    // faster. The doctor command is excluded, because it may load RocksDB, whose bindings generate code.
+    if (parsed.CommandResult.Command.Name != DoctorCommand.Name)
+        AppContext.SetSwitch("System.Runtime.CompilerServices.RuntimeFeature.IsDynamicCodeSupported", false);
+    using var profile = StartupProfile.Start(parsed.CommandResult.Command.Name);
+    return await CommandCancellation.RunAsync(stop => parsed.InvokeAsync(invocation, stop));
 }
 catch (Exception e) when (e is IOException or UnauthorizedAccessException)
 {

@@ -1,6 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Reflection;
-using System.Runtime.CompilerServices;
 
 namespace Firecloud.Transport;
 
@@ -17,10 +16,11 @@ internal static class DependencyCheck
     /// <param name="library">The assembly whose references are checked.</param>
     /// <param name="load">The function that loads a referenced assembly.</param>
     [UnconditionalSuppressMessage("Trimming", "IL2026", Justification = "Trimming only removes references that are unused.")]
+    [UnconditionalSuppressMessage("SingleFile", "IL3000", Justification = "The empty location identifies such a build.")]
     public static string? FindError(Assembly library, Func<AssemblyName, Assembly> load)
     {
-        // A native AOT build links all assemblies into one file, so no reference can be missing.
-        if (!RuntimeFeature.IsDynamicCodeSupported)
+        // A native AOT or single-file build has all assemblies in one file, so no reference can be missing.
+        if (library.Location.Length == 0)
             return null;
         foreach (var reference in library.GetReferencedAssemblies())
         {

@@ -17,6 +17,7 @@ using Firecloud.Transport.Common;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Links;
 using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Timing;
 
@@ -235,6 +236,9 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
                 return true;
             case SetMembers members:
                 node.SetMembers(members.Names);
+                return true;
+            case ShutDownEarly when !node.FastPath.HasBacklog:
+                await node.ShutdownAsync(FrameEnvelope.ShutdownNotice).ConfigureAwait(false);
                 return true;
             case Crash:
                 node.Stop();

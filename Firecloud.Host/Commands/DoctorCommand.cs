@@ -12,6 +12,8 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static class DoctorCommand
 {
+    public const string Name = "doctor";
+
     public static Command Create(Option<string[]> nodes, Option<bool> json)
     {
         var config = new Option<string?>("--config")
@@ -21,7 +23,7 @@ internal static class DoctorCommand
             HelpName = "FILE",
         };
         var command = ClientCommands.AddConnectionOptions(
-            new Command("doctor", "Diagnose cluster problems and suggest remedies. Exits with code 1 if a problem is found.")
+            new Command(Name, "Diagnose cluster problems and suggest remedies. Exits with code 1 if a problem is found.")
         );
         command.Options.Add(json);
         command.Options.Add(config);

@@ -23,6 +23,16 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
+    public async Task Get_command_stores_a_startup_profile_and_prints_the_same_result_with_it()
+    {
+        await cli.Client.PutAsync("profiled", "v");
+        var result = await cli.RunAsync("export XDG_CACHE_HOME=$PWD; $FC get profiled && $FC get profiled && ls firecloud");
+        // The runtime records no profile on a machine with one core.
+        var files = Environment.ProcessorCount > 1 ? "get.profile\n" : "";
+        Assert.Equal((0, $"v\nv\n{files}", ""), (result.ExitCode, result.Output, result.Errors));
+    }
+
+    [Fact]
     public async Task Watch_command_prints_events_as_JSON_until_its_output_pipe_is_closed()
     {
         await cli.Client.PutAsync((byte[])[.. "json"u8, 0xFF], "a\nb");

@@ -15,6 +15,7 @@ using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Sealing;
+using Firecloud.Transport.Sessions;
 using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
 
@@ -299,14 +300,19 @@ internal sealed class PeerLink
     }
 
     /// <summary>Starts a graceful shutdown by closing all associations. Their queued data is still sent.</summary>
-    public void BeginShutdown()
+    /// <param name="lastMessage">A message to send on each open association before it closes, or null to send none.</param>
+    public void BeginShutdown(byte[]? lastMessage)
     {
         lock (_gate)
         {
             if (_sessions.Current is not { } session)
                 return;
             foreach (var association in session.Associations.ToArray())
+            {
+                if (lastMessage is not null && association.State == AssociationState.Open)
+                    association.Sender.TryWrite(lastMessage, isPooled: false);
                 session.Close(association, MonotonicClock.NowUs);
+            }
         }
         _pump.Request(inline: false);
     }

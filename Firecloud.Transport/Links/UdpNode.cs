@@ -195,11 +195,12 @@ internal sealed class UdpNode
     public void Reconnect(IPEndPoint peer) => Links.FindByKey(PeerKey.From(peer))?.Reconnect();
 
     /// <summary>Flushes the queued data for a limited time, notifies all peers and closes the socket.</summary>
-    public async Task ShutdownAsync()
+    /// <param name="lastMessage">A message to send on each open association before it closes, or null to send none.</param>
+    public async Task ShutdownAsync(byte[]? lastMessage = null)
     {
         _isClosing = true;
         foreach (var link in Links.All)
-            link.BeginShutdown();
+            link.BeginShutdown(lastMessage);
         var deadlineUs = MonotonicClock.NowUs + Settings.ShutdownFlushUs;
         while (MonotonicClock.NowUs < deadlineUs && !Alarm.IsOff && Links.All.Any(link => !link.IsFlushed))
             await Task.Delay(2);

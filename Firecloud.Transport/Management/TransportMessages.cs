@@ -93,6 +93,12 @@ internal sealed record DiscoverPeer(string Host, int Port, Action<string?> Callb
 /// <param name="Names">The lowercase host:port names, indexed by member ID. An unused ID has an empty name.</param>
 internal sealed record SetMembers(IReadOnlyList<string> Names);
 
+/// <summary>
+/// A management command that closes all sessions and the socket before the actor system terminates. The peers observe the same
+/// messages as in a shutdown of Akka.Remote. The command does nothing and returns false while Akka.Remote holds unsent frames.
+/// </summary>
+internal sealed record ShutDownEarly;
+
 /// <summary>A test command that simulates a process crash by closing the socket immediately without notifying any peer.</summary>
 internal sealed record Crash;
 

@@ -16,9 +16,12 @@ internal readonly ref struct FrameEnvelope
     public const int MaxPooledBytes = 32 * 1024;
 
     private const int SequenceBytes = 1 + sizeof(ulong);
+    private const byte ShuttingDownCommand = 4; // DISASSOCIATE_SHUTTING_DOWN
 
     // The protobuf tags of Akka's fields. Each tag is the field number followed by a 3-bit wire type.
     private const byte PayloadTag = 1 << 3 | 2;
+    private const byte InstructionTag = 2 << 3 | 2;
+    private const byte CommandTag = 1 << 3;
     private const byte AckTag = 1 << 3 | 2;
     private const byte EnvelopeTag = 2 << 3 | 2;
     private const byte RecipientTag = 1 << 3 | 2;
@@ -36,6 +39,12 @@ internal readonly ref struct FrameEnvelope
         From = from;
         Frame = frame;
     }
+
+    /// <summary>
+    /// Gets the control message with which Akka.Remote announces that its actor system is terminating. Without this message, the
+    /// peer keeps its actors and buffers for the sender, because the sender might reconnect.
+    /// </summary>
+    public static byte[] ShutdownNotice => [InstructionTag, 2, CommandTag, ShuttingDownCommand];
 
     /// <summary>Gets the full path of the recipient actor, including its address.</summary>
     public ReadOnlySpan<byte> To { get; }

@@ -87,6 +87,9 @@ internal sealed class FrameFastPath
     /// </remarks>
     internal bool HasCapacity(Address address) => FindHandle(address)?.HasCapacity(IsEnabled ? 0 : MaxBacklogBytes) ?? true;
 
+    /// <summary>Gets whether any frames for an open association are still queued inside Akka.Remote.</summary>
+    internal bool HasBacklog => _handles.Values.Any(handle => !handle.Backlog.IsEmpty);
+
     /// <summary>Gets whether frames bypass Akka.Remote.</summary>
     /// <remarks>
     /// The first read of this property runs the fast path's self-check. The check cannot run earlier, because Akka's decoder
