@@ -32,7 +32,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     /// The tick interval of an idle coordinator, in milliseconds. The coordinator treats a long gap between ticks as a process
     /// pause, so this interval must stay well below that threshold.
     /// </summary>
-    private const int IdleTickMs = 250;
+    private const int IdleTickMs = SharedTimer.TickMs;
 
     private const int IdleAfterMs = 1000;
 

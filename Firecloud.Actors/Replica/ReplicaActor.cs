@@ -27,9 +27,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private const int DiskChecksPerSizeUpdate = 10;
     private const int TickMs = 20;
 
-    // The tick interval of an idle replica. It is about half the interval of the periodic checks for expired keys and free disk
-    // space, so that those checks run on time.
-    private const int IdleTickMs = 125;
+    // The tick interval of an idle replica. It equals the interval of the periodic checks for expired keys and free disk space.
+    private const int IdleTickMs = SharedTimer.TickMs;
 
     private readonly IOpenStore _store;
     private readonly Firecloud.Protocol.Replicas.Replica _replica;

@@ -16,7 +16,7 @@ internal sealed class ExpirationScanner(IRecordStore store, int maxKeys)
     /// </summary>
     public const long GraceMs = 1000;
 
-    private const long ScanIntervalMs = 250;
+    private const long ScanIntervalMs = 200;
 
     private long _nextScanMs;
 

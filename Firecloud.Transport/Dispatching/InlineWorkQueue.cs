@@ -50,6 +50,10 @@ internal sealed class InlineWorkQueue
         return true;
     }
 
+    /// <summary>Queues work behind the current work of the calling pool thread, so that no other thread must be woken.</summary>
+    /// <returns>False if the calling thread is not a pool thread that runs inline work.</returns>
+    public static bool TryAddOnPool(IRunnable work) => _current == _poolThreadQueue && TryAdd(work);
+
     /// <summary>Queues work on the thread pool. Any further work that it triggers runs inline on the same pool thread.</summary>
     public static void QueueOnPool(IRunnable work) => ThreadPool.UnsafeQueueUserWorkItem(RunOnPool, work, preferLocal: false);
 
@@ -81,7 +85,8 @@ internal sealed class InlineWorkQueue
         MoveToThreadPool(); // A send can end a session and thereby queue more actor work, which must not stay in this queue.
     }
 
-    private static void RunOnPool(IRunnable work)
+    /// <summary>Runs work on the calling pool thread, followed by any inline work that it triggers.</summary>
+    public static void RunOnPool(IRunnable work)
     {
         var queue = _current = _poolThreadQueue ??= new InlineWorkQueue();
         try

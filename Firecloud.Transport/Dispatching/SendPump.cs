@@ -1,5 +1,6 @@
 // Serializes sending to one peer. Any thread can request a send, and one thread at a time builds and sends datagrams until no
 // data is left. Writers only queue a work item, so that a burst of messages is packed into few datagrams.
+using Akka.Dispatch;
 
 namespace Firecloud.Transport.Dispatching;
 
@@ -7,7 +8,7 @@ namespace Firecloud.Transport.Dispatching;
 /// The function that sends up to the given number of datagrams and returns true if nothing is left to send.
 /// </param>
 /// <param name="onError">The handler for exceptions thrown while sending.</param>
-internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onError) : IThreadPoolWorkItem
+internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onError) : IRunnable
 {
     /// <summary>The maximum number of datagrams that a calling thread sends inline before the thread pool takes over.</summary>
     private const int MaxInlineDatagrams = 16;
@@ -58,7 +59,7 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
                         break;
                     if (inline)
                         Run(MaxInlineDatagrams);
-                    else
+                    else if (!InlineWorkQueue.TryAddOnPool(this))
                         ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
                     return;
             }
@@ -73,6 +74,9 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
         if (Interlocked.CompareExchange(ref _state, Running, Scheduled) == Scheduled)
             Run(int.MaxValue);
     }
+
+    /// <inheritdoc/>
+    void IRunnable.Run() => Execute();
 
     // Sends pending datagrams. The caller must have set _state to Running, so that no other thread sends concurrently.
     private void Run(int limit)

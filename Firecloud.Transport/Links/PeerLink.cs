@@ -260,7 +260,10 @@ internal sealed class PeerLink
     public void OnLinkProbeConfirmed(long nowUs)
     {
         lock (_gate)
+        {
             _sessions.Current?.OnLinkProbeConfirmed(nowUs);
+            RearmTimer(); // The timer thread would otherwise wake for the keep-alive that has just been postponed.
+        }
     }
 
     /// <summary>Records that the peer's host reported the UDP port as unreachable.</summary>
@@ -460,7 +463,8 @@ internal sealed class PeerLink
 
     private void RunHousekeeping(long nowUs)
     {
-        _housekeepingAtUs = nowUs + HousekeepingIntervalUs;
+        // All links use the same times, so that they share one wake-up of the timer thread.
+        _housekeepingAtUs = (nowUs / HousekeepingIntervalUs + 1) * HousekeepingIntervalUs;
         _sessions.Handshake.Candidates.DiscardExpired(nowUs);
         _handles.CloseUnclaimed(nowUs);
         if (_sessions.Current is { } current)

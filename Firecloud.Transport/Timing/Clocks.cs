@@ -2,7 +2,7 @@ using Akka.Actor;
 
 namespace Firecloud.Transport.Timing;
 
-/// <summary>Provides extension methods that get the clock of an actor system and read the time in milliseconds.</summary>
+/// <summary>Provides extension methods that get the clock of an actor system, read the time and create timers.</summary>
 internal static class Clocks
 {
     /// <summary>
@@ -22,4 +22,13 @@ internal static class Clocks
 
     /// <summary>Returns the wall-clock time in milliseconds since the Unix epoch.</summary>
     public static long UnixMs(this TimeProvider time) => time.GetUtcNow().ToUnixTimeMilliseconds();
+
+    /// <summary>
+    /// Creates a timer that is not running and does not capture the caller's async-local state, such as the current trace.
+    /// </summary>
+    public static ITimer CreateStoppedTimer(this TimeProvider time, TimerCallback callback, object state)
+    {
+        using AsyncFlowControl? suppressed = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
+        return time.CreateTimer(callback, state, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+    }
 }

@@ -10,7 +10,7 @@ namespace Firecloud.Transport.Timing;
 
 /// <summary>
 /// An Akka scheduler (akka.scheduler.implementation) that is based on .NET timers. Runs of a repeating job never overlap, because
-/// the interval starts when the previous run has finished.
+/// the interval starts when the previous run has finished. Repeated messages use a <see cref="SharedTimer"/> if their interval allows it.
 /// </summary>
 /// <param name="config">The configuration of the actor system, which this scheduler does not use.</param>
 /// <param name="log">The log that receives exceptions thrown by jobs.</param>
@@ -21,6 +21,7 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
 {
     // The scheduled jobs. The dictionary serves as a concurrent set, so its values are ignored.
     private readonly ConcurrentDictionary<Job, bool> _jobs = new();
+    private readonly SharedTimer _sharedTimer = new(TimeProvider.System);
     private volatile bool _isDisposed;
 
     /// <summary>
@@ -66,7 +67,12 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         object message,
         IActorRef sender,
         ICancelable cancelable
-    ) => Add(initialDelay, interval, () => receiver.Tell(message, sender), cancelable);
+    )
+    {
+        // Only messages share a timer, because an arbitrary action could block the other jobs. Virtual time has no wake-ups to save.
+        var sharedTimer = Time == TimeProvider.System ? _sharedTimer : null;
+        Add(initialDelay, interval, () => receiver.Tell(message, sender), cancelable, sharedTimer);
+    }
 
     /// <inheritdoc/>
     protected override void InternalScheduleOnce(TimeSpan delay, Action action, ICancelable cancelable) =>
@@ -92,13 +98,13 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         ICancelable cancelable
     ) => Add(initialDelay, interval, action.Run, cancelable);
 
-    private void Add(TimeSpan delay, TimeSpan? interval, Action action, ICancelable? cancelable)
+    private void Add(TimeSpan delay, TimeSpan? interval, Action action, ICancelable? cancelable, SharedTimer? sharedTimer = null)
     {
         if (_isDisposed)
             throw new SchedulerException("Cannot schedule a job because the actor system has terminated.");
         if (cancelable is { IsCancellationRequested: true })
             return;
-        var job = new Job(this, interval, action, cancelable);
+        var job = new Job(this, interval, action, cancelable, sharedTimer);
         _jobs.TryAdd(job, true);
         job.Start(delay);
     }
@@ -117,25 +123,18 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         private readonly ICancelable? _cancelable;
         private readonly Lock _gate = new();
         private readonly ITimer _timer;
+        private readonly SharedTimer? _sharedTimer;
         private CancellationTokenRegistration _registration;
         private TimeSpan _remainingDelay; // The part of the delay that remains after the current timer period.
 
         // The job's lock protects this field and the timer, because a disposed timer must not be changed.
         private bool _isStopped;
 
-        public Job(SleepingScheduler scheduler, TimeSpan? interval, Action action, ICancelable? cancelable)
+        public Job(SleepingScheduler scheduler, TimeSpan? interval, Action action, ICancelable? cancelable, SharedTimer? sharedTimer)
         {
             (_scheduler, _interval, _action, _cancelable) = (scheduler, interval, action, cancelable);
-            // Suppress the execution context so that the timer does not capture the caller's async-local state, such as the
-            // current trace.
-            AsyncFlowControl? suppressed = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
-            _timer = scheduler.Time.CreateTimer(
-                static job => ((Job)job!).OnTimer(),
-                this,
-                Timeout.InfiniteTimeSpan,
-                Timeout.InfiniteTimeSpan
-            );
-            suppressed?.Undo();
+            _sharedTimer = sharedTimer;
+            _timer = scheduler.Time.CreateStoppedTimer(static job => ((Job)job!).OnTimer(), this);
         }
 
         public void Start(TimeSpan delay)
@@ -171,8 +170,15 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
                 || _scheduler._isDisposed
             )
                 Stop();
-            else
+            else if (_sharedTimer?.TryAdd(OnSharedTick, interval) != true)
                 Rearm(interval);
+        }
+
+        private void OnSharedTick()
+        {
+            // A stopped job stays in the shared timer until it is due.
+            if (!Volatile.Read(ref _isStopped))
+                Run();
         }
 
         private void Rearm(TimeSpan delay)
