@@ -6,7 +6,7 @@ namespace Firecloud.Storage;
 internal sealed class RocksExpiryIndex
 {
     // A lower bound on the expiration times of all stored records. Scans start at this time to skip the deleted rows of the
-    // table.
+    // table, and no scan is needed before this time.
     private long _earliestExpiryMs = long.MinValue;
 
     /// <summary>Notes a record that the store has written.</summary>
@@ -25,24 +25,24 @@ internal sealed class RocksExpiryIndex
         int maxCount
     )
     {
-        var (keys, earliestExpiry) = (new List<Key>(), untilMs == long.MaxValue ? untilMs : untilMs + 1);
+        if (untilMs < _earliestExpiryMs)
+            return [];
+        var (keys, earliestExpiry) = (new List<Key>(), long.MaxValue);
         foreach (var (key, stored) in RocksChanges.Combine(syncing, pending, _ => true))
         {
             var time = stored.Record.DueAt;
-            if (time == 0 || time > untilMs)
+            if (time == 0)
                 continue;
             earliestExpiry = Math.Min(earliestExpiry, time);
-            if (keys.Count < maxCount)
+            if (time <= untilMs && keys.Count < maxCount)
                 keys.Add(key);
         }
         var firstRow = RocksLayout.ExpiryKey(_earliestExpiryMs);
         foreach (var (rowKey, value) in directory.Scan(RocksLayout.KeyOf(RocksTable.Expiry), firstRow))
         {
             var time = RocksLayout.ExpiryTimeOf(rowKey);
-            if (time > untilMs)
-                break;
             earliestExpiry = Math.Min(earliestExpiry, time);
-            if (keys.Count >= maxCount)
+            if (time > untilMs || keys.Count >= maxCount)
                 break;
             directory.VerifyChecksum(rowKey, value);
             var key = new Key(rowKey[RocksLayout.ExpiryPrefixLength..]);

@@ -204,7 +204,20 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             && watermarks.SequenceEqual(_lastSentWatermarks)
         )
             return;
-        (_lastSentWatermarks, _lastHeartbeatMs) = (watermarks, NowMs);
+        SendHeartbeats();
+    }
+
+    // Sends the next heartbeats early when another member sends its heartbeats. Idle members thereby exchange all heartbeats at
+    // the same moment, which needs fewer datagrams and thread wake-ups than separate exchanges.
+    private void JoinHeartbeatRound()
+    {
+        if (NowMs - _lastHeartbeatMs >= Math.Max(IdleHeartbeatIntervalMs, _node.Settings.HeartbeatIntervalMs) / 2)
+            SendHeartbeats();
+    }
+
+    private void SendHeartbeats()
+    {
+        (_lastSentWatermarks, _lastHeartbeatMs) = (_bootstrap.CreateHeartbeat().StoreWatermarks, NowMs);
         for (var member = 0; member < _node.Peers.Count; member++)
         {
             if (member != _node.Self && _node.Peers[member] != Peer.Vacant)
@@ -277,6 +290,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             case Firecloud.Protocol.Messages.Heartbeat heartbeat when heartbeat.From != _node.Self:
                 RespondToHeartbeat(heartbeat);
                 SendFirstImmediateHeartbeat(heartbeat.From);
+                JoinHeartbeatRound();
                 break;
             case HeartbeatResponse response when response.From != _node.Self:
                 _reachability.OnResponseReceived(response.From);

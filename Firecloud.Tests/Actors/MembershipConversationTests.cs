@@ -2,15 +2,14 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Messages;
 using Firecloud.Transport.Management;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Actors;
 
-/// <summary>
-/// Tests that the membership actor resets the session with a member that is reachable over UDP but unresponsive.
-/// </summary>
+/// <summary>Tests when the membership actor sends heartbeats and resets the session with an unresponsive member.</summary>
 public sealed class MembershipConversationTests(ITestOutputHelper output) : ConversationTestKit(output)
 {
     [Theory]
@@ -33,5 +32,45 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
         Advance(2 * timeoutMs);
 
         warnings.FishForMessage<Warning>(w => $"{w.Message}".StartsWith("F202 node1:1000", StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public void MembershipActor_joins_the_heartbeats_of_another_member_when_half_of_the_idle_interval_has_passed()
+    {
+        Start<MembershipActor>(Master, node => Props.Create(() => new MembershipActor(node, StoreOpened.From(Store))));
+        Advance(1);
+        var heartbeat = MembershipActors[1].ExpectMsg<Heartbeat>();
+        for (var member = 1; member < MemberCount; member++)
+        {
+            var response = new HeartbeatResponse(member, (ulong)member + 1, BootId, heartbeat.Fingerprint, Store.Identity.ClusterId, [1, 2, 3, 4], CanVote: true, IsDiskFull: false);
+            SendRemote(response, MembershipActors[member]);
+        }
+        Advance(200);
+        CountHeartbeats();
+        var fromOther = new Heartbeat(From: 1, StoreId: 2, heartbeat.Fingerprint) { StoreWatermarks = new StoreWatermark[MemberCount] };
+
+        Advance(200);
+        SendRemote(fromOther, MembershipActors[1]);
+        Assert.Equal(0, CountHeartbeats());
+
+        Advance(398);
+        SendRemote(fromOther, MembershipActors[1]);
+        SendRemote(fromOther, MembershipActors[1]);
+        Assert.Equal(1, CountHeartbeats());
+
+        Advance(999);
+        Assert.Equal(0, CountHeartbeats());
+        Advance(2);
+        Assert.Equal(1, CountHeartbeats());
+    }
+
+    // Returns the number of heartbeats that member 2 has received since the previous call.
+    private int CountHeartbeats()
+    {
+        MembershipActors[2].Ref.Tell("end");
+        var count = 0;
+        while (MembershipActors[2].ExpectMsg<object>() is not "end" and var message)
+            count += message is Heartbeat ? 1 : 0;
+        return count;
     }
 }

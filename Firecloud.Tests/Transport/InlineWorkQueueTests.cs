@@ -121,6 +121,46 @@ public sealed class InlineWorkQueueTests
     }
 
     [Fact]
+    public void InlineWorkQueue_accepts_pool_work_only_on_a_pool_thread_that_runs_inline_work()
+    {
+        var work = new WorkItem(() => { });
+        RunOnNewThread(TimeSpan.MaxValue, queue =>
+        {
+            Assert.False(InlineWorkQueue.TryAddOnPool(work));
+            InlineWorkQueue.RunOnPool(new WorkItem(() => Assert.True(InlineWorkQueue.TryAddOnPool(work))));
+            Assert.False(InlineWorkQueue.TryAddOnPool(work));
+            queue.BindToCurrentThread();
+            Assert.False(InlineWorkQueue.TryAddOnPool(work));
+        });
+    }
+
+    [Fact]
+    public async Task Chain_dispatcher_never_runs_an_actor_on_the_receive_thread()
+    {
+        const string id = FrameFastPath.ChainDispatcherId;
+        var hocon = $$"""
+            {{FrameFastPathTests.FrameSerializerHocon}}
+            {{id}}.executor = "{{AkkaOverUdp.Config.GetString($"{id}.executor")}}"
+            {{id}}.receive-thread = {{AkkaOverUdp.Config.GetString($"{id}.receive-thread")}}
+            """;
+        await using var a = UdpSystem.Start(hocon: hocon);
+        var threads = new ConcurrentQueue<(object Message, string? Thread)>();
+        var echo = a.System.ActorOf(Props.Create(() => new Echo(threads)).WithDispatcher(id));
+        await a.System.ActorSelection(echo.Path).ResolveOne(UdpSystem.Timeout);
+        RunOnNewThread(TimeSpan.MaxValue, queue =>
+        {
+            // The queue is never run, so the actor receives a message only if it runs on another thread.
+            queue.BindToCurrentThread();
+            for (var i = 1; i <= 10; i++)
+            {
+                echo.Tell("message");
+                Assert.True(SpinWait.SpinUntil(() => threads.Count == i, UdpSystem.Timeout));
+            }
+        });
+        Assert.Equal(id, AkkaOverUdp.Config.GetString("akka.remote.use-dispatcher"));
+    }
+
+    [Fact]
     public async Task BlockingActorMailbox_runs_only_non_blocking_frames_inline_and_preserves_order()
     {
         var hocon = $$"""

@@ -104,7 +104,7 @@ internal sealed class UdpNode
     /// <summary>Gets the random ID that distinguishes this process from earlier processes at the same address.</summary>
     public ulong BootId { get; } = RandomId.Next();
 
-    public Alarm Alarm { get; } = new();
+    public Alarm Alarm { get; } = new(KernelTimer.TryCreate());
 
     public LocalHealth Health { get; } = new(MonotonicClock.NowUs);
 
@@ -255,7 +255,7 @@ internal sealed class UdpNode
 
     private void TimerLoop()
     {
-        while (!Alarm.IsOff)
+        while (true)
         {
             var (nowUs, lateUs) = Alarm.Wait();
             if (Alarm.IsOff)

@@ -2,7 +2,11 @@
 namespace Firecloud.Transport.Timing;
 
 /// <summary>Wakes the timer thread at the earliest deadline that was set since the thread last woke.</summary>
-internal sealed class Alarm
+/// <param name="timer">
+/// The timer on which the thread sleeps, or null to sleep on a monitor. With a monitor, every earlier deadline wakes the thread
+/// an additional time. The alarm disposes of the timer when it is turned off.
+/// </param>
+internal sealed class Alarm(KernelTimer? timer = null)
 {
     private const long MaxSleepUs = 1_000_000;
 
@@ -13,6 +17,9 @@ internal sealed class Alarm
     // The time at which the timer thread should wake. It is later than the deadline if the deadline was set in the past.
     private long _dueUs = long.MaxValue;
     private long _lastWakeUs = MonotonicClock.NowUs;
+
+    // The time until which the timer thread sleeps, or long.MinValue while the thread is awake.
+    private long _sleepsUntilUs = long.MinValue;
     private volatile bool _isOff;
 
     public bool IsOff => _isOff;
@@ -27,8 +34,9 @@ internal sealed class Alarm
             if (deadlineUs >= _deadlineUs)
                 return;
             _deadlineUs = deadlineUs;
-            _dueUs = Math.Min(_dueUs, Math.Max(deadlineUs, MonotonicClock.NowUs));
-            Monitor.Pulse(_gate);
+            var nowUs = MonotonicClock.NowUs;
+            _dueUs = Math.Min(_dueUs, Math.Max(deadlineUs, nowUs));
+            ShortenSleep(_dueUs, nowUs);
         }
     }
 
@@ -37,7 +45,7 @@ internal sealed class Alarm
     {
         _isOff = true;
         lock (_gate)
-            Monitor.Pulse(_gate);
+            ShortenSleep(0, 0);
     }
 
     /// <summary>Blocks until the deadline is reached, for at most one second.</summary>
@@ -53,10 +61,11 @@ internal sealed class Alarm
             var nowUs = startUs;
             while (!_isOff && nowUs < _deadlineUs && nowUs < startUs + MaxSleepUs)
             {
-                var plannedUs = Math.Min(_deadlineUs, startUs + MaxSleepUs);
-                Monitor.Wait(_gate, (int)((plannedUs - nowUs + 999) / 1_000));
+                Sleep(Math.Min(_deadlineUs, startUs + MaxSleepUs), nowUs);
                 nowUs = MonotonicClock.NowUs;
             }
+            if (_isOff)
+                timer?.Dispose();
             var lateUs = startUs - _lastWakeUs + Math.Max(0, nowUs - Math.Clamp(_dueUs, startUs, startUs + MaxSleepUs));
             _lastWakeUs = nowUs;
             // Clear the deadline before the caller scans its timers. If another thread calls Set during the scan, that
@@ -64,5 +73,35 @@ internal sealed class Alarm
             _deadlineUs = _dueUs = long.MaxValue;
             return (nowUs, lateUs);
         }
+    }
+
+    // Rounding up to whole milliseconds lets deadlines that are close together share a wake-up.
+    private static int ToMs(long durationUs) => (int)((durationUs + 999) / 1_000);
+
+    private void ShortenSleep(long untilUs, long nowUs)
+    {
+        if (untilUs >= _sleepsUntilUs)
+            return;
+        _sleepsUntilUs = untilUs;
+        if (timer is null)
+            Monitor.Pulse(_gate);
+        else
+            timer.Start(ToMs(Math.Max(0, untilUs - nowUs)));
+    }
+
+    // The caller holds the lock, which is released during the sleep.
+    private void Sleep(long untilUs, long nowUs)
+    {
+        _sleepsUntilUs = untilUs;
+        if (timer is null)
+            Monitor.Wait(_gate, ToMs(untilUs - nowUs));
+        else
+        {
+            timer.Start(ToMs(untilUs - nowUs));
+            Monitor.Exit(_gate);
+            timer.Wait();
+            Monitor.Enter(_gate);
+        }
+        _sleepsUntilUs = long.MinValue;
     }
 }
