@@ -122,7 +122,10 @@ internal sealed class NodeActor : UntypedActor
         var scans = _scans;
         _node.SetPeerResolver(configuration => [.. configuration.Members.Select(CreatePeer)]);
         _coordinatorCreated.TrySetResult(coordinator);
-        _membership = Context.ActorOf(Props.Create(() => new MembershipActor(_node, _initialStore)).WithDispatcher(FrameFastPath.ChainDispatcherId), "links");
+        _membership = Context.ActorOf(
+            Props.Create(() => new MembershipActor(_node, _initialStore)).WithDispatcher(FrameFastPath.ChainDispatcherId),
+            "links"
+        );
         if (_node.Configuration.Epoch > Configuration.FirstEpoch)
             UpdateTransportMembers(); // The transport's settings list only the initial members.
         fastPath.Register(replica);

@@ -42,12 +42,24 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
         var heartbeat = MembershipActors[1].ExpectMsg<Heartbeat>();
         for (var member = 1; member < MemberCount; member++)
         {
-            var response = new HeartbeatResponse(member, (ulong)member + 1, BootId, heartbeat.Fingerprint, Store.Identity.ClusterId, [1, 2, 3, 4], CanVote: true, IsDiskFull: false);
+            var response = new HeartbeatResponse(
+                member,
+                (ulong)member + 1,
+                BootId,
+                heartbeat.Fingerprint,
+                Store.Identity.ClusterId,
+                [1, 2, 3, 4],
+                CanVote: true,
+                IsDiskFull: false
+            );
             SendRemote(response, MembershipActors[member]);
         }
         Advance(200);
         CountHeartbeats();
-        var fromOther = new Heartbeat(From: 1, StoreId: 2, heartbeat.Fingerprint) { StoreWatermarks = new StoreWatermark[MemberCount] };
+        var fromOther = new Heartbeat(From: 1, StoreId: 2, heartbeat.Fingerprint)
+        {
+            StoreWatermarks = new StoreWatermark[MemberCount],
+        };
 
         Advance(200);
         SendRemote(fromOther, MembershipActors[1]);

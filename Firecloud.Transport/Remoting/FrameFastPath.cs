@@ -25,7 +25,9 @@ internal sealed class FrameFastPath
     /// <summary>The ID of the inline dispatcher, which runs an actor on the thread that received its message.</summary>
     public const string InlineDispatcherId = "akka.actor.firecloud-inline-dispatcher";
 
-    /// <summary>The ID of the dispatcher that runs a chain of actors on one pool thread, but never on the receive thread.</summary>
+    /// <summary>
+    /// The ID of the dispatcher that runs a chain of actors on one pool thread, but never on the receive thread.
+    /// </summary>
     public const string ChainDispatcherId = "akka.actor.firecloud-chain-dispatcher";
 
     // The maximum number of bytes that may be queued inside Akka.Remote for one peer when the fast path is disabled. Above this

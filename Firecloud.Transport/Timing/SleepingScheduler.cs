@@ -10,7 +10,8 @@ namespace Firecloud.Transport.Timing;
 
 /// <summary>
 /// An Akka scheduler (akka.scheduler.implementation) that is based on .NET timers. Runs of a repeating job never overlap, because
-/// the interval starts when the previous run has finished. Repeated messages use a <see cref="SharedTimer"/> if their interval allows it.
+/// the interval starts when the previous run has finished. Repeated messages use a <see cref="SharedTimer"/> if their interval
+/// allows it.
 /// </summary>
 /// <param name="config">The configuration of the actor system, which this scheduler does not use.</param>
 /// <param name="log">The log that receives exceptions thrown by jobs.</param>
@@ -69,7 +70,8 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         ICancelable cancelable
     )
     {
-        // Only messages share a timer, because an arbitrary action could block the other jobs. Virtual time has no wake-ups to save.
+        // Only messages share a timer, because an arbitrary action could block the other jobs. Virtual time has no wake-ups to
+        // save.
         var sharedTimer = Time == TimeProvider.System ? _sharedTimer : null;
         Add(initialDelay, interval, () => receiver.Tell(message, sender), cancelable, sharedTimer);
     }
@@ -130,7 +132,13 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         // The job's lock protects this field and the timer, because a disposed timer must not be changed.
         private bool _isStopped;
 
-        public Job(SleepingScheduler scheduler, TimeSpan? interval, Action action, ICancelable? cancelable, SharedTimer? sharedTimer)
+        public Job(
+            SleepingScheduler scheduler,
+            TimeSpan? interval,
+            Action action,
+            ICancelable? cancelable,
+            SharedTimer? sharedTimer
+        )
         {
             (_scheduler, _interval, _action, _cancelable) = (scheduler, interval, action, cancelable);
             _sharedTimer = sharedTimer;
