@@ -14,6 +14,7 @@
 //
 // The connection builds the batch, the coordinator's thread completes the requests, and the connection reads the results after
 // all requests have completed.
+using System.IO.Pipelines;
 using System.Runtime.InteropServices;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol.Gateways;
@@ -220,6 +221,7 @@ internal sealed class RespRequest : PendingRequest
 internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryAccount memoryAccount)
 {
     private const long MaxExpectedBytes = 4 << 20;
+    private const int MaxSmallCount = 64;
 
     private readonly List<RespRequest> _initialRequests = [];
     private readonly Dictionary<Key, KeyChain> _chains = [];
@@ -228,6 +230,11 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
     private int _pendingCount;
     private long _bytes;
     private long _expectedBytes; // The size of the large values that the operations may return.
+
+    /// <summary>
+    /// Gets the scheduler on which the connection continues after a small batch. Other batches continue on the thread pool.
+    /// </summary>
+    public PipeScheduler SmallBatchScheduler { get; init; } = PipeScheduler.ThreadPool;
 
     /// <summary>True if the batch should run before more commands are added, because it will return many bytes.</summary>
     public bool IsLarge => _expectedBytes >= Math.Min(MaxExpectedBytes, maxBytes / 4);
@@ -309,7 +316,7 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
     {
         if (Count == 0)
             return Task.CompletedTask;
-        var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var done = new TaskCompletionSource(); // The scheduler completes it, because the connection continues on that thread.
         (_completion, _pendingCount) = (done, Count);
         if (_isAbandoned)
             done.TrySetCanceled();
@@ -328,7 +335,7 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
     public void Abandon()
     {
         _isAbandoned = true;
-        _completion?.TrySetCanceled();
+        PipeScheduler.ThreadPool.Schedule(static done => ((TaskCompletionSource?)done)?.TrySetCanceled(), _completion);
     }
 
     /// <summary>Resets the batch for reuse and releases the memory that was charged for its values.</summary>
@@ -373,8 +380,11 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
 
     internal void OnCompleted(int count)
     {
-        if (Interlocked.Add(ref _pendingCount, -count) == 0)
-            _completion!.TrySetResult();
+        if (Interlocked.Add(ref _pendingCount, -count) != 0)
+            return;
+        var isSmall = Count <= MaxSmallCount && Bytes < ClientReservations.MinBytes && Transactions is null;
+        var scheduler = isSmall ? SmallBatchScheduler : PipeScheduler.ThreadPool;
+        scheduler.Schedule(static done => ((TaskCompletionSource)done!).TrySetResult(), _completion);
     }
 
     // Tracks the requests for one key, which run in sequence. Holds the index of the key's first request in _initialRequests, and

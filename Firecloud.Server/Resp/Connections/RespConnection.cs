@@ -7,11 +7,13 @@
 // and expensive steps wait for their turn (CpuMeter).
 using System.Buffers;
 using System.Diagnostics;
+using System.IO.Pipelines;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
 using Firecloud.Server.Shared;
+using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
@@ -52,7 +54,10 @@ internal sealed class RespConnection
         _writer = new RespWriter(context.Transport.Output);
         _output = new ClientOutput(this, context, _input, _writer, _eviction.Token);
         MemoryAccount = new ClientMemoryAccount(server.Memory, slot.Address, () => session.User?.Name ?? "", OnEvicted);
-        Batch = new RespBatch(server.Node, server.Settings.MaxOutputBytes, MemoryAccount);
+        Batch = new RespBatch(server.Node, server.Settings.MaxOutputBytes, MemoryAccount)
+        {
+            SmallBatchScheduler = context.Features.Get<PipeScheduler>() ?? PipeScheduler.ThreadPool,
+        };
         Notifications = new ClientNotifications(this, _input.Wake);
         Publisher = new ClientPublisher(this);
         var timeout = TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs);
@@ -333,6 +338,8 @@ internal sealed class RespConnection
             if (spec is not null)
                 Session.LastCommand = spec.LowerName;
             var isMeasured = CpuMeter.MustMeasure(call, 0);
+            if (isMeasured && InlineWorkQueue.IsInlineThread)
+                await Task.Yield(); // An event loop runs only small commands.
             if (isMeasured && Cpu.MustWait(call) && !await Cpu.TakeTurn(canRefuse: false))
                 throw new OperationCanceledException();
             var startedAt = isMeasured ? Stopwatch.GetTimestamp() : 0;
@@ -422,6 +429,8 @@ internal sealed class RespConnection
         {
             await CommandAudit.WaitForLogAsync(next.Call, Terminated);
             var (spec, isMeasured) = (next.Call.Spec, CpuMeter.MustMeasure(next.Call, valueBytes));
+            if (isMeasured && InlineWorkQueue.IsInlineThread)
+                await Task.Yield();
             if (isMeasured && (Cpu.MustWait(next.Call) || spec.IsExpensive) && !await Cpu.TakeTurn(spec.IsSlowRead))
                 next.Response =
                     Session.Flow.IsClosed || !spec.IsSlowRead

@@ -1,6 +1,4 @@
-// Kestrel accepts the connections and handles TLS, and a RespConnection serves each of them. Only Kestrel's transport layer is
-// used. The host does not speak HTTP, reads no configuration from files or the environment, and leaves signal handling to the
-// node (see NoOpHostLifetime).
+// Kestrel accepts the connections and handles TLS (see RespHost), and a RespConnection serves each of them.
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
@@ -103,7 +101,7 @@ internal sealed class RespServer : IAsyncDisposable
         _certificateWarning = new RateLimitedWarning(Log, 310, Time);
         _revocations = new RevocationMonitor(tls);
         AcceptsRemoteClients = !settings.IsProtected || Users.HasUsers || tls?.RequiresClientCertificate == true;
-        _web = CreateHost(address, tls, limits);
+        _web = RespHost.Create(address, settings, limits, usesTls: tls is not null, listen => ConfigurePipeline(listen, tls));
         _timeoutTimer = Time.CreateTimer(_ => CloseTimedOutConnections(), null, TimeoutCheckInterval, TimeoutCheckInterval);
     }
 
@@ -409,7 +407,6 @@ internal sealed class RespServer : IAsyncDisposable
         return isAdmitted && AccessPolicy.Authorize(anonymous, AccessLevel.Read) == AccessDecision.Allowed ? anonymous : null;
     }
 
-    // Returns the user that the client's certificate identifies, or null.
     /// <inheritdoc cref="MessageDelivery"/>
     internal Task<int[]> DeliverAsync(string user, IReadOnlyList<ChannelMessage> messages, bool followsLoss)
     {
@@ -418,6 +415,7 @@ internal sealed class RespServer : IAsyncDisposable
         return Channels.DeliverAsync(user, messages);
     }
 
+    // Returns the user that the client's certificate identifies, or null.
     private Principal? GetCertificateUser(ConnectionContext context)
     {
         if (!Settings.SubjectIsUser || context.Features.Get<ITlsConnectionFeature>()?.ClientCertificate is not { } certificate)
@@ -453,41 +451,14 @@ internal sealed class RespServer : IAsyncDisposable
         slot.Context.Abort(new ConnectionAbortedException(reason));
     }
 
-    private WebApplication CreateHost(IPEndPoint address, ServerTls? tls, ConnectionQuota limits)
+    private void ConfigurePipeline(ListenOptions listen, ServerTls? tls)
     {
-        var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
-        builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>();
-        builder.Services.AddLogging();
-        // Serve each client directly on the thread that received its socket event. This is safe because the server never blocks.
-        // Also allocate the receive buffer before data arrives, which saves one system call per read but costs 4 KiB per idle
-        // client.
-        builder
-            .WebHost.UseKestrelCore()
-            .UseSockets(sockets =>
-            {
-                (sockets.UnsafePreferInlineScheduling, sockets.WaitForDataBeforeAllocatingBuffer) = (true, false);
-                sockets.MaxReadBufferSize = ClientOverhead.GetReadAheadBytes(Settings);
-                sockets.MaxWriteBufferSize = ClientOverhead.WriteBufferBytes;
-            });
-        builder
-            .WebHost.UseKestrelHttpsConfiguration()
-            .ConfigureKestrel(options =>
-            {
-                options.AddServerHeader = false;
-                // The limit includes connections that are being closed, because each of them still holds a file descriptor.
-                options.Limits.MaxConcurrentConnections = limits.Clients + limits.Unauthenticated + limits.Closing;
-                options.Listen(address, listen =>
-                {
-                    listen.Protocols = HttpProtocols.None;
-                    listen.Use(next => context => HoldSlotAsync(context, next));
-                    if (tls is not null)
-                    {
-                        listen.UseHttps(tls.CreateKestrelOptions(_certificateWarning.Log));
-                        listen.Use(next => context => _revocations.TrackAsync(context, next));
-                    }
-                    listen.Run(ServeAsync);
-                });
-            });
-        return builder.Build();
+        listen.Use(next => context => HoldSlotAsync(context, next));
+        if (tls is not null)
+        {
+            listen.UseHttps(tls.CreateKestrelOptions(_certificateWarning.Log));
+            listen.Use(next => context => _revocations.TrackAsync(context, next));
+        }
+        listen.Run(ServeAsync);
     }
 }

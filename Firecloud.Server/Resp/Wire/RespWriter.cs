@@ -102,7 +102,7 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
             WriteRaw(Crlf);
             return;
         }
-        // Write the header, value and terminator into one span, because each separate write takes the pipe's lock.
+        // Write the header, value and terminator into one span, which is cheaper than three writes.
         var destination = output.GetSpan(MaxHeaderLength + value.Length + Crlf.Length);
         var length = FormatHeader(destination, (byte)'$', value.Length);
         value.CopyTo(destination[length..]);
