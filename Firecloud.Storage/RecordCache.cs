@@ -5,7 +5,6 @@
 // Lim, Han, Andersen and Kaminsky, "MICA", NSDI 2014.
 using System.Buffers.Binary;
 using System.Numerics;
-using System.Runtime.InteropServices;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -93,13 +92,24 @@ internal sealed class RecordCache(int bytes)
     private void WriteMetadata(in RecordMetadata metadata)
     {
         _writer.WriteByte(MetadataMarker);
-        _writer.WriteBytes(MemoryMarshal.AsBytes(new ReadOnlySpan<RecordMetadata>(in metadata)));
+        _writer.WriteVersion(metadata.Version);
+        _writer.WriteFixed64(metadata.Digest);
+        _writer.WriteVarint((ulong)metadata.Expires);
+        _writer.WriteVarint((ulong)metadata.ValueBytes);
+        _writer.WriteByte(metadata.IsUnaccepted ? (byte)1 : (byte)0);
+        _writer.WriteByte(metadata.IsTombstone ? (byte)1 : (byte)0);
     }
 
     private static RecordMetadata ReadMetadata(ref ByteReader reader)
     {
         reader.ReadByte();
-        return MemoryMarshal.Read<RecordMetadata>(reader.ReadSpan());
+        return new RecordMetadata(reader.ReadVersion(), reader.ReadFixed64())
+        {
+            Expires = (long)reader.ReadVarint(),
+            ValueBytes = reader.ReadInt32(),
+            IsUnaccepted = reader.ReadByte() != 0,
+            IsTombstone = reader.ReadByte() != 0,
+        };
     }
 
     private bool TryFind(Key key, out ByteReader reader)
