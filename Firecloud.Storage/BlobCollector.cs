@@ -21,8 +21,8 @@ internal static class BlobCollector
     /// <param name="isCollecting">True if the previous result was not 0.</param>
     public static double GetAgeCutoff(long totalBytes, long garbageBytes, long freeBytes, bool isCollecting)
     {
-        // Garbage may grow to the size of the live values, at which point the oldest files contain little else. A disk with little
-        // free space tolerates less garbage, at the cost of more copying.
+        // Garbage may grow to the size of the live values, at which point the oldest files contain little else. A disk with
+        // little free space tolerates less garbage, at the cost of more copying.
         var liveBytes = Math.Max(0, totalBytes - garbageBytes);
         var toleratedBytes = Math.Clamp(freeBytes / 2, liveBytes / 20, liveBytes);
         if (garbageBytes <= Math.Max(MinGarbageBytes, isCollecting ? toleratedBytes * 7 / 8 : toleratedBytes))

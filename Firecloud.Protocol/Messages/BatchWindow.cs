@@ -34,14 +34,17 @@ internal sealed class BatchWindow(int maxInFlight)
     private long _minResponseMs;
 
     /// <summary>Returns true if another batch may be sent.</summary>
-    /// <remarks>Call this method soon after each response, even if there is nothing to send, because it times the response.</remarks>
+    /// <remarks>
+    /// Call this method soon after each response, even if there is nothing to send, because it times the response.
+    /// </remarks>
     /// <param name="nowMs">The current time, in milliseconds.</param>
     public bool Poll(long nowMs)
     {
         if (_acknowledgedSentMs is { } sentMs)
             RecordResponseTime(nowMs - sentMs, nowMs);
         var extraBatches = Math.Min(_minResponseMs / IntervalMs, MaxExtraBatches);
-        return _inFlight.Count < maxInFlight + extraBatches || nowMs - _lastSentMs >= (extraBatches > 0 ? IntervalMs : StaleAfterMs);
+        return _inFlight.Count < maxInFlight + extraBatches
+            || nowMs - _lastSentMs >= (extraBatches > 0 ? IntervalMs : StaleAfterMs);
     }
 
     /// <summary>Records that a batch was sent.</summary>
@@ -56,7 +59,9 @@ internal sealed class BatchWindow(int maxInFlight)
 
     /// <summary>Records a response to an item. This removes the item's batch and all earlier batches from the window.</summary>
     /// <param name="number">The number of the item.</param>
-    /// <param name="isExecuted">False for a rejection, which can arrive much sooner than a result and is therefore not timed.</param>
+    /// <param name="isExecuted">
+    /// False for a rejection, which can arrive much sooner than a result and is therefore not timed.
+    /// </param>
     public void OnResponse(ulong number, bool isExecuted)
     {
         while (_inFlight.TryPeek(out var oldest) && oldest.First <= number)

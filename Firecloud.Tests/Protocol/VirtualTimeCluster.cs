@@ -153,7 +153,9 @@ internal sealed class VirtualTimeCluster
                 AcceptBatches[to]++;
             if (_acceptors[to].Handle(request) is not { Items.Count: > 0 } response)
                 return;
-            Schedule(ResponseDelayMs + ExtraResponseDelayMs[to], () => Send(to, from, () => Nodes[from].Proposer.OnResponse(response)));
+            Schedule(ResponseDelayMs + ExtraResponseDelayMs[to], () =>
+                Send(to, from, () => Nodes[from].Proposer.OnResponse(response))
+            );
         });
 
     private void Send(int from, int to, Action action)

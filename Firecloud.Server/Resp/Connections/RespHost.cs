@@ -1,8 +1,7 @@
-// Only Kestrel's connection layer is used. The host does not speak HTTP, reads no configuration from files or the environment, and
-// leaves signal handling to the node (see NoOpHostLifetime).
+// Only Kestrel's connection layer is used. The host does not speak HTTP, reads no configuration from files or the environment,
+// and leaves signal handling to the node (see NoOpHostLifetime).
 using System.Net;
 using Firecloud.Actors.Settings;
-using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Sockets;
 using Firecloud.Server.Shared;
 using Microsoft.AspNetCore.Builder;

@@ -5,8 +5,8 @@ using System.Net.Sockets;
 namespace Firecloud.Server.Resp.Sockets;
 
 /// <summary>
-/// Collects the output of a connection and sends it on the flushing thread. A flush completes when the kernel has taken all bytes,
-/// after which the writer holds no buffer.
+/// Collects the output of a connection and sends it on the flushing thread. A flush completes when the kernel has taken all
+/// bytes, after which the writer holds no buffer.
 /// </summary>
 /// <param name="socket">The socket, which must be in non-blocking mode. Closing it ends a pending flush.</param>
 internal sealed class SocketWriter(Socket socket) : PipeWriter
