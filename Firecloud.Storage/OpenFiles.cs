@@ -9,8 +9,8 @@ namespace Firecloud.Storage;
 internal static class OpenFiles
 {
     /// <summary>
-    /// Gets the maximum number of table files that a store keeps open, which is a quarter of the process limit, clamped to the
-    /// range 20 to 512.
+    /// Gets the maximum number of table and blob files that a store keeps open, which is a quarter of the process limit, clamped
+    /// to the range 20 to 512.
     /// </summary>
     public static int StoreLimit { get; } = (int)Math.Clamp(GetLimit() / 4, 20, 512);
 

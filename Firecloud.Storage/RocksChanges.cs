@@ -51,6 +51,11 @@ internal sealed class RocksChanges
     /// <summary>Gets or sets the approximate size of the records that were replaced or removed, in bytes.</summary>
     public long GarbageBytes { get; set; }
 
+    /// <summary>
+    /// Gets or sets the part of <see cref="GarbageBytes"/> that belongs to values large enough for a blob file.
+    /// </summary>
+    public long BlobGarbageBytes { get; set; }
+
     /// <summary>Estimates the number of bytes of garbage that a replaced or removed record leaves on disk.</summary>
     public static long EstimateGarbageBytes(Key key, in RecordMetadata before) => 100 + key.Length + before.ValueBytes;
 

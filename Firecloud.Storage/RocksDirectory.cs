@@ -25,7 +25,6 @@ internal sealed class RocksDirectory : IDisposable
     private readonly Stopwatch _sinceFlush = Stopwatch.StartNew();
     private long _bufferedBytes; // An estimate of the bytes written since the write buffer was last flushed.
     private ulong _lastSyncedBatch;
-    private double _blobAgeCutoff;
     private long _garbageBytes; // An estimate of the bytes of records that were replaced since the last flush.
 
     public RocksDirectory(RocksStoreOptions options, bool isReadOnly = false)
@@ -45,6 +44,7 @@ internal sealed class RocksDirectory : IDisposable
             var tuning = RocksTuning.CreateOptions(options, createIfMissing: !isReadOnly && syncMarker is { Number: 0 });
             _db = isReadOnly ? RocksDb.OpenReadOnly(tuning, _directory, false) : RocksDb.Open(tuning, _directory);
             Keys = new RocksKeyOrder(this, _db, options);
+            Blobs = new BlobCollector(this, _db, options.IdleFlushDelay);
             _syncMarker = RequireSyncMarker(syncMarker);
             Header = CheckHeader(options);
             ThrowIfTruncated();
@@ -112,6 +112,8 @@ internal sealed class RocksDirectory : IDisposable
 
     public RocksKeyOrder Keys { get; }
 
+    public BlobCollector Blobs { get; }
+
     /// <summary>Gets a value indicating whether any write buffer is waiting to be flushed.</summary>
     public bool IsFlushPending => GetProperty("rocksdb.num-immutable-mem-table") is not (null or "0");
 
@@ -124,6 +126,7 @@ internal sealed class RocksDirectory : IDisposable
 
     public void Dispose()
     {
+        Blobs.Dispose();
         _db.Dispose();
         _syncMarker.Dispose();
         _batch.Dispose();
@@ -140,10 +143,14 @@ internal sealed class RocksDirectory : IDisposable
         Space?.Refresh(size);
         _db.Write(_batch.Batch, _syncWriteOptions);
         _syncMarker.Write(++LastSyncedBatch);
+        Blobs.OnReplaced(changes.BlobGarbageBytes);
         FlushIfMuchGarbage(size, changes.GarbageBytes);
     }
 
     public string? GetProperty(string name) => _db.GetProperty(name);
+
+    public long GetNumericProperty(string name) =>
+        long.TryParse(GetProperty(name), CultureInfo.InvariantCulture, out var number) ? number : 0;
 
     /// <summary>Returns the total size of all table and blob files, and the number of bytes that await compaction.</summary>
     public (long SizeBytes, long PendingCompactionBytes) GetSize() =>
@@ -151,25 +158,6 @@ internal sealed class RocksDirectory : IDisposable
             GetNumericProperty("rocksdb.total-sst-files-size") + GetNumericProperty("rocksdb.total-blob-file-size"),
             GetNumericProperty("rocksdb.estimate-pending-compaction-bytes")
         );
-
-    /// <summary>Starts or stops the garbage collection of blob files. See <see cref="BlobCollector"/>.</summary>
-    public void CollectBlobGarbage()
-    {
-        var garbageBytes = GetNumericProperty("rocksdb.live-blob-file-garbage-size");
-        var totalBytes = garbageBytes == 0 ? 0 : GetNumericProperty("rocksdb.live-blob-file-size");
-        var cutoff = BlobCollector.GetAgeCutoff(totalBytes, garbageBytes, Space.FreeBytes, isCollecting: _blobAgeCutoff > 0);
-        if (cutoff == _blobAgeCutoff)
-            return;
-        try
-        {
-            _db.SetOptions([new("blob_garbage_collection_age_cutoff", cutoff.ToString("F12", CultureInfo.InvariantCulture))]);
-            _blobAgeCutoff = cutoff;
-        }
-        catch (RocksDbException)
-        {
-            // The next call retries. If the disk has failed, the next write reports it.
-        }
-    }
 
     /// <summary>Starts flushing the write buffer to a table file without waiting for the flush to complete.</summary>
     public void Flush()
@@ -194,9 +182,6 @@ internal sealed class RocksDirectory : IDisposable
         if (_garbageBytes >= _writeBufferBytes / 8 && _sinceFlush.Elapsed >= _idleFlushDelay)
             Flush();
     }
-
-    private long GetNumericProperty(string name) =>
-        long.TryParse(GetProperty(name), CultureInfo.InvariantCulture, out var number) ? number : 0;
 
     // Flushes early if buffered writes have made a large amount of data obsolete. Deletes take little space in the write buffer,
     // so waiting for the buffer to fill would leave the deleted data on disk for a long time.

@@ -260,7 +260,7 @@ internal sealed class RocksRecordStore : IOpenStore
         if (_syncTask.IsCompleted && !_isExhausted)
             _directory.FlushIdleGarbage();
         if (!_isExhausted)
-            _directory.CollectBlobGarbage();
+            _directory.Blobs.Poll();
         return new DiskSpaceStatus(IsFull, IsExhausted, FreeBytes);
     }
 
@@ -396,6 +396,8 @@ internal sealed class RocksRecordStore : IOpenStore
         _pending.Leaves[leafIndex] = new LeafState(_trees[shard][key.Leaf], _keyCountByLeaf[leafIndex]);
         if (before.Exists)
             _pending.GarbageBytes += RocksChanges.EstimateGarbageBytes(key, before);
+        if (before.ValueBytes >= RocksTuning.MinBlobBytes)
+            _pending.BlobGarbageBytes += before.ValueBytes;
         if (after.Record.IsTombstone)
             _tombstones.Put(shard, key, after.Record.Version);
         else if (wasTombstone)

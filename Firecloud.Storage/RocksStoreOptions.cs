@@ -106,6 +106,7 @@ internal sealed record RocksStoreOptions
 
     /// <summary>
     /// Gets how long the store waits after a flush before it flushes buffered deletes, even if the write buffer is not full.
+    /// The same delay separates the compactions that <see cref="BlobCollector"/> starts.
     /// </summary>
     internal TimeSpan IdleFlushDelay { get; init; } = TimeSpan.FromMinutes(1);
 

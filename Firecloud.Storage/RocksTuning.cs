@@ -20,10 +20,10 @@ internal static class RocksTuning
     private const double MemtableBloomRatio = 0.01;
 
     // Larger rows are stored in blob files, so that compaction moves only their keys (WiscKey, Lu et al. 2016).
-    private const ulong MinBlobBytes = 4096;
+    public const int MinBlobBytes = 4096;
 
     // Small files let the garbage collection proceed in small steps, which matters on a nearly full disk.
-    private const ulong BlobFileBytes = 32 << 20;
+    public const int BlobFileBytes = 32 << 20;
 
     private const long RefillMicroseconds = 100_000;
     private const int Fairness = 10;

@@ -77,7 +77,7 @@ internal sealed record StoreStatus(
     IReadOnlyList<string> MovedAsideDirectories
 )
 {
-    /// <summary>Gets the size of the store's table files in bytes, or 0 for an in-memory store.</summary>
+    /// <summary>Gets the size of the store's table and blob files in bytes, or 0 for an in-memory store.</summary>
     public long SizeBytes { get; init; }
 
     /// <summary>

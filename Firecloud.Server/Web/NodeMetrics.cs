@@ -65,7 +65,7 @@ internal sealed class NodeMetrics : IDisposable
         AddGauge("firecloud.store.full", "{node}", "1 if the disk is too full to store new values, otherwise 0.", s =>
             s.Store is { Full: true } ? 1 : 0
         );
-        AddGauge("firecloud.store.size", "By", "The size of the table files on disk, in bytes.", s => s.Store?.SizeBytes ?? 0);
+        AddGauge("firecloud.store.size", "By", "The size of the data files on disk, in bytes.", s => s.Store?.SizeBytes ?? 0);
         AddGauge(
             "firecloud.store.pending_compaction",
             "By",

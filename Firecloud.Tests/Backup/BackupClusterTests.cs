@@ -88,6 +88,37 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     }
 
     [Fact]
+    public async Task Backup_and_restore_preserve_values_that_are_in_blob_files()
+    {
+        var random = new Random(1);
+        var values = Enumerable.Range(0, 20).Select(i => random.GetHexString(4000 + (i * i * 500))).ToArray();
+        BackupSummary summary;
+        await using (var source = await InProcessCluster.StartAsync([1], onDisk: true))
+        {
+            for (var i = 0; i < values.Length; i++)
+                Assert.Equal(ResultKind.Done, (await source.PutAsync(0, $"k{i}", values[i])).Kind);
+            await using var client = await RestartIntoBlobFilesAsync(source);
+            summary = await FirecloudBackup.BackupAsync(client, _directory);
+        }
+        await using var target = await InProcessCluster.StartAsync([1], onDisk: true);
+        await using (var client = await FirecloudClient.ConnectAsync(target.GetEndpoint(0)))
+            await FirecloudBackup.RestoreAsync(client, summary.File);
+        await using var restored = await RestartIntoBlobFilesAsync(target);
+        for (var i = 0; i < values.Length; i++)
+            Assert.Equal(values[i], (await restored.GetAsync($"k{i}"))?.Text);
+
+        // A restart flushes the write-ahead log and empties the caches.
+        static async Task<FirecloudClient> RestartIntoBlobFilesAsync(InProcessCluster cluster)
+        {
+            await cluster.CrashAsync(0);
+            cluster.StartNode(0);
+            await cluster.UntilAsync(0, status => status.State == "voting");
+            Assert.True(Directory.GetFiles(cluster.GetDataDirectory(0), "*.blob").Sum(f => new FileInfo(f).Length) > 500_000);
+            return await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
+        }
+    }
+
+    [Fact]
     public async Task Restore_into_a_new_cluster_succeeds_when_the_source_cluster_was_reconfigured()
     {
         BackupSummary summary;

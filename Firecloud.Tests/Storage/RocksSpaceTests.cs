@@ -77,25 +77,72 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
         });
     }
 
+    // The rows that replace the values are too few and too small to trigger a compaction. If every tenth value is kept, the store
+    // also has to copy values although it has fewer than four blob files.
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task Store_reclaims_the_disk_space_of_a_few_large_values_without_further_writes(bool keepsSome)
+    {
+        var options = _fixture.Options with { WriteBufferBytes = 64 << 20, ReserveBytes = 192 << 20 };
+        var (store, random, bytes) = (_fixture.Open(options), new Random(1), new byte[384 << 10]);
+        await WriteAsync(store, 50, _ =>
+        {
+            random.NextBytes(bytes);
+            return StoreFixture.Value(1, Convert.ToBase64String(bytes));
+        });
+        store.Dispose();
+        store = _fixture.Open(options with { IdleFlushDelay = TimeSpan.Zero }); // Opening the store flushes the log.
+        Assert.True(store.GetSize().SizeBytes > 18 << 20);
+        foreach (var i in Enumerable.Range(0, 50).Where(i => !keepsSome || i % 10 != 0))
+            StoreFixture.Put(store, StoreFixture.KeyOf(i), StoreFixture.Value(2, null));
+        await store.SyncAsync();
+        for (var stopwatch = Stopwatch.StartNew(); store.GetSize().SizeBytes > 4 << 20; await Task.Delay(20))
+        {
+            Assert.True(stopwatch.Elapsed.TotalSeconds < 30, $"The store still uses {store.GetSize().SizeBytes} bytes.");
+            store.Poll();
+        }
+    }
+
+    [Fact]
+    public async Task Store_can_be_closed_while_it_reclaims_the_disk_space_of_large_values()
+    {
+        var (store, value) = (_fixture.Open(), new string('v', 1 << 20));
+        await WriteAsync(store, 20, _ => StoreFixture.Value(1, value));
+        await WriteAsync(store, 20, _ => StoreFixture.Value(2, value));
+        store.Poll();
+        store.Dispose();
+        var key = StoreFixture.KeyOf(7);
+        Assert.Equal(Make.Version(1, 2), _fixture.Open().Get(StoreFixture.ShardOf(key), key).Record.Version);
+    }
+
     [Theory]
-    [InlineData(1000, 900, 100_000, false, 0)]
-    [InlineData(1000, 1100, 100_000, false, 0.25)]
-    [InlineData(1000, 900, 100_000, true, 0.25)]
-    [InlineData(1000, 800, 100_000, true, 0)]
-    [InlineData(0, 10, 100_000, false, 0)]
-    [InlineData(10_000, 400, 200, false, 0)]
-    [InlineData(10_000, 600, 200, false, 1.0 / 128)]
+    [InlineData(64, 1000, 900, 100_000, false, 0)]
+    [InlineData(64, 1000, 1100, 100_000, false, 16)]
+    [InlineData(64, 1000, 900, 100_000, true, 16)]
+    [InlineData(64, 1000, 800, 100_000, true, 0)]
+    [InlineData(1, 0, 10, 100_000, false, 0)]
+    [InlineData(330, 10_000, 400, 200, false, 0)]
+    [InlineData(330, 10_000, 600, 200, false, 2)]
+    [InlineData(330, 10_000, 600, 70, false, 1)] // The disk is almost exhausted.
+    [InlineData(3, 10, 80, 100_000, false, 1)] // A quarter of the files is less than one file.
+    [InlineData(4000, 10_000, 600, 200, false, 3)] // Most files are small, but the oldest files may be full.
     public void BlobCollector_copies_values_only_if_there_is_much_garbage_and_the_copies_fit_on_the_disk(
+        long files,
         long liveMiB,
         long garbageMiB,
         long freeMiB,
         bool isCollecting,
-        double expected
-    ) =>
-        Assert.Equal(
-            expected,
-            BlobCollector.GetAgeCutoff((liveMiB + garbageMiB) << 20, garbageMiB << 20, freeMiB << 20, isCollecting)
+        int expectedFiles
+    )
+    {
+        var cutoff = BlobCollector.GetAgeCutoff(
+            files,
+            (liveMiB + garbageMiB) << 20,
+            garbageMiB << 20,
+            freeMiB << 20,
+            isCollecting
         );
+        Assert.Equal(expectedFiles, (int)(cutoff * files));
+    }
 
     [Fact]
     public async Task Store_flushes_deletions_from_the_memtable_without_waiting_for_further_writes()
