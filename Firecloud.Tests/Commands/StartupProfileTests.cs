@@ -89,9 +89,4 @@ public sealed class StartupProfileTests : IDisposable
                 _replayed.Add(File.Exists(file = path) ? File.ReadAllText(path) : null);
         }
     }
-
-    private sealed class LinuxFactAttribute : FactAttribute
-    {
-        public LinuxFactAttribute() => Skip = OperatingSystem.IsLinux() ? null : "Startup profiles are used only on Linux.";
-    }
 }

@@ -8,6 +8,7 @@
 using System.Buffers;
 using System.Diagnostics;
 using System.IO.Pipelines;
+using System.Runtime.CompilerServices;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Push;
@@ -179,6 +180,7 @@ internal sealed class RespConnection
             // A script that ends from now on commits nothing, so the audit log cannot miss its keys.
             Session.Flow.Close();
             Interlocked.MemoryBarrier();
+            await LeaveEventLoop(); // Removing many subscriptions takes milliseconds.
             // Commands that were in flight when the connection closed may have been applied, so they are audited with an unknown
             // outcome.
             foreach (var (call, _) in _responses)
@@ -338,8 +340,8 @@ internal sealed class RespConnection
             if (spec is not null)
                 Session.LastCommand = spec.LowerName;
             var isMeasured = CpuMeter.MustMeasure(call, 0);
-            if (isMeasured && InlineWorkQueue.IsInlineThread)
-                await Task.Yield(); // An event loop runs only small commands.
+            if (isMeasured)
+                await LeaveEventLoop();
             if (isMeasured && Cpu.MustWait(call) && !await Cpu.TakeTurn(canRefuse: false))
                 throw new OperationCanceledException();
             var startedAt = isMeasured ? Stopwatch.GetTimestamp() : 0;
@@ -370,6 +372,8 @@ internal sealed class RespConnection
             else
             {
                 await CompleteBatchAsync();
+                if (isMeasured)
+                    await LeaveEventLoop(); // A small batch completes on the loop.
                 _responses.Enqueue((call, _ => { }));
                 var response = await Measure(spec.Run!, call).WaitAsync(_eviction.Token);
                 if (Notifications.MustPrecedeResponse)
@@ -386,6 +390,12 @@ internal sealed class RespConnection
         Server.Counters.CountCommands(_commands.Count);
         _commands.Clear();
     }
+
+    // Continues on the thread pool if the current thread serves other clients, which would otherwise wait for a long step.
+    private static ConfiguredTaskAwaitable LeaveEventLoop() =>
+        Task.CompletedTask.ConfigureAwait(
+            InlineWorkQueue.IsInlineThread ? ConfigureAwaitOptions.ForceYielding : ConfigureAwaitOptions.None
+        );
 
     private T Measure<T>(Func<CommandCall, T> handler, CommandCall call)
     {
@@ -414,7 +424,10 @@ internal sealed class RespConnection
     private async Task WriteResponsesAsync(bool areElements = false)
     {
         if (Publisher.HasWork)
+        {
+            await LeaveEventLoop();
             await Publisher.SendAsync();
+        }
         ThrowIfEvicted();
         if (Batch.Bytes > Server.Settings.MaxOutputBytes)
         {
@@ -429,8 +442,8 @@ internal sealed class RespConnection
         {
             await CommandAudit.WaitForLogAsync(next.Call, Terminated);
             var (spec, isMeasured) = (next.Call.Spec, CpuMeter.MustMeasure(next.Call, valueBytes));
-            if (isMeasured && InlineWorkQueue.IsInlineThread)
-                await Task.Yield();
+            if (isMeasured)
+                await LeaveEventLoop();
             if (isMeasured && (Cpu.MustWait(next.Call) || spec.IsExpensive) && !await Cpu.TakeTurn(spec.IsSlowRead))
                 next.Response =
                     Session.Flow.IsClosed || !spec.IsSlowRead

@@ -52,7 +52,7 @@ internal sealed class Epoll : IDisposable
     /// <param name="mayBlock">True to wait until a socket is readable or <see cref="Interrupt"/> is called.</param>
     public ReadOnlySpan<int> Wait(bool mayBlock)
     {
-        var eventCount = Wait(_epoll, ref _events[0], MaxEvents, mayBlock ? -1 : 0);
+        var eventCount = WaitForEvents(_epoll, ref _events[0], MaxEvents, mayBlock ? -1 : 0);
         if (eventCount < 0 && Marshal.GetLastPInvokeError() != Interrupted)
             Check(eventCount);
         var count = 0;
@@ -89,7 +89,7 @@ internal sealed class Epoll : IDisposable
     private static extern int Control(SafeHandle epoll, int operation, SafeHandle socket, ref int request);
 
     [DllImport("libc", EntryPoint = "epoll_wait", SetLastError = true)]
-    private static extern int Wait(SafeHandle epoll, ref int events, int maxEvents, int timeoutMs);
+    private static extern int WaitForEvents(SafeHandle epoll, ref int events, int maxEvents, int timeoutMs);
 
     [DllImport("libc", EntryPoint = "eventfd", SetLastError = true)]
     private static extern int CreateEvent(uint count, int flags);

@@ -103,6 +103,9 @@ internal sealed class EventLoopConnection : DefaultConnectionContext, IDuplexPip
 
     private void Read()
     {
+        // The loop reads before it runs CloseSocket, and would otherwise deliver commands that were sent after an abort.
+        if (Volatile.Read(ref _isClosing) != 0)
+            return;
         var buffer = _input.Writer.GetSpan(_readBytes);
         var length = Socket.Receive(buffer, SocketFlags.None, out var error);
         if (error == SocketError.WouldBlock)
