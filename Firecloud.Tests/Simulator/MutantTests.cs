@@ -17,7 +17,6 @@ public sealed class MutantTests(ITestOutputHelper output)
     // output then shows a replacement.
     private static readonly Dictionary<string, ulong> FirstSeeds = new()
     {
-        ["ResumeTokenSkipsUnsettledEntries"] = 99,
         ["EvictKeyWithWriteInFlight"] = 586,
         ["ReconfigureWithoutQuorumOverlap"] = 1224,
         ["SettleLogEntryAfterAnyRead"] = 301,

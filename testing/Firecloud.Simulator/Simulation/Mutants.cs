@@ -135,7 +135,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         },
         new("ResumeTokenSkipsUnsettledEntries", () => new Rules { Watches = new ResumeTokenSkipsUnsettledEntries() })
         {
-            PreferredSwarm = WatchSwarms.Watching,
+            PreferredSwarm = WatchSwarms.Resuming,
         },
         new("WatchReportsUnchosenWrite", () => new Rules { Watches = new WatchReportsUnchosenWrite() })
         {

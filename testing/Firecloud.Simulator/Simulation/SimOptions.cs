@@ -122,6 +122,9 @@ internal sealed record SimOptions
     /// </summary>
     public bool HasWatcher { get; init; }
 
+    /// <summary>Gets a value indicating whether the watcher often resumes its watch on another node without a fault.</summary>
+    public bool WatcherSwitchesNodes { get; init; }
+
     /// <summary>Gets the probability that a range read starts together with a client call, or 0 for no range reads.</summary>
     public double RangeReadRate { get; init; }
 

@@ -93,7 +93,9 @@ internal sealed class SimWatcher(Simulation simulation)
             toRead = simulation.Keys;
         }
         _toRead.UnionWith(toRead);
-        if (_toRead.Count > 0)
+        if (simulation.Options.WatcherSwitchesNodes && !simulation.Workload.IsFinished && simulation.Random.OneIn(2))
+            Reconnect();
+        else if (_toRead.Count > 0)
             ReadPendingKeys();
     }
 

@@ -407,6 +407,7 @@ internal static class Swarms
         WatchSwarms.Watching,
         WatchSwarms.Overflowing,
         WatchSwarms.Stalling,
+        WatchSwarms.Resuming,
         WatchSwarms.WatchingMembershipChanges,
         Leasing,
     ];

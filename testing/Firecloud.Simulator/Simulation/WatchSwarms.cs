@@ -32,6 +32,24 @@ internal static class WatchSwarms
         );
 
     /// <summary>
+    /// Gets the swarm (simulation profile) in which the watcher often resumes on another node. Each key is written rarely, so
+    /// that a later write does not hide a missed one.
+    /// </summary>
+    public static Swarm Resuming { get; } =
+        new("resumes", (options, r) =>
+            Watching.Focus(options, r) with
+            {
+                WatcherSwitchesNodes = true,
+                Keys = 8,
+                HotKeyShare = 0,
+                Shards = 4,
+                Operations = 6 + r.Next(10),
+                Weights = [0, 1, 0, 0, 0, 0, 0, 0],
+                MaxSyncTimeMs = r.Pick(options.MaxSyncTimeMs, 100),
+            }
+        );
+
+    /// <summary>
     /// Gets the swarm (simulation profile) whose change logs are so small that they overflow whenever a watcher lags. Half of the
     /// runs replace faults with slow disk syncs and a steady load, so that the replicas' logs overflow one after another.
     /// </summary>
