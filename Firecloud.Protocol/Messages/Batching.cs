@@ -75,7 +75,7 @@ internal static class Batching
 
         IReadOnlyList<T> Slice(int from, int to) =>
             from == 0 && to == items.Count ? items
-            : items is T[] array ? array[from..to]
+            : items is T[] array ? new ArraySegment<T>(array, from, to - from)
             : [.. items.Skip(from).Take(to - from)];
     }
 }

@@ -15,6 +15,9 @@ namespace Firecloud.Protocol.Owner;
 /// <param name="intervalMs">The minimum time between combined batches, in milliseconds. A value of 0 disables the delay.</param>
 internal sealed class DelayedAccepts(MemberSet allMembers, int self, int intervalMs)
 {
+    // A batch of this size already shares the cost of a sync among many writes, so copying it into a larger one gains nothing.
+    private const int LargeBatchItems = 48;
+
     private readonly List<ReplicaItem> _items = [];
     private MemberSet _fastestQuorum = MemberSet.All;
     private MemberSet _recipients; // The members that have not received the delayed items.
@@ -36,7 +39,7 @@ internal sealed class DelayedAccepts(MemberSet allMembers, int self, int interva
     {
         if (items.Length > 0 && !HasUnsent)
         {
-            var isDue = nowMs >= _dueMs;
+            var isDue = nowMs >= _dueMs || items.Length >= LargeBatchItems;
             _recipients = isDue ? MemberSet.Empty : allMembers - _fastestQuorum.With(self);
             if (isDue)
                 _dueMs = nowMs + intervalMs;

@@ -17,9 +17,9 @@ public sealed class BatchWindowTests
         Assert.True(window.Poll(0));
         window.OnSent(5, 0);
         Assert.False(window.Poll(0));
-        window.OnResponse(0, isExecuted: true); // Call 0 was sent before both in-flight batches, so its response completes neither.
+        window.OnResponse(0, isExecuted: true); // Call 0 precedes both in-flight batches, so its response completes neither.
         Assert.False(window.Poll(0));
-        window.OnResponse(4, isExecuted: true); // Call 4 is the last item of the first batch, so its response completes that batch.
+        window.OnResponse(4, isExecuted: true); // Call 4 is the last item of the first batch, which is now complete.
         Assert.True(window.Poll(0));
     }
 

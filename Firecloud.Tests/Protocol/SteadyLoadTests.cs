@@ -93,6 +93,15 @@ public class SteadyLoadTests
         Assert.All(nodes.Stores, store => Assert.Equal(101, store.Count));
     }
 
+    [Theory, InlineData(47, 2), InlineData(48, 4)]
+    public void Only_small_batches_are_delayed(int items, int expectedRecipients)
+    {
+        var delayed = new DelayedAccepts([0, 1, 2, 3], self: 0, intervalMs: 10);
+        delayed.Add(new ReplicaItem[1], nowMs: 0);
+        delayed.OnQuorum([0, 2]);
+        Assert.Equal(expectedRecipients, delayed.Add(new ReplicaItem[items], nowMs: 1).Count);
+    }
+
     [Fact]
     public void A_stalled_member_of_the_fastest_quorum_delays_only_one_write()
     {

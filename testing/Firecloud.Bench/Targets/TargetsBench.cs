@@ -111,9 +111,8 @@ internal static class TargetsBench
         var table = new Table("target", "--only", "wanted", "measured", "");
         foreach (var row in rows)
         {
-            var threshold = row.Threshold is { } limit
-                ? $"{(row.IsUpperBound ? "at most" : "at least")} {Spread.Format(limit)}"
-                : "";
+            var bound = row.IsUpperBound ? "at most" : "at least";
+            var threshold = row.Threshold is { } limit ? $"{bound} {Spread.Format(limit)}" : "";
             if (row.Evaluate(measured) is not { } value)
                 table.Add(row.Description, row.Id, threshold, "", "not measured");
             else if (row.Threshold is null)
