@@ -141,7 +141,7 @@ public sealed class BatchWindowTests
         Assert.Equal(2, outbox.TakeToAll(0).Length);
         outbox.ToAll.Add(CreatePurgeItem());
         Assert.Empty(outbox.TakeToAll(0));
-        outbox.Window.OnResponse(6, isExecuted: true); // Call 6 was sent before the in-flight batch, so that batch stays in flight.
+        outbox.Window.OnResponse(6, isExecuted: true); // Call 6 precedes the in-flight batch, so that batch stays in flight.
         Assert.Empty(outbox.TakeToAll(0));
         outbox.Window.OnResponse(7, isExecuted: true);
         Assert.Single(outbox.TakeToAll(0));
