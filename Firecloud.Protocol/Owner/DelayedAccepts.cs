@@ -1,6 +1,7 @@
 // Every batch of writes costs a replica a wake-up and a disk sync, but only the responses of one quorum delay the client. Each
 // batch is therefore sent immediately to the quorum that responded first to the previous batch. The other members receive at most
-// one combined batch per interval. An isolated write still goes to all members immediately.
+// one combined batch per interval. An isolated write still goes to all members immediately, and so does a large batch if no
+// earlier writes are waiting.
 //
 // If a member of the first quorum is slow, the other members complete the quorum after the interval and take its place. Safety
 // does not depend on the delay, because it is equivalent to a slow network.

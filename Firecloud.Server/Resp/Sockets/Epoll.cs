@@ -1,4 +1,3 @@
-using System.ComponentModel;
 using System.Runtime.InteropServices;
 using Microsoft.Win32.SafeHandles;
 
@@ -80,7 +79,7 @@ internal sealed class Epoll : IDisposable
     private static SafeFileHandle ToHandle(int descriptor) => new(Check(descriptor), ownsHandle: true);
 
     private static int Check(int result) =>
-        result >= 0 ? result : throw new IOException($"A call to epoll failed: {new Win32Exception().Message}.");
+        result >= 0 ? result : throw new IOException($"A call to epoll failed: {Marshal.GetLastPInvokeErrorMessage()}.");
 
     [DllImport("libc", EntryPoint = "epoll_create1", SetLastError = true)]
     private static extern int Create(int flags);
