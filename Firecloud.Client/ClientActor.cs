@@ -5,6 +5,7 @@
 // MembershipActor.
 using System.Diagnostics;
 using Akka.Actor;
+using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
@@ -21,24 +22,25 @@ namespace Firecloud.Client;
 /// <summary>Sends a client's requests to the cluster nodes, and tracks which nodes are reachable.</summary>
 internal sealed class ClientActor : UntypedActor, IWithTimers
 {
-    private const int MaxWaiting = 16384;
+    private const int FrameBytes = 48 * 1024;
     private const int UnresponsiveAfterMs = 3000;
     private const int RoundsPerRefresh = 8; // The number of heartbeat rounds between two configuration refreshes.
     private static readonly TimeSpan TickInterval = TimeSpan.FromMilliseconds(50);
 
     private readonly SeedNodes _seeds;
-    private readonly string _systemName;
+    private readonly RemoteActors _remoteActors;
     private readonly TaskCompletionSource _connected;
     private readonly Action<Membership> _publish;
     private readonly ClientLog _log;
     private readonly GatewayLimits _limits;
     private readonly TimeProvider _time = Context.System.Time();
     private readonly ulong _clientId = RandomId.Next();
-    private readonly List<(PendingRequest Request, long DeadlineMs)> _awaitingConnection = [];
+    private readonly UnsentRequests _awaitingConnection = new();
     private readonly Dictionary<Address, int> _byAddress = [];
     private readonly RequestReporter _reporter;
     private Configuration? _configuration;
     private Gateway? _gateway;
+    private CellLinks? _otherCells;
     private HedgedGets? _hedges;
     private bool _isHedgeCheckScheduled;
     private SizeLimits? _sizeLimits;
@@ -52,7 +54,6 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     // The members that have recently become available. The gateway prefers other members while these warm up.
     private MemberSet _warmingUp;
-    private ulong _serial;
     private long _lastHeartbeatMs = long.MinValue / 2;
     private uint _requestedEpoch;
     private int _heartbeatRounds;
@@ -67,7 +68,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         ClientLog log
     )
     {
-        (_systemName, _limits, _connected, _publish, _log) = (systemName, limits, connected, publish, log);
+        (_limits, _connected, _publish, _log) = (limits, connected, publish, log);
+        _remoteActors = new RemoteActors(Context.System, systemName, $"user/{ActorNames.Node}/{ActorNames.Clients}");
         (_seeds, _reporter) = (new SeedNodes(Context.System, seeds, log), new RequestReporter(Send));
     }
 
@@ -96,7 +98,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 SubmitRequest(request);
                 break;
             case CancelRequest cancel:
-                Cancel(cancel.Pending);
+                _gateway?.Cancel(cancel.Pending);
+                _awaitingConnection.Cancel(cancel.Pending);
                 break;
             case RaiseFloors raise:
                 _gateway?.RaiseFloors(raise.Floor);
@@ -161,10 +164,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     protected override void PostStop()
     {
         FrameFastPath.For(Context.System).Unregister(Self);
-        foreach (var (request, _) in _awaitingConnection)
-        {
-            request.Complete(OperationResult.Refused(RefusalCode.NotReady, "The client was closed. Nothing was written."));
-        }
+        _awaitingConnection.Close();
         _gateway?.Close("The client was closed.");
         SendReports();
     }
@@ -186,27 +186,9 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             if (request is ClientCall { IsCompleted: false, Operation.IsGet: true } get)
                 _hedges!.Add(get, NowMs);
         }
-        else if (_awaitingConnection.Count >= MaxWaiting)
-        {
-            request.Complete(
-                OperationResult.Refused(
-                    RefusalCode.Busy,
-                    $"{MaxWaiting} requests are already waiting for the client to connect to a node. Nothing was written. Try again later."
-                )
-            );
-        }
         else
         {
-            _awaitingConnection.Add((request, NowMs + request.TimeoutMs));
-        }
-    }
-
-    private void Cancel(PendingRequest request)
-    {
-        _gateway?.Cancel(request);
-        if (_awaitingConnection.RemoveAll(w => w.Request == request) > 0)
-        {
-            request.Complete(OperationResult.Refused(RefusalCode.Cancelled, "The operation was cancelled. Nothing was written."));
+            _awaitingConnection.Add(request, NowMs);
         }
     }
 
@@ -221,6 +203,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         {
             return; // Ignore frames that cannot be decoded.
         }
+        if (_otherCells is { Placement: not null } && _otherCells.TryHandle(ToMember(Sender.Path.Address), message))
+            return;
         if (message is ConfigurationReply reply && IsFrom(reply))
         {
             if (_seeds.Verify(Sender.Path.Address, Codec.PeekClusterId(frame.Bytes.Span), ReachableMembers.All(IsFrom)))
@@ -235,6 +219,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 _gateway!.OnReply(batch.From, item);
                 RefreshIfNewerEpoch(item.Ballot, batch.From);
             }
+            if (batch.HasMovedKeys)
+                SendHeartbeat(batch.From);
         }
         else if (message is AnnouncementBatch announcements && IsFrom(announcements.From))
         {
@@ -275,20 +261,15 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             return;
         if (!IsFrom(reply.From))
             return;
+        _otherCells!.OnHomePlacement(reply.Placement);
         if (!_reachability.OnResponseReceived(reply.From))
             return;
         _voting = reply.Ready ? _voting.With(reply.From) : _voting.Without(reply.From);
         UpdateRouting();
         _connected.TrySetResult();
-        var now = NowMs;
-        foreach (var (request, deadlineMs) in _awaitingConnection)
-        {
-            if (deadlineMs > now)
-                SubmitRequest(request);
-            else
-                RefuseTimedOut(request);
-        }
-        _awaitingConnection.Clear();
+        _awaitingConnection.RefuseOverdue(NowMs, _seeds);
+        foreach (var request in _awaitingConnection.TakeAll())
+            SubmitRequest(request);
     }
 
     private bool TryInstallConfiguration(ConfigurationReply reply)
@@ -327,6 +308,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             _gateway = new Gateway(configuration, -1, _clientId, _limits, new Random((int)_clientId));
             _gateway.RequestCompleted = _reporter.Add;
             _hedges = new HedgedGets(_gateway);
+            _otherCells = new CellLinks(_gateway, FrameBytes, m => _remoteActors.IsLinkUp(m.Host, m.Port)) { Changed = Publish };
         }
         else
             _gateway.Adopt(configuration);
@@ -337,6 +319,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     private void OnPeer(Address address, bool reachable)
     {
+        _otherCells?.OnLinkChanged(ToMember(address), reachable);
         if (!_byAddress.TryGetValue(address, out var member))
             return;
         _reachability.SetLinkState(member, reachable);
@@ -351,6 +334,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     private void OnSuspicion(PeerSuspected peer)
     {
+        _otherCells?.OnSuspicion(ToMember(peer.Peer), peer.Suspected);
         if (!_byAddress.TryGetValue(peer.Peer, out var member))
             return;
         _reachability.SetSuspected(member, peer.Suspected);
@@ -363,9 +347,14 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     {
         _usable = Enumerable.Range(0, _nodes.Length).Where(MayUse).Aggregate(MemberSet.Empty, (set, m) => set.With(m));
         _warmingUp = GetWarmingUpMembers();
-        var (members, reachable) = (_configuration!.Members, ReachableMembers);
-        _gateway!.SetReachable(ServingMembers.IsEmpty ? reachable : ServingMembers, _reachability.Suspected | _warmingUp);
-        _log.OnReachability(members, reachable);
+        _gateway!.SetReachable(ServingMembers.IsEmpty ? ReachableMembers : ServingMembers, _reachability.Suspected | _warmingUp);
+        _log.OnReachability(_configuration!.Members, ReachableMembers);
+        Publish();
+    }
+
+    private void Publish()
+    {
+        var (members, reachable, cells) = (_configuration!.Members, ReachableMembers, _otherCells!.CreateView());
         var contacts = MembersByHealth().Where(MayUse).DefaultIfEmpty(MembersByHealth().First(m => !_nodes[m].IsNobody()));
         var unreachable = reachable.IsEmpty ? [] : members.Where((_, m) => !reachable.Contains(m));
         _publish(
@@ -373,7 +362,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             {
                 ClusterId = _seeds.ClusterId,
                 Rights = _rights,
-                IsAnyNodeReachable = !reachable.IsEmpty,
+                IsAnyNodeReachable = !reachable.IsEmpty || cells?.Responsive.Values.Any(cell => cell.Count > 0) == true,
+                Cells = cells,
                 Unreachable = Membership.From(unreachable).Nodes,
                 Unverified = Membership.From(members.Where((_, m) => !_usable.Contains(m))).Nodes,
             }
@@ -402,9 +392,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _gateway?.OnTick(now);
         if (_gateway is not null && GetWarmingUpMembers() != _warmingUp)
             UpdateRouting();
-        foreach (var (request, _) in _awaitingConnection.Where(w => w.DeadlineMs <= now))
-            RefuseTimedOut(request);
-        _awaitingConnection.RemoveAll(w => w.DeadlineMs <= now);
+        _otherCells?.OnTick(now);
+        _awaitingConnection.RefuseOverdue(now, _seeds);
         if (now - _lastHeartbeatMs < 250)
             return;
         _lastHeartbeatMs = now;
@@ -450,22 +439,19 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     private void SendHeartbeat(IActorRef node) => node.Tell(new Frame(_codec.Encode(new ConfigurationRequest())), Self);
 
-    private void RefuseTimedOut(PendingRequest request) =>
-        request.Complete(
-            OperationResult.Refused(
-                RefusalCode.TimedOut,
-                $"None of the nodes {_seeds} responded within {request.TimeoutMs} ms. "
-                    + "Nothing was written. Check the node addresses."
-            )
-        );
-
     private void SendPendingRequests()
     {
         for (var member = 0; member < _nodes.Length; member++)
         {
-            foreach (var chunk in Batching.Split(_gateway!.TakeBatch(member, NowMs), 48 * 1024))
-                Send(member, new RequestBatch(_clientId, ++_serial, chunk));
+            foreach (var chunk in Batching.Split(_gateway!.TakeBatch(member, NowMs), FrameBytes))
+                Send(member, _gateway.CreateBatch(chunk));
         }
+        _otherCells!.Flush(NowMs);
+        foreach (var (node, message) in _otherCells.Outbox)
+            new OutgoingFrame(_codec.EncodeToSpan(message)).SendTo(ResolveMember(node), Self);
+        _otherCells.Outbox.Clear();
+        while (_otherCells.Unresponsive.TryDequeue(out var silent))
+            _remoteActors.RenewSession(silent.Host, silent.Port);
         if (_reporter.HasFullReport)
             SendReports();
     }
@@ -484,12 +470,9 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         Timers.StartSingleTimer(HedgeCheck.Instance, HedgeCheck.Instance, TimeSpan.FromMilliseconds(HedgedGets.HedgeDelayMs / 2));
     }
 
-    private IActorRef ResolveMember(Member member)
-    {
-        var address = new Address("akka.udp", _systemName, member.Host, member.Port);
-        var path = new RootActorPath(address) / "user" / ActorNames.Node / ActorNames.Clients;
-        return FrameFastPath.For(Context.System).Wrap(((ExtendedActorSystem)Context.System).Provider.ResolveActorRef(path));
-    }
+    private IActorRef ResolveMember(Member member) => _remoteActors.Get(member.Host, member.Port);
+
+    private static Member ToMember(Address address) => new(address.Host ?? "", address.Port ?? 0);
 
     private sealed class HedgeCheck
     {

@@ -24,7 +24,11 @@ internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : 
 
     public void Cancel(PendingRequest request) => node.Cancel(request);
 
-    public Membership Membership => Membership.From([node.Address, .. node.Configuration.Members], node.Limits);
+    public Membership Membership =>
+        Membership.From([node.Address, .. node.Configuration.Members], node.Limits) with
+        {
+            Cells = node.Cells,
+        };
 
     public SizeLimits? Limits => node.Limits;
 

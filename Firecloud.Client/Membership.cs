@@ -35,6 +35,9 @@ internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limit
     /// <summary>Gets the rights that a node has most recently reported to a remote client.</summary>
     public ClientRights Rights { get; init; } = ClientRights.Unrestricted;
 
+    /// <summary>Gets the view of the other cells, or null if the cluster has no map. The nodes belong to the home cell.</summary>
+    public CellView? Cells { get; init; }
+
     /// <summary>Creates a snapshot from member slots, skipping the vacant slots.</summary>
     public static Membership From(IEnumerable<Member> members, SizeLimits? limits = null) =>
         new([.. members.Where(m => m != Member.Vacant).Select(m => m.ToString()).Distinct()], limits);

@@ -11,7 +11,6 @@ namespace Firecloud.Client;
 /// <summary>Sends requests and admin commands to a specific node. Key operations go through the gateway instead.</summary>
 internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOptions options)
 {
-    private const string AdminActor = "master";
     private static readonly TimeSpan DiscoveryRetryDelay = TimeSpan.FromMilliseconds(100);
 
     // This codec works with any cluster, because it validates member and shard indexes against the largest possible
@@ -74,6 +73,14 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         CancellationToken stop = default
     ) => SendCommandAsync(node, command, timeout, stop);
 
+    /// <summary>Sends a command that changes the cluster map to a node.</summary>
+    public Task<AdminReply> ExecuteCommandAsync(
+        string node,
+        CellRequest command,
+        TimeSpan timeout,
+        CancellationToken stop = default
+    ) => SendCommandAsync(node, command, timeout, stop);
+
     /// <returns>The node's response, which states whether the command was executed or refused.</returns>
     /// <exception cref="FirecloudException">The command was not sent, or its outcome is unknown; see
     /// <see cref="FirecloudException.IsOutcomeUnknown"/>.</exception>
@@ -82,12 +89,12 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     {
         // Send a read-only request first to detect a dead node or a missing permission. If the command itself timed out, neither
         // failure could be distinguished from a lost response.
-        await RequestAsync(node, AdminActor, new ConfigurationRequest(), timeout, stop).ConfigureAwait(false);
-        var changesState = command is not MemberRequest { IsDryRun: true };
+        await RequestAsync(node, ActorNames.Master, new ConfigurationRequest(), timeout, stop).ConfigureAwait(false);
+        var changesState = command is not (MemberRequest { IsDryRun: true } or CellRequest { IsDryRun: true });
         object response;
         try
         {
-            response = await RequestAsync(node, AdminActor, command, timeout, stop).ConfigureAwait(false);
+            response = await RequestAsync(node, ActorNames.Master, command, timeout, stop).ConfigureAwait(false);
         }
         catch (Exception e) when (changesState && e is FirecloudException or OperationCanceledException)
         {
@@ -160,7 +167,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         }
         catch (AskTimeoutException e)
         {
-            var needsSecret = options.Secret is not null && (actor == AdminActor || message is ScanRequest);
+            var needsSecret = options.Secret is not null && (actor == ActorNames.Master || message is ScanRequest);
             var requestKind = message is ScanRequest ? "Backups" : "Admin commands";
             throw new FirecloudRefusedException(
                 DescribeTimeout(node, timeout) + (needsSecret ? $" {requestKind} require the members' secret." : ""),

@@ -14,7 +14,6 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
-using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Common;
 using Firecloud.Transport.Management;
@@ -49,6 +48,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private readonly OperationMeter _meter;
     private readonly ReplyQueue _replies;
     private readonly OwnershipTracker _ownership;
+    private readonly OtherCells _otherCells;
     private NodeContext _node;
     private AdaptiveTicker _ticker = null!;
     private ClientWriteAudit? _audit;
@@ -90,6 +90,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             node.TestHooks?.Rules,
             gatewayId: RandomId.Next()
         );
+        _otherCells = new OtherCells(Context.System, Self, _coordinator.Gateway, node);
         node.Counters.Transactions = _coordinator.Proposer.Context.TransactionCounters;
     }
 
@@ -112,6 +113,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _coordinator.RemoteRequestEnded = _audit.OnRequestEnded;
         }
         _coordinator.OnTick(NowMs);
+        _otherCells.OnConfigurationInstalled(_node.Configuration, NowMs);
         _ticker = new AdaptiveTicker(Timers, _node.Settings.TickMs, IdleTickMs) { IsBusy = true };
     }
 
@@ -129,7 +131,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         // Update the wall clock for every message instead of only on ticks. After a process pause, other messages are processed
         // before the next tick.
         _coordinator.WallMs = WallMs;
-        if (message is not (Tick or Flush))
+        if (message is not (Tick or Flush) && !OtherCells.IsHeartbeat(message))
             OnActivity();
         switch (message)
         {
@@ -167,6 +169,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case ConfigurationInstalled installed:
                 (_node, _membershipView) = (_node.WithConfiguration(installed.Record), null);
                 _coordinator.Adopt(_node.Configuration);
+                _otherCells.OnConfigurationInstalled(_node.Configuration, NowMs);
                 break;
             case MembershipViewChanged view when view.Epoch != _node.Configuration.Epoch:
                 return;
@@ -179,6 +182,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case Flush:
                 _isFlushScheduled = false;
                 Send(_coordinator.Flush());
+                _otherCells.Flush(NowMs);
                 ScheduleRecheck();
                 if (!ProcessQueuedClientFrames())
                     return;
@@ -189,6 +193,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                     AcceptRequest(request);
                 break;
             default:
+                if (_otherCells.TryHandlePeerEvent(message))
+                    break;
                 Unhandled(message);
                 return;
         }
@@ -213,7 +219,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         _node.Counters.RequestsSubmitted++;
         pending.ReceivedTimestamp = Stopwatch.GetTimestamp();
-        if (Validate(pending.Key, pending.Operation, allowReservedKeys: true) is { } sizeError)
+        if (
+            RequestValidation.Validate(pending.Key, pending.Operation, _node.Settings.Limits, allowReservedKeys: true) is
+            { } sizeError
+        )
         {
             pending.Complete(OperationResult.Refused(RefusalCode.BadRequest, sizeError));
         }
@@ -260,6 +269,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     // The sender of requests is identified on arrival, because its session may end while the frame waits in the queue.
     private void OnFrame(Frame frame)
     {
+        if (_otherCells.TryHandle(frame, Sender))
+            return;
         if (Codec.PeekKind(frame.Bytes.Span) is not (MessageKind.Requests or MessageKind.RequestReport))
             ProcessFrame(frame, Sender, caller: default);
         else if (
@@ -331,27 +342,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
         if (!isMember && _audit?.MustDiscard(batch) == true)
             return;
-        if (batch.Requests.Any(r => (caller.GetDenial(r) ?? Validate(r.Key, r.Operation, isMember)) is not null))
-        {
-            batch = batch with
-            {
-                Requests =
-                [
-                    .. batch.Requests.Select(r =>
-                        caller.GetDenial(r) is { } denial
-                            ? r with
-                            {
-                                ValidationError = denial,
-                                IsDenied = true,
-                            }
-                            : r with
-                            {
-                                ValidationError = r.ValidationError ?? Validate(r.Key, r.Operation, isMember),
-                            }
-                    ),
-                ],
-            };
-        }
+        batch = RequestValidation.MarkInvalid(batch, caller, _node.Settings.Limits);
         if (_node.TestHooks is { } hooks && !isMember)
         {
             batch = hooks.FilterRequests(batch, out var replies);
@@ -361,16 +352,6 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _traces.StartOwnerActivities(batch);
         _coordinator.OnRequests(batch, new ReplyTarget(sender), caller.Requester);
     }
-
-    // Validates the key and value sizes. Only members and local callers may use the keys reserved for cluster metadata. The
-    // record that stores the membership has no size limit, because a small limit would block membership changes and restores.
-    private string? Validate(Key key, Operation operation, bool allowReservedKeys) =>
-        allowReservedKeys && key == ConfigurationRecord.Key
-            ? null
-            : _node.Settings.Limits.ValidateRequest(key, operation, allowReservedKeys)
-                ?? (
-                    TransactionKeys.IsSlot(key.Span) ? CommitRecord.ValidateValues(operation.Value, _node.Settings.Limits) : null
-                );
 
     private bool HasQuorum =>
         _membershipView is { State: not NodeState.Waiting } view && _node.Configuration.Votes.IsQuorum(view.Usable);
@@ -403,6 +384,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.Gateway.TimeoutMultiplier = peers.TimeoutMultiplier;
         peers.IsOverloaded = _overload.Update(HasQuorum && _coordinator.HasBacklog, now);
         _coordinator.OnTick(now);
+        _otherCells.Links.OnTick(now);
         _audit?.OnTick(now);
         ReleaseStartupRequests();
         _node.Counters.ShardsOwned = _coordinator.Proposer.OwnedShardCount;
@@ -474,7 +456,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     // this timer, the checks would not run until the next message arrives.
     private void ScheduleRecheck()
     {
-        if (_isRecheckScheduled || (!_coordinator.NeedsRecheck && _replies.IsEmpty && !_pacer.IsPausing))
+        if (
+            _isRecheckScheduled
+            || (!_coordinator.NeedsRecheck && !_otherCells.Links.HasUnsent && _replies.IsEmpty && !_pacer.IsPausing)
+        )
             return;
         _isRecheckScheduled = true;
         Timers.StartSingleTimer(Recheck.Instance, Recheck.Instance, RecheckDelay);

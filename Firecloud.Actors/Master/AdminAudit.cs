@@ -45,11 +45,29 @@ internal sealed class AdminAudit(AuditKind kind, ILoggingAdapter log, TimeProvid
     {
         if (kind == AuditKind.Off)
             return;
-        var (name, arguments) = issued.Command is MemberRequest request
-            ? ($"Member.{request.Command}", GetArguments(request))
-            : ($"Admin.{((AdminRequest)issued.Command).Command}", []);
+        var (name, arguments) = issued.Command switch
+        {
+            MemberRequest request => ($"Member.{request.Command}", GetArguments(request)),
+            CellRequest request => ($"Cell.{request.Command}", GetArguments(request)),
+            _ => ($"Admin.{((AdminRequest)issued.Command).Command}", []),
+        };
         _writer.Write(issued.User, issued.ClientAddress, outcome, name, arguments);
     }
+
+    private static byte[][] GetArguments(CellRequest request)
+    {
+        var target = request.Command switch
+        {
+            CellCommand.Add => string.Join(",", request.Members),
+            CellCommand.Drain => $"{request.Cell}",
+            CellCommand.Move => $"{request.Shards.Count} shards to cell {request.Cell}",
+            CellCommand.SetBalancer => $"{request.Mode}",
+            _ => "",
+        };
+        return Encode([target, request.IsDryRun ? "--dry-run" : ""]);
+    }
+
+    private static byte[][] Encode(string[] arguments) => [.. arguments.Where(a => a.Length > 0).Select(Encoding.UTF8.GetBytes)];
 
     private static byte[][] GetArguments(MemberRequest request)
     {
@@ -62,6 +80,6 @@ internal sealed class AdminAudit(AuditKind kind, ILoggingAdapter log, TimeProvid
             request.IsDryRun ? "--dry-run" : "",
             request.IsForced ? "--force" : "",
         ];
-        return [.. arguments.Where(argument => argument.Length > 0).Select(Encoding.UTF8.GetBytes)];
+        return Encode(arguments);
     }
 }

@@ -57,8 +57,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
 
     protected override void PreStart()
     {
-        _changes = new MembershipChangeRunner(_node, Self);
-        _ticker = new AdaptiveTicker(Timers, TickMs, IdleTickMs) { IsBusy = _changes.IsInProgress };
+        _changes = new MembershipChangeRunner(_node, Self, Context.System);
+        _ticker = new AdaptiveTicker(Timers, TickMs, IdleTickMs) { IsBusy = _changes.IsBusy };
     }
 
     protected override void OnReceive(object message)
@@ -74,7 +74,6 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 _node = _node.WithConfiguration(installed.Record);
                 _membershipView = _membershipView?.Epoch == _node.Configuration.Epoch ? _membershipView : null;
                 _changes.OnConfigurationInstalled(installed);
-                _ticker.IsBusy = _changes.IsInProgress;
                 break;
             case MembershipChangeRunner.OperationCompleted completed:
                 _changes.OnOperationCompleted(completed);
@@ -102,15 +101,20 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 Unhandled(message);
                 break;
         }
+        _ticker.IsBusy = _changes.IsBusy;
     }
 
     private void OnFrame(Frame frame)
     {
         switch (_node.TryDecode(frame, out var message) ? message : null)
         {
-            case AdminRequest or MemberRequest or StatusRequest or ForwardRequest:
+            case AdminRequest or MemberRequest or CellRequest or StatusRequest or ForwardRequest:
                 if (Caller.Identify(_node, Context.System, Sender, frame) is { } caller)
                     OnRestrictedRequest(message, caller);
+                break;
+            case MapUpdate update:
+                if (Caller.Identify(_node, Context.System, Sender, frame)?.Principal.Level == AccessLevel.Admin)
+                    _changes.OnMapUpdate(update, Sender);
                 break;
             case ScanResponse page:
                 _changes.OnPage(page);
@@ -133,7 +137,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     private void OnRestrictedRequest(object request, Caller caller)
     {
         var node = _node;
-        if (request is AdminRequest or MemberRequest)
+        if (request is AdminRequest or MemberRequest or CellRequest)
         {
             var address = Caller.DescribeAddress(Context.System, caller.Requester);
             var command = new IssuedCommand(request, caller.Principal.Name, address);
@@ -155,15 +159,20 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     {
         var requester = Sender;
         _audit.OnStarted(issued);
-        if (issued.Command is MemberRequest request)
+        if (issued.Command is MemberRequest or CellRequest)
         {
             _changes.OnTick(HealthyMembers);
-            _changes.Execute(request, reply => requester.Tell(Complete(reply), ActorRefs.NoSender));
+            if (issued.Command is MemberRequest request)
+                _changes.Execute(request, Respond);
+            else
+                _changes.Execute((CellRequest)issued.Command, Respond);
             return;
         }
         Context
             .Parent.Ask<AdminReply>(issued.Command, TimeSpan.FromSeconds(5))
             .PipeTo(requester, Self, Complete, _ => Complete(TimedOut));
+
+        void Respond(AdminReply reply) => requester.Tell(Complete(reply), ActorRefs.NoSender);
 
         object Complete(AdminReply reply) => toMessage(_audit.OnEnded(issued, reply));
     }
@@ -200,7 +209,10 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             limits.MaxKeyBytes,
             limits.MaxValueBytes,
             _membershipView?.State == NodeState.Voting && !_node.IsWarmingUp
-        );
+        )
+        {
+            Placement = configuration.Placement,
+        };
     }
 
     private NodeStatus BuildStatus(TransportStatistics? transport)
@@ -224,6 +236,14 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             Revision = _node.Record.Revision,
             Goal = _node.Record.Goal is { } goal ? MemberChange.FormatMembers(goal) : null,
             Change = _changes.Progress,
+            ScaleOut = _node.OtherCells is { } cells
+                ? ScaleOutStatus.Create(
+                    cells,
+                    [.. usable.Select(m => configuration.Members[m])],
+                    _changes.ExportProgress,
+                    _node.GetControlPlaneStatus?.Invoke()
+                )
+                : null,
             Shards = configuration.Shards,
             VotesReachable = configuration.Votes.CountVotes(usable),
             VotesNeeded = configuration.Votes.Quorum,

@@ -2,10 +2,13 @@
 // requests go to the replicas. Each committed configuration is broadcast to all members.
 using Akka.Actor;
 using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
 using Firecloud.Transport.Common;
 using Firecloud.Transport.Logs;
 using Firecloud.Transport.Timing;
@@ -13,25 +16,39 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Actors.Master;
 
 /// <summary>
-/// Carries out membership changes when this node is responsible for them. This class runs inside <see cref="MasterActor"/> and is
-/// not thread-safe.
+/// Carries out membership changes and shard moves when this node is responsible for them. This class runs inside
+/// <see cref="MasterActor"/> and is not thread-safe.
 /// </summary>
 /// <param name="node">The initial node context.</param>
 /// <param name="self">The hosting actor, which receives operation results as <see cref="OperationCompleted"/> messages.</param>
-internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
+/// <param name="system">The actor system, through which the members of other cells are contacted.</param>
+internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, ActorSystem system)
 {
-    private readonly Reconfigurator _reconfigurator = new(node.Self, node.Record);
+    private readonly Reconfigurator _reconfigurator = new(node.Self, node.Record)
+    {
+        MinMoveDurationMs = node.Settings.Proposer.TombstonePurgeDelayMs,
+    };
+    private readonly RemoteActors _masters = new(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Master}");
     private NodeContext _node = node;
     private MemberSet _healthyMembers;
     private ConfigurationRecord? _lastBroadcast;
 
     // Prefer the configuration that was just committed, because the local replica may not have installed it yet.
-    private ConfigurationRecord LatestRecord => _reconfigurator.PendingUpdate ?? _node.Record;
+    private ConfigurationRecord LatestRecord => _reconfigurator.LatestRecord;
+
+    private MapExchange Maps => field ??= new MapExchange(_reconfigurator);
 
     private long NowMs => _node.Time.MonotonicMs();
 
     /// <summary>Gets a value indicating whether a membership change is in progress on any node.</summary>
     public bool IsInProgress => LatestRecord.IsChangeInProgress;
+
+    /// <summary>Gets a value indicating whether the hosting actor must tick frequently.</summary>
+    public bool IsBusy => LatestRecord.HasUnfinishedWork || Maps.IsBusy;
+
+    /// <summary>Gets the copied fraction of the shards that the cell is exporting, or null if this node copies none.</summary>
+    public double? ExportProgress =>
+        LatestRecord.Configuration.Placement is { IsExporting: true } ? _reconfigurator.ReReplication?.Progress : null;
 
     /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
     public string? Progress =>
@@ -86,7 +103,41 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
     /// <param name="onReply">A callback that receives the reply to the command.</param>
     public void Execute(MemberRequest request, Action<AdminReply> onReply)
     {
-        if (ValidateAddress(request) is { } error)
+        var hasAddress = request.Command is MembershipCommand.Add or MembershipCommand.Replace or MembershipCommand.Move;
+        Execute(
+            hasAddress ? [request.Address] : [],
+            request.IsDryRun,
+            latest => MemberChange.Plan(latest, request, _healthyMembers),
+            onReply
+        );
+    }
+
+    /// <summary>Executes a command that changes the cluster map.</summary>
+    /// <param name="request">The command to execute.</param>
+    /// <param name="onReply">A callback that receives the reply to the command.</param>
+    public void Execute(CellRequest request, Action<AdminReply> onReply) =>
+        Execute(
+            [.. request.Members.Select(m => m.ToString())],
+            request.IsDryRun,
+            latest => CellChange.Plan(latest, request, _node.ClusterId),
+            onReply
+        );
+
+    /// <summary>Handles the map that a member of another cell has sent.</summary>
+    public void OnMapUpdate(MapUpdate update, IActorRef sender)
+    {
+        Maps.OnUpdate(update, response => sender.Tell(_node.EncodeWithoutClusterId(response), self));
+        SendPending();
+    }
+
+    private void Execute(
+        string[] addresses,
+        bool isDryRun,
+        Func<ConfigurationRecord, PlannedChange> plan,
+        Action<AdminReply> onReply
+    )
+    {
+        if (addresses.Select(ValidateAddress).FirstOrDefault(error => error is not null) is { } error)
         {
             onReply(new AdminReply(false, error));
             return;
@@ -95,21 +146,21 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
         _reconfigurator.ProposeChange(
             latest =>
             {
-                planned = Plan(latest, request);
-                return request.IsDryRun ? null : planned.Value.Record;
+                planned = Plan(latest, plan);
+                return isDryRun ? null : planned.Value.Record;
             },
-            isDecided => onReply(planned?.ToReply(request.IsDryRun, isDecided) ?? NoQuorum)
+            isDecided => onReply(planned?.ToReply(isDryRun, isDecided) ?? NoQuorum)
         );
         SendPending();
     }
 
     // Plans a membership change. If the resulting configuration would be invalid, the planner throws ArgumentException and the
     // request is refused. Catching the exception is safe because planning has no side effects.
-    private PlannedChange Plan(ConfigurationRecord record, MemberRequest request)
+    private static PlannedChange Plan(ConfigurationRecord record, Func<ConfigurationRecord, PlannedChange> plan)
     {
         try
         {
-            return MemberChange.Plan(record, request, _healthyMembers);
+            return plan(record);
         }
         catch (ArgumentException e)
         {
@@ -119,15 +170,18 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
 
     // Rejects an address that is not in canonical form. Member addresses are compared and printed as text, so two spellings of
     // one address would be treated as two different members.
-    private static string? ValidateAddress(MemberRequest request) =>
-        request.Command is MembershipCommand.Add or MembershipCommand.Replace or MembershipCommand.Move
-        && !HostPort.IsCanonical(request.Address)
-            ? $"'{Escaping.Line(request.Address)}' is not a valid address. Write host:port, with a host name or an IP address "
+    private static string? ValidateAddress(string address) =>
+        !HostPort.IsCanonical(address)
+            ? $"'{Escaping.Line(address)}' is not a valid address. Write host:port, with a host name or an IP address "
                 + "(IPv6 in its shortest form and in brackets) and a port from 1 to 65535 without leading zeros. Nothing was changed."
             : null;
 
     private void SendPending()
     {
+        Maps.OnTick(NowMs);
+        foreach (var (member, update) in Maps.Outbox)
+            _masters.Get(member.Host, member.Port).Tell(_node.EncodeWithoutClusterId(update), self);
+        Maps.Outbox.Clear();
         // Loop because a request can complete synchronously and produce further requests.
         while (_reconfigurator.Requests.Count > 0)
         {

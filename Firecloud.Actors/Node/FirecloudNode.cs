@@ -65,6 +65,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <summary>Gets the current cluster configuration, which lists the members and their votes.</summary>
     internal Configuration Configuration => _context.Configuration;
 
+    /// <inheritdoc cref="ILocalGateway.Cells"/>
+    internal CellView? Cells => _context.OtherCells;
+
     /// <summary>Gets the address of the node's UDP socket.</summary>
     internal Member Address => Settings.Address;
 
@@ -210,6 +213,12 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         object? clientAddress = null
     ) => _supervisor.Ask<AdminReply>(new IssuedCommand(request, user?.Name ?? Flow.Local.Principal, clientAddress), timeout);
 
+    /// <summary>Executes a command that changes the cluster map and returns the reply.</summary>
+    /// <param name="request">The command, which the caller has authorized.</param>
+    /// <param name="timeout">The maximum time to wait for the reply.</param>
+    internal Task<AdminReply> ExecuteCellCommandAsync(CellRequest request, TimeSpan timeout) =>
+        _supervisor.Ask<AdminReply>(new IssuedCommand(request, Flow.Local.Principal, null), timeout);
+
     /// <summary>Reads the first keys of an interval. The result omits all keys that the user may not read.</summary>
     /// <param name="request">The request, which the node validates.</param>
     /// <param name="user">The user for whom the keys are read.</param>
@@ -263,6 +272,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     Member ILocalGateway.Address => Address;
 
     Configuration ILocalGateway.Configuration => Configuration;
+
+    CellView? ILocalGateway.Cells => Cells;
 
     SizeLimits ILocalGateway.Limits => Limits;
 

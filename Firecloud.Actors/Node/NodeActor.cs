@@ -96,7 +96,7 @@ internal sealed class NodeActor : UntypedActor
             Props.Create(() => new CoordinatorActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
             "coordinator"
         );
-        _master = Context.ActorOf(Props.Create(() => new MasterActor(_node)), "master");
+        _master = Context.ActorOf(Props.Create(() => new MasterActor(_node)), ActorNames.Master);
         var master = _master;
         var ranges = Context.ActorOf(
             Props.Create(() => new RangeActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),

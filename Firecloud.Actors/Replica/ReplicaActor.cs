@@ -181,7 +181,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         }
         if (_replica.Recovery is { } recovery)
             ReportRecoveryProgress(recovery);
-        if (_replica.HasPendingStateRequests)
+        if (_replica.HasBackgroundWork)
             _ticker.IsBusy = true;
         if (_isFlushScheduled || !_replica.HasOutput)
             return;
@@ -274,7 +274,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             ReportAntiEntropy(_replica.AntiEntropy);
         // Tick frequently only while the replica is recovering or repairing data. All other periodic work can run at the idle
         // interval.
-        _ticker.IsBusy = !_replica.CanVote || _replica.AntiEntropy.MissingRecords > 0 || _replica.HasPendingStateRequests;
+        _ticker.IsBusy = !_replica.CanVote || _replica.AntiEntropy.MissingRecords > 0 || _replica.HasBackgroundWork;
     }
 
     private void ReportAntiEntropy(AntiEntropy antiEntropy)

@@ -202,6 +202,8 @@ internal sealed class NodeSettings
     public static ulong Fingerprint(Configuration configuration)
     {
         var text = new StringBuilder().Append(CultureInfo.InvariantCulture, $"{configuration.Shards}");
+        if (configuration.Placement is { Cell: > 0 and var cell })
+            text.Append(CultureInfo.InvariantCulture, $" cell {cell}");
         for (var i = 0; i < configuration.Members.Count; i++)
         {
             text.Append(CultureInfo.InvariantCulture, $" {configuration.Members[i]}={configuration.Votes[i]}");
@@ -246,9 +248,11 @@ internal sealed class NodeSettings
             );
         var shards = reader.ReadInt("shards", 1, 65536);
         var votes = reader.ReadInts("votes");
+        var cell = reader.ReadInt("cell", 0, int.MaxValue);
         try
         {
-            return new Configuration(members, new Votes(votes), shards);
+            var configuration = new Configuration(members, new Votes(votes), shards);
+            return cell == 0 ? configuration : configuration.WithPlacement(new(cell, ClusterMap.Create(0, cell, configuration)));
         }
         catch (ArgumentException e)
         {

@@ -19,7 +19,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
 {
     private static readonly Principal Local = new(Flow.Local.Principal, AccessLevel.Admin, []);
 
-    /// <summary>Gets a value indicating whether the sender is another member of the cluster.</summary>
+    /// <summary>Gets a value indicating whether the sender is another member of this cell or of another cell.</summary>
     public bool IsMember => Requester is { Principal: null, IsTrusted: true };
 
     /// <summary>Gets the restrictions that the caller's client library applies before a transaction locks keys.</summary>
@@ -40,7 +40,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
         var (address, access) = (sender.Path.Address, node.Settings.Access);
         var peer = PeerDirectory.For(system).Find(address, frame.MayBeFromClient);
         // The address alone proves nothing, because a client can claim a host name before that name becomes a member's.
-        if ((!access.HasSecret || peer is { Client: null }) && node.IsMemberAddress(address))
+        if ((!access.HasSecret || peer is { Client: null }) && (node.IsMemberAddress(address) || node.IsCellAddress(address)))
             return new Caller(AccessPolicy.Member, new Requester(address, Principal: null, IsTrusted: true));
         // The dead-letter actor does not count as local, because Akka substitutes it when a remote message has no sender.
         if (address.HasLocalScope && !sender.Equals(system.DeadLetters))
@@ -73,7 +73,8 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     /// </summary>
     public string? GetDenial(Request request) =>
         GetDenial(
-            request.Operation.IsRead && !TransactionKeys.IsSlot(request.Key.Span) ? AccessLevel.Read
+            request.Operation.Kind == OperationKind.Pull ? AccessLevel.Admin
+                : request.Operation.IsRead && !TransactionKeys.IsSlot(request.Key.Span) ? AccessLevel.Read
                 : request.Key == TransactionKeys.RunningBackups ? AccessLevel.Admin
                 : AccessLevel.Write,
             Principal.Prefixes.Count == 0 || TransactionKeys.Contains(request.Key) ? null : GetKeyOrLockName(request.Key.Bytes)

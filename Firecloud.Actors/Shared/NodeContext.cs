@@ -2,6 +2,7 @@ using System.Reflection;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
@@ -57,6 +58,12 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
     /// <summary>The receiver of the messages that are published at other members, or null if there is none.</summary>
     public volatile MessageDelivery? Subscribers;
 
+    /// <summary>The latest view of the other cells, or null if the cluster has no map.</summary>
+    public volatile CellView? OtherCells;
+
+    /// <summary>The source of the control plane's status, or null if the node does not run the control plane.</summary>
+    public volatile Func<ControlPlaneStatus?>? GetControlPlaneStatus;
+
     public NodeCounters Counters { get; } = new();
 
     public LargeValueSizes LargeValues { get; } = new();
@@ -103,6 +110,7 @@ internal sealed class NodeContext
 {
     private readonly SharedNodeState _shared;
     private readonly Codec _codec;
+    private readonly HashSet<(string Host, int Port)>? _cellAddresses;
     private readonly Lazy<IReadOnlyList<Peer>> _peers;
     private readonly Lazy<IReadOnlyList<Peer>> _others;
 
@@ -120,7 +128,14 @@ internal sealed class NodeContext
     {
         (Settings, Record, Boot, _shared) = (settings, record, boot, shared);
         var configuration = record.Configuration;
-        _codec = new Codec(configuration.Members.Count, configuration.Shards, configuration.Epoch);
+        _codec = new Codec(configuration.Members.Count, configuration.Shards, configuration.Epoch)
+        {
+            AllowsForeignBallots = configuration.Placement is not null,
+        };
+        _cellAddresses = configuration
+            .Placement?.Map.LiveCells.SelectMany(c => c.Members)
+            .Select(m => (m.Host, m.Port))
+            .ToHashSet();
         _peers = new(() => shared.GetPeers(configuration));
         _others = new(() => [.. Peers.Where((p, i) => i != Self && p != Peer.Vacant)]);
     }
@@ -174,6 +189,10 @@ internal sealed class NodeContext
     /// </summary>
     public bool IsMemberAddress(Address address) => Others.Any(p => p.Coordinator.Path.Address == address);
 
+    /// <summary>Returns true if the cluster map lists the address as a member of any cell. This authenticates nothing.</summary>
+    public bool IsCellAddress(Address address) =>
+        address.HasGlobalScope && (_cellAddresses?.Contains((address.Host!, address.Port!.Value)) ?? false);
+
     public string GetMemberAddress(int member) => Configuration.Members[member].ToString();
 
     /// <summary>
@@ -207,6 +226,20 @@ internal sealed class NodeContext
     {
         get => _shared.Subscribers;
         set => _shared.Subscribers = value;
+    }
+
+    /// <summary>Gets or sets the latest view of the other cells, which the coordinator maintains. Null without a map.</summary>
+    public CellView? OtherCells
+    {
+        get => _shared.OtherCells;
+        set => _shared.OtherCells = value;
+    }
+
+    /// <inheritdoc cref="SharedNodeState.GetControlPlaneStatus"/>
+    public Func<ControlPlaneStatus?>? GetControlPlaneStatus
+    {
+        get => _shared.GetControlPlaneStatus;
+        set => _shared.GetControlPlaneStatus = value;
     }
 
     public Frame Encode(object message) => new(_codec.Encode(message, ClusterId));

@@ -115,6 +115,9 @@ internal sealed record NodeStatus
     /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
     public string? Change { get; init; }
 
+    /// <summary>Gets the status of the cells and of the control plane, or null if the cluster has no cluster map.</summary>
+    public ScaleOutStatus? ScaleOut { get; init; }
+
     /// <summary>Gets the node's state, such as "waiting", "voting" or "recovering".</summary>
     public required string State { get; init; }
 

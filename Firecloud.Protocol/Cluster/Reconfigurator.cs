@@ -6,6 +6,9 @@
 // that two concurrent reconfigurators are safe. The write uses a ballot of the current epoch. A successful write proves that a
 // quorum has installed that epoch, so nothing can be chosen in an earlier epoch any more.
 //
+// The reconfigurator also finishes the moves of shards to other cells (see docs/internals/cells.md). A re-replication reads every
+// key of a sealed shard with a get, which the target cell serves, so the same procedure copies the shard.
+//
 // A configuration record is published only after a get or a successful compare-and-set has shown that it is committed.
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
@@ -33,6 +36,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private ConfigurationRecord _record = record;
     private ReReplication? _reReplication;
+    private long _reReplicationStartedMs;
     private MemberSet _activeMembers;
     private long _nowMs;
     private long _lastPollMs = long.MinValue / 2;
@@ -57,7 +61,17 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     /// </summary>
     public int PollIntervalMs { get; init; } = 50;
 
-    private bool IsPreferredMember => _record.Configuration.GetPreferredOwner(0, _activeMembers) == self;
+    /// <summary>
+    /// Gets the minimum duration of a move, in milliseconds. Retries of requests that the seal interrupted arrive during this
+    /// time. Afterwards, a retry for a key without a record has an unknown outcome.
+    /// </summary>
+    public int MinMoveDurationMs { get; init; }
+
+    /// <summary>Gets the newest committed record that the node knows, which its replica may not have installed yet.</summary>
+    public ConfigurationRecord LatestRecord => PendingUpdate ?? _record;
+
+    /// <summary>Gets a value indicating whether this node is responsible for the changes of its cell.</summary>
+    public bool IsPreferredMember => _record.Configuration.GetPreferredOwner(0, _activeMembers) == self;
 
     /// <summary>Handles the installation of a configuration record on the local node.</summary>
     public void OnConfigurationInstalled(ConfigurationRecord installed)
@@ -81,7 +95,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         if (!IsPreferredMember)
         {
             _reReplication = null;
-            if (!_isRequestInFlight && _record.IsChangeInProgress && nowMs - _lastPollMs >= FollowerPollIntervalMs)
+            if (!_isRequestInFlight && _record.HasUnfinishedWork && nowMs - _lastPollMs >= FollowerPollIntervalMs)
                 PollConfiguration();
             return;
         }
@@ -90,7 +104,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
             _reReplication.OnTick(nowMs, activeMembers);
             CollectRequests(_reReplication);
         }
-        if (!_isRequestInFlight && nowMs - _lastPollMs >= (_record.IsChangeInProgress ? PollIntervalMs : IdlePollIntervalMs))
+        if (!_isRequestInFlight && nowMs - _lastPollMs >= (_record.HasUnfinishedWork ? PollIntervalMs : IdlePollIntervalMs))
             PollConfiguration();
     }
 
@@ -125,6 +139,24 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
             }
         );
 
+    /// <summary>Commits a change to the cell's copy of the cluster map.</summary>
+    /// <param name="change">A function that computes the next map from the latest placement, or returns null to give up.</param>
+    /// <param name="onCompleted">A callback that receives true if <see cref="LatestRecord"/> now contains the change.</param>
+    public void UpdateMap(Func<Placement, ClusterMap?> change, Action<bool> onCompleted) =>
+        ReadConfiguration(
+            (newest, version) =>
+            {
+                if (newest is not null)
+                    PublishIfNewer(newest);
+                if (newest?.Configuration.Placement is not { } placement || change(placement) is not { } map)
+                    onCompleted(false);
+                else if (ReferenceEquals(map, placement.Map))
+                    onCompleted(true);
+                else
+                    CommitRecord(newest, version, MapChange.Apply(newest, map, _rules), done => onCompleted(done == true));
+            }
+        );
+
     private void PollConfiguration()
     {
         (_isRequestInFlight, _lastPollMs) = (true, _nowMs);
@@ -152,9 +184,10 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     private void ExecuteNextStep(ConfigurationRecord newest, RecordVersion version)
     {
         var step = ConfigurationPlan.PlanNextStep(newest, _activeMembers, _rules);
-        if (step.RequiresReReplication && _reReplication is null)
+        var exporting = step.Record is null && newest.Configuration.Placement is { IsExporting: true } cell ? cell : null;
+        if ((step.RequiresReReplication || exporting is not null) && _reReplication is null)
         {
-            _reReplication = new ReReplication(newest.Configuration, _rules);
+            (_reReplication, _reReplicationStartedMs) = (new ReReplication(newest.Configuration, _rules), _nowMs);
             _reReplication.OnTick(_nowMs, _activeMembers);
             CollectRequests(_reReplication);
         }
@@ -166,10 +199,15 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
                     Revision = newest.Revision + 1,
                 }
                 : step.Record;
+        if (exporting is not null && _reReplication!.IsDone && _nowMs - _reReplicationStartedMs >= MinMoveDurationMs)
+            next = MapChange.Apply(next ?? newest, exporting.Map.Release(exporting.Cell), _rules);
         if (next is null)
             return;
         _isRequestInFlight = true;
-        CommitRecord(newest, version, next, _ => (_isRequestInFlight, _reReplication) = (false, null));
+        // A finished copy remains valid for the whole epoch, so it is kept in case this write loses against another one.
+        CommitRecord(newest, version, next, _ =>
+            (_isRequestInFlight, _reReplication) = (false, exporting is null ? null : _reReplication)
+        );
     }
 
     private void CollectRequests(ReReplication reReplication)

@@ -44,6 +44,20 @@ internal static class FailureResults
         return Create(pending, RefusalCode.NoQuorum, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
     }
 
+    public static OperationResult CellUnreachable(PendingRequest pending)
+    {
+        var members = string.Join(", ", pending.Route.Configuration.Members.Where(member => member != Member.Vacant));
+        var result = Create(pending, RefusalCode.NoQuorum, $"No quorum: no member of the key's cell responds ({members}).");
+        return result with { VotesNeeded = pending.Route.Configuration.Votes.Quorum };
+    }
+
+    public static OperationResult SourceUnavailable(PendingRequest pending) =>
+        Create(
+            pending,
+            RefusalCode.NoQuorum,
+            "The key is moving to another cell, and its previous cell is unavailable. Run 'firecloud cell list' to find that cell."
+        );
+
     public static OperationResult DiskFull(PendingRequest pending, int votes, int requiredVotes)
     {
         var message =

@@ -22,8 +22,10 @@ internal delegate void RequestCompletedHandler(PendingRequest request, in Operat
 /// </summary>
 internal sealed class Gateway
 {
-    private const int MaxHops = 3;
     private const int MaxDoublings = 4;
+
+    // The time for which requests wait for any member of a cell to respond, if the cluster has several cells.
+    private const int ConnectGraceMs = 3000;
 
     private readonly GatewayLimits _limits;
     private readonly ulong _gatewayId;
@@ -31,18 +33,10 @@ internal sealed class Gateway
     private readonly Rules _rules;
     private readonly Dictionary<RequestId, PendingRequest> _pending = [];
     private readonly GatewayQueue _queue;
-    private readonly ShardKnowledge _shards;
-    private readonly int _self;
-    private readonly BatchWindow[] _windows; // Indexed by the coordinator's member index.
-    private Configuration _configuration;
+    private readonly CellRoute _home;
     private ulong _lastNumber;
-    private MemberSet _reachable;
-
-    // The reachable members that are not suspected of having failed, or all reachable members if every one is suspected.
-    private MemberSet _responsive;
+    private ulong _lastSerial;
     private long _nowMs;
-    private long? _quorumLostMs;
-    private long _lastDoneMs = long.MinValue / 2;
 
     /// <summary>Creates a gateway for the given cluster configuration.</summary>
     /// <param name="configuration">The initial cluster configuration.</param>
@@ -61,20 +55,18 @@ internal sealed class Gateway
     )
     {
         _rules = rules ?? Rules.Protocol;
-        _configuration = configuration;
-        _self = self;
         _gatewayId = gatewayId;
         _limits = limits;
         _jitter = jitter;
         _queue = new GatewayQueue(limits, Start, Deliver);
-        _shards = new ShardKnowledge(configuration.Shards);
-        _reachable = _responsive = configuration.Votes.AllMembers;
-        Outbox = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new List<Request>())];
-        _windows = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new BatchWindow(limits.MaxBatches))];
+        _home = new CellRoute(configuration, self, gatewayId, limits.MaxBatches);
+        Router = new CellRouter(_home, other => new CellRoute(other, -1, gatewayId, limits.MaxBatches));
     }
 
-    /// <summary>Gets the requests that are waiting to be sent, indexed by the coordinator's member index.</summary>
-    public List<Request>[] Outbox { get; }
+    public CellRouter Router { get; }
+
+    /// <summary>Gets the requests that are waiting to be sent to the home cell, indexed by member.</summary>
+    public List<Request>[] Outbox => _home.Outbox;
 
     /// <summary>Gets the queue, which counts the pending requests.</summary>
     public GatewayQueue Queue => _queue;
@@ -90,47 +82,34 @@ internal sealed class Gateway
     /// request whose coordinator has been removed is retried at another member.
     /// </summary>
     /// <param name="configuration">The new configuration. Its epoch must be higher than the current epoch.</param>
-    public void Adopt(Configuration configuration)
+    public void Adopt(Configuration configuration) => Adopt(_home, configuration);
+
+    /// <summary>Switches to a new configuration of the cell to which a route leads.</summary>
+    public void Adopt(CellRoute route, Configuration configuration)
     {
-        var previousMembers = _configuration.Members;
-        _configuration = configuration;
-        _shards.ForgetOwnersAndBallots();
-        // No quorum exists until enough members have installed the new configuration. Restart the grace period, so that requests
-        // wait briefly instead of being refused.
-        _quorumLostMs = _nowMs;
-        for (var i = 0; i < _windows.Length; i++)
+        foreach (var member in route.Adopt(configuration, _nowMs))
         {
-            _windows[i].Clear();
-            if (i < previousMembers.Count && i < configuration.Members.Count && configuration.Members[i] == previousMembers[i])
-                continue;
-            Outbox[i].Clear();
-            (_reachable, _responsive) = (_reachable.Without(i), _responsive.Without(i));
-            foreach (var pending in _pending.Values.Where(p => p.Target == i).ToArray())
+            foreach (var pending in _pending.Values.Where(p => p.Route == route && p.Target == member).ToArray())
                 StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
         }
     }
 
-    /// <summary>
-    /// Removes and returns the queued requests for a coordinator. Returns an empty array if too many batches to that coordinator
-    /// are already in flight.
-    /// </summary>
-    public Request[] TakeBatch(int member, long nowMs)
+    /// <summary>Switches to a newer cluster map, and resends the waiting requests whose shards have moved.</summary>
+    public void SetPlacement(Placement placement)
     {
-        var requests = Outbox[member];
-        if (!_windows[member].Poll(nowMs) || requests.Count == 0)
-            return [];
-        // Only this gateway's own requests count towards the limit on batches in flight. Replies to forwarded requests go
-        // directly to the originating gateway, so they never arrive here.
-        var firstLocalIndex = requests.FindIndex(r => r.Id.Client == _gatewayId);
-        if (firstLocalIndex >= 0)
-            _windows[member].OnSent(requests[firstLocalIndex].Id.Number, nowMs);
-        Request[] taken = [.. requests];
-        requests.Clear();
-        return taken;
+        Router.SetPlacement(placement);
+        foreach (var pending in _pending.Values.Where(p => p.Target < 0 && Router.Select(p) != p.Route).ToArray())
+            Send(pending);
     }
 
+    /// <inheritdoc cref="CellRoute.TakeBatch"/>
+    public Request[] TakeBatch(int member, long nowMs) => _home.TakeBatch(member, nowMs);
+
+    /// <summary>Creates the gateway's next batch. Batches must be sent in the order of their creation.</summary>
+    public RequestBatch CreateBatch(IReadOnlyList<Request> requests) => new(_gatewayId, ++_lastSerial, requests);
+
     /// <summary>Returns the floor of a shard, which is the highest version that the gateway knows to be chosen.</summary>
-    public RecordVersion GetFloor(int shard) => _shards.GetFloor(shard);
+    public RecordVersion GetFloor(int shard) => _home.Shards.GetFloor(shard);
 
     /// <summary>
     /// Sets a minimum version for all shards. Writes that are submitted later receive versions above <paramref name="floor"/>.
@@ -139,7 +118,7 @@ internal sealed class Gateway
     /// The exclusive lower bound for new versions. The nodes must already know the epoch of this version, and its ballot must not
     /// be in use by any coordinator.
     /// </param>
-    public void RaiseFloors(RecordVersion floor) => _shards.RaiseFloors(floor);
+    public void RaiseFloors(RecordVersion floor) => Router.RaiseFloors(floor);
 
     /// <summary>Starts a request as soon as it fits into the window. See <see cref="GatewayQueue"/>.</summary>
     public void Submit(PendingRequest pending)
@@ -182,19 +161,20 @@ internal sealed class Gateway
             Abandon(pending, RefusalCode.NotReady, reason);
     }
 
-    public void OnReply(int from, Reply reply)
+    public void OnReply(int from, Reply reply) => OnReply(_home, from, reply);
+
+    public void OnReply(CellRoute route, int from, Reply reply)
     {
-        _shards.OnReply(from, reply);
-        _windows[from].OnResponse(reply.Id.Number, isExecuted: reply.Status == ReplyStatus.Done);
+        route.OnReply(from, reply);
         if (!_pending.TryGetValue(reply.Id, out var pending))
             return;
         if (reply.Status == ReplyStatus.Done)
         {
-            _lastDoneMs = _nowMs;
+            route.LastDoneMs = _nowMs;
             OnDone(pending, reply);
             return;
         }
-        if (reply.Attempt != pending.Attempt || from != pending.Target)
+        if (reply.Attempt != pending.Attempt || from != pending.Target || route != pending.Route)
             return; // The reply belongs to a superseded attempt.
         switch (reply.Status)
         {
@@ -202,7 +182,14 @@ internal sealed class Gateway
                 Send(pending, from);
                 break;
             case ReplyStatus.Redirect:
-                OnRedirect(pending, from, reply.Ballot);
+                // The attempt number stays the same, because the attempt was not executed.
+                Send(pending, route.FollowRedirect(pending, from, reply.Ballot));
+                break;
+            case ReplyStatus.Moved when Router.Select(pending) != route:
+                Send(pending);
+                break;
+            case ReplyStatus.SourceUnavailable when !pending.MayHaveRun:
+                Finish(pending, FailureResults.SourceUnavailable(pending));
                 break;
             case ReplyStatus.Deposed:
                 // The owner lost the shard after it assigned a version to the first attempt, and no retry can receive a lower
@@ -215,10 +202,13 @@ internal sealed class Gateway
                 OnNoQuorum(pending, from, reply.VotesReachable);
                 break;
             case ReplyStatus.DiskFull:
-                Finish(pending, FailureResults.DiskFull(pending, reply.VotesReachable, _configuration.Votes.Quorum));
+                Finish(pending, FailureResults.DiskFull(pending, reply.VotesReachable, route.Configuration.Votes.Quorum));
                 break;
             case ReplyStatus.Invalid:
-                Finish(pending, FailureResults.Create(pending, RefusalCode.BadRequest, $"{GetMemberName(from)}: {reply.Reason}"));
+                Finish(
+                    pending,
+                    FailureResults.Create(pending, RefusalCode.BadRequest, $"{route.GetMemberName(from)}: {reply.Reason}")
+                );
                 break;
             case ReplyStatus.Denied:
                 Finish(pending, FailureResults.Denied(pending, reply.Reason));
@@ -236,11 +226,12 @@ internal sealed class Gateway
                 break;
             default:
                 BackOff(pending);
+                YieldWindow(pending);
                 break;
         }
     }
 
-    public void OnAnnouncement(int from, Announcement announcement) => _shards.OnAnnouncement(from, announcement);
+    public void OnAnnouncement(int from, Announcement announcement) => _home.Shards.OnAnnouncement(from, announcement);
 
     /// <summary>
     /// Updates the sets of reachable and suspected members. Requests that were sent to an unreachable or suspected member are
@@ -248,18 +239,15 @@ internal sealed class Gateway
     /// </summary>
     /// <param name="members">The reachable members.</param>
     /// <param name="suspected">The reachable members that have recently stopped responding.</param>
-    public void SetReachable(MemberSet members, MemberSet suspected = default)
+    public void SetReachable(MemberSet members, MemberSet suspected = default) => SetReachable(_home, members, suspected);
+
+    /// <summary>Updates the reachable and suspected members of the cell to which a route leads.</summary>
+    public void SetReachable(CellRoute route, MemberSet members, MemberSet suspected)
     {
-        var hadQuorum = _configuration.Votes.IsQuorum(_reachable);
-        var responsive = members - suspected.Without(_self);
-        (_reachable, _responsive) = (members, responsive.IsEmpty ? members : responsive);
-        foreach (var window in _windows)
-            window.Clear();
-        if (hadQuorum && !_configuration.Votes.IsQuorum(members))
-            _quorumLostMs = _nowMs;
+        route.SetReachable(members, suspected, _nowMs);
         foreach (var pending in _pending.Values.ToArray())
         {
-            if (pending.Target >= 0 && !_responsive.Contains(pending.Target))
+            if (pending.Route == route && pending.Target >= 0 && !route.Responsive.Contains(pending.Target))
                 StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
         }
     }
@@ -270,7 +258,7 @@ internal sealed class Gateway
         _nowMs = nowMs;
         // A new gateway cannot know how long the quorum has been missing, so it assumes that the quorum was lost just now.
         // Requests then wait for the grace period before they are refused.
-        _quorumLostMs ??= nowMs;
+        _home.QuorumLostMs ??= nowMs;
         _queue.OnTick(nowMs);
         foreach (var pending in _pending.Values.ToArray())
         {
@@ -296,7 +284,8 @@ internal sealed class Gateway
             return;
         }
         pending.Id = pending.RetryOf?.Id ?? new RequestId(_gatewayId, ++_lastNumber);
-        pending.Shard = pending.Key.Shard(_configuration.Shards);
+        pending.Shard = pending.Key.Shard(_home.Configuration.Shards);
+        pending.Route = Router.Select(pending);
         pending.Attempt = pending.RetryOf is null ? 1 : 2;
         pending.Floor = pending.RetryOf?.Floor ?? RecordVersion.None;
         if (_pending.TryAdd(pending.Id, pending))
@@ -316,7 +305,7 @@ internal sealed class Gateway
         // An attempt that is still in flight at the deadline has an unknown outcome, so a refusal now is more useful.
         var remainingMs = pending.DeadlineMs - pending.RetryAtMs;
         if (!pending.MayHaveRun && remainingMs < Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs))
-            Finish(pending, FailureResults.Busy($"{GetMemberName(from)} is overloaded."));
+            Finish(pending, FailureResults.Busy($"{pending.Route.GetMemberName(from)} is overloaded."));
     }
 
     private void OnDone(PendingRequest pending, Reply reply)
@@ -330,10 +319,18 @@ internal sealed class Gateway
         Finish(pending, reply.ToResult());
     }
 
-    private void Send(PendingRequest pending) => Send(pending, ChooseCoordinator(pending));
+    // Sends an attempt to the cell that currently serves the key. The request keeps its ID, attempt number, first-attempt ballot
+    // and floor in another cell, because these are what detects an earlier attempt in the moved record.
+    private void Send(PendingRequest pending)
+    {
+        if (Router.Select(pending) is var route && route != pending.Route)
+            (pending.Route, pending.MembersWithoutQuorum, pending.Hops, pending.Mode) = (route, [], 0, RequestMode.Any);
+        Send(pending, route.ChooseCoordinator(pending));
+    }
 
     private void Send(PendingRequest pending, int to)
     {
+        var (route, isClient) = (pending.Route, _home.Self < 0);
         if (to < 0)
         {
             OnNoCoordinatorAvailable(pending);
@@ -343,8 +340,8 @@ internal sealed class Gateway
         {
             // This is the first attempt, so the request cannot have executed yet. Any version that it writes will therefore be
             // higher than the latest chosen version, which is recorded as a lower bound.
-            pending.FirstAttemptBallot = _shards.GetBallot(to, pending.Shard);
-            pending.Floor = RecordVersion.Max(_shards.GetFloor(pending.Shard), pending.MinFloor);
+            pending.FirstAttemptBallot = route.Shards.GetBallot(to, pending.Shard);
+            pending.Floor = RecordVersion.Max(route.Shards.GetFloor(pending.Shard), pending.MinFloor);
         }
         pending.Target = to;
         // Double the timeout after each attempt without a reply. Otherwise, a slow coordinator's reply would always arrive after
@@ -353,11 +350,12 @@ internal sealed class Gateway
         pending.RetryAtMs = _nowMs + ((long)_limits.AttemptTimeoutMs << doublings) + _jitter.Next(_limits.BackoffMs);
         // If some member is unreachable or suspected, the gateway may be unable to follow a redirect to the owner, so the
         // coordinator must forward the request instead.
-        var forwardMode = _responsive == _configuration.Votes.AllMembers ? RequestMode.Any : RequestMode.Forward;
+        var forwardMode = route.Responsive == route.Configuration.Votes.AllMembers ? RequestMode.Any : RequestMode.Forward;
         pending.MayBeReordered |= forwardMode != RequestMode.Any;
         var orderingMode = pending.MayBeReordered ? RequestMode.RequireHigherBallot : RequestMode.Any;
-        var waitMode = _self < 0 && pending.DeadlineMs - _nowMs < _limits.AttemptTimeoutMs ? RequestMode.NoWait : RequestMode.Any;
-        Outbox[to]
+        var waitMode = isClient && pending.DeadlineMs - _nowMs < _limits.AttemptTimeoutMs ? RequestMode.NoWait : RequestMode.Any;
+        route
+            .Outbox[to]
             .Add(
                 new Request(
                     pending.Id,
@@ -370,43 +368,9 @@ internal sealed class Gateway
                 )
                 {
                     TraceParent = pending.TraceParent,
-                    PrincipalTag = _self < 0 ? default : pending.Flow.PrincipalTag,
+                    PrincipalTag = isClient ? default : pending.Flow.PrincipalTag,
                 }
             );
-    }
-
-    // Gets are sent to the local coordinator, which performs a quorum read if it does not own the shard. All other operations are
-    // sent to the shard owner.
-    private int ChooseCoordinator(PendingRequest pending)
-    {
-        var usable = _responsive - pending.MembersWithoutQuorum;
-        if (usable.IsEmpty)
-            usable = _reachable - pending.MembersWithoutQuorum;
-        if (_self >= 0 && pending.Operation.IsGet && (pending.Mode & RequestMode.AsOwner) == 0)
-            return _self;
-        var owner = _shards.GetOwner(pending.Shard);
-        if (owner >= 0 && usable.Contains(owner))
-            return owner;
-        return _configuration.GetPreferredOwner(pending.Shard, usable);
-    }
-
-    // Resends a redirected attempt to the shard owner. The attempt number stays the same, because the attempt was not executed.
-    private void OnRedirect(PendingRequest pending, int from, Ballot ballot)
-    {
-        pending.Mode |= RequestMode.AsOwner;
-        var owner = _configuration.GetOwner(pending.Shard, ballot, _responsive);
-        if (++pending.Hops > MaxHops || !_responsive.Contains(owner))
-        {
-            pending.Mode |= RequestMode.MustOwn;
-            pending.Hops = 0;
-            _shards.ForgetOwner(pending.Shard);
-            owner = _configuration.GetPreferredOwner(pending.Shard, _responsive - pending.MembersWithoutQuorum);
-        }
-        else if (owner != from)
-        {
-            _shards.SetOwner(pending.Shard, owner);
-        }
-        Send(pending, owner);
     }
 
     private void StartNextAttempt(PendingRequest pending, bool mayHaveRun, MemberSet excludedMembers)
@@ -416,14 +380,14 @@ internal sealed class Gateway
         pending.Hops = 0;
         pending.MembersWithoutQuorum = [];
         pending.Mode &= ~RequestMode.MustOwn;
-        if (_shards.GetOwner(pending.Shard) == pending.Target)
-            _shards.ForgetOwner(pending.Shard);
-        var others = _responsive - excludedMembers;
-        var next =
-            excludedMembers.IsEmpty || others.IsEmpty
-                ? ChooseCoordinator(pending)
-                : _configuration.GetPreferredOwner(pending.Shard, others);
-        Send(pending, next);
+        var route = pending.Route;
+        if (route.Shards.GetOwner(pending.Shard) == pending.Target)
+            route.Shards.ForgetOwner(pending.Shard);
+        var others = route.Responsive - excludedMembers;
+        if (excludedMembers.IsEmpty || others.IsEmpty || Router.Select(pending) != route)
+            Send(pending);
+        else
+            Send(pending, route.Configuration.GetPreferredOwner(pending.Shard, others));
     }
 
     // Handles a coordinator's report that it has no quorum. Another coordinator may still reach a quorum over different network
@@ -431,9 +395,10 @@ internal sealed class Gateway
     private void OnNoQuorum(PendingRequest pending, int from, int votes)
     {
         pending.MembersWithoutQuorum = pending.MembersWithoutQuorum.With(from);
-        pending.IsQuorumSuspected |= votes >= _configuration.Votes.Quorum;
-        var canReachQuorum = _self >= 0 && _configuration.Votes.IsQuorum(_reachable);
-        var next = _self < 0 || (canReachQuorum && from != _self) ? ChooseCoordinator(pending) : -1;
+        var (route, quorum) = (pending.Route, pending.Route.Configuration.Votes.Quorum);
+        pending.IsQuorumSuspected |= votes >= quorum;
+        var canReachQuorum = route.Self >= 0 && route.Configuration.Votes.IsQuorum(route.Reachable);
+        var next = route.Self < 0 || (canReachQuorum && from != route.Self) ? route.ChooseCoordinator(pending) : -1;
         if (next >= 0)
         {
             Send(pending, next);
@@ -441,14 +406,14 @@ internal sealed class Gateway
         }
         // Keep retrying if the request may have been applied, because its outcome can be determined once the quorum returns. Also
         // keep retrying if the silent members have not been declared unreachable yet, because they may respond soon.
-        var lastQuorumMs = Math.Max(_quorumLostMs ?? _lastDoneMs, _lastDoneMs);
-        var isInGracePeriod = _nowMs - lastQuorumMs < (long)_limits.QuorumGraceMs * TimeoutMultiplier;
+        var isInGracePeriod = _nowMs - route.LastQuorumMs < (long)_limits.QuorumGraceMs * TimeoutMultiplier;
         if (pending.MayHaveRun || pending.IsQuorumSuspected || canReachQuorum || isInGracePeriod)
         {
             BackOff(pending);
+            YieldWindow(pending);
             return;
         }
-        Finish(pending, FailureResults.NoQuorum(pending, GetMemberName(from), votes, _configuration.Votes.Quorum));
+        Finish(pending, FailureResults.NoQuorum(pending, route.GetMemberName(from), votes, quorum));
     }
 
     private void OnNoCoordinatorAvailable(PendingRequest pending)
@@ -456,13 +421,26 @@ internal sealed class Gateway
         // Every coordinator has reported that it has no quorum. Make them all candidates again, because any of them may regain a
         // quorum before the next retry.
         pending.MembersWithoutQuorum = [];
-        if (_self < 0)
+        var route = pending.Route;
+        if (route.Self >= 0)
         {
-            pending.Target = -1;
-            pending.RetryAtMs = _nowMs + _limits.BackoffMs;
+            OnNoQuorum(pending, route.Self, route.Configuration.Votes.CountVotes(route.Reachable));
             return;
         }
-        OnNoQuorum(pending, _self, _configuration.Votes.CountVotes(_reachable));
+        (pending.Target, pending.RetryAtMs) = (-1, _nowMs + _limits.BackoffMs);
+        if (Router.HasSeveralCells && !pending.MayHaveRun && _nowMs - route.LastQuorumMs > ConnectGraceMs * TimeoutMultiplier)
+            Finish(pending, FailureResults.CellUnreachable(pending));
+        else
+            YieldWindow(pending);
+    }
+
+    // The requests for an unavailable cell must not fill the window, which the requests for all other cells share.
+    private void YieldWindow(PendingRequest pending)
+    {
+        if (!Router.HasSeveralCells)
+            return;
+        _queue.ReleaseCharge(pending);
+        StartWaiting();
     }
 
     // Schedules a retry after a delay. The retry may go to any coordinator, including those that reported no quorum.
@@ -491,6 +469,4 @@ internal sealed class Gateway
     }
 
     private bool IsPending(PendingRequest request) => _pending.TryGetValue(request.Id, out var current) && current == request;
-
-    private string GetMemberName(int member) => _configuration.Members[member].ToString();
 }

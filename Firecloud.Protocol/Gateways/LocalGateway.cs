@@ -13,6 +13,9 @@ internal interface ILocalGateway
     /// <summary>Gets the current cluster configuration.</summary>
     Configuration Configuration { get; }
 
+    /// <summary>Gets the latest view of the other cells, or null if the cluster has no map.</summary>
+    CellView? Cells { get; }
+
     /// <summary>Gets the maximum key and value sizes.</summary>
     SizeLimits Limits { get; }
 

@@ -82,6 +82,9 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
 
     internal int Shard { get; set; }
 
+    /// <summary>Gets or sets the route to the cell of the current attempt. The gateway sets it when the request starts.</summary>
+    internal CellRoute Route { get; set; } = null!;
+
     internal int Attempt { get; set; }
 
     internal Ballot FirstAttemptBallot { get; set; }

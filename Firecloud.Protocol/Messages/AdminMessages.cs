@@ -87,6 +87,9 @@ internal sealed record ConfigurationReply(
     /// <summary>Gets the rights of the client that sent the request.</summary>
     public ClientRights Rights { get; init; } = ClientRights.Unrestricted;
 
+    /// <inheritdoc cref="Configuration.Placement"/>
+    public Placement? Placement { get; init; }
+
     /// <summary>
     /// Returns the placeholder address of a vacant member slot. Clients that do not support vacant slots treat it as an
     /// unreachable member without votes.

@@ -136,6 +136,12 @@ internal enum ReplyStatus : byte
 
     /// <summary>The request waits for a transaction's lock and uses no capacity meanwhile. Another reply follows.</summary>
     Waiting = 12,
+
+    /// <summary>The request was not executed, because the coordinator's cell does not serve the key's shard.</summary>
+    Moved = 13,
+
+    /// <summary>The request was not executed, because the key's record is still in another cell, which is unavailable.</summary>
+    SourceUnavailable = 14,
 }
 
 /// <summary>A coordinator's reply to one attempt of a request.</summary>
@@ -270,7 +276,22 @@ internal sealed record RequestBatch(ulong Gateway, ulong Serial, IReadOnlyList<R
 /// <summary>A batch of replies from one coordinator to one gateway.</summary>
 /// <param name="From">The coordinator's member index.</param>
 /// <param name="Replies">The replies in the batch.</param>
-internal sealed record ReplyBatch(int From, IReadOnlyList<Reply> Replies);
+internal sealed record ReplyBatch(int From, IReadOnlyList<Reply> Replies)
+{
+    /// <summary>Gets a value indicating whether the gateway should request the sender's cluster map.</summary>
+    public bool HasMovedKeys
+    {
+        get
+        {
+            for (var i = 0; i < Replies.Count; i++)
+            {
+                if (Replies[i].Status == ReplyStatus.Moved)
+                    return true;
+            }
+            return false;
+        }
+    }
+}
 
 /// <summary>A batch of announcements that a shard owner sends to gateways.</summary>
 /// <param name="From">The owner's member index.</param>

@@ -35,6 +35,9 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
 
     public readonly int MemberCount => memberCount;
 
+    /// <summary>Gets a value indicating whether a ballot may come from another cell, which can have more members.</summary>
+    public bool AllowsForeignBallots { get; init; }
+
     public readonly int ShardCount => shardCount;
 
     public readonly bool AtEnd => _remaining.IsEmpty;
@@ -130,12 +133,14 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
         return (int)count;
     }
 
-    public int ReadMember()
+    public int ReadMember() => ReadMember(memberCount);
+
+    private int ReadMember(int count)
     {
         var member = ReadByte();
-        return member < memberCount
+        return member < count
             ? member
-            : throw new MalformedBytesException($"Member index {member} is out of range for {memberCount} members.");
+            : throw new MalformedBytesException($"Member index {member} is out of range for {count} members.");
     }
 
     public int ReadShard()
@@ -181,7 +186,8 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     public Ballot ReadBallot()
     {
         var epoch = ReadEpoch();
-        return epoch == 0 ? Ballot.None : new Ballot(epoch, ReadBallotRound(), ReadMember(), ReadFixed64());
+        var members = AllowsForeignBallots ? Votes.MaxMembers : memberCount;
+        return epoch == 0 ? Ballot.None : new Ballot(epoch, ReadBallotRound(), ReadMember(members), ReadFixed64());
     }
 
     /// <summary>

@@ -19,6 +19,12 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
     /// <summary>Gets or sets the number of members, which is the exclusive upper bound for member indexes.</summary>
     public int MemberCount { get; set; } = memberCount;
 
+    /// <inheritdoc cref="ByteReader.AllowsForeignBallots"/>
+    public bool AllowsForeignBallots { get; set; }
+
+    /// <summary>Gets the exclusive upper bound for the member index of a ballot.</summary>
+    public int BallotMemberCount => AllowsForeignBallots ? Votes.MaxMembers : MemberCount;
+
     public int ShardCount => shardCount;
 
     /// <summary>Gets the size of the internal buffer, in bytes.</summary>
@@ -138,7 +144,8 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
         if (value.IsNone)
             return;
         WriteBallotRound(value.Round);
-        WriteMember(value.Node);
+        Invariant.That(value.Node >= 0 && value.Node < BallotMemberCount);
+        WriteByte((byte)value.Node);
         WriteFixed64(value.Boot);
     }
 

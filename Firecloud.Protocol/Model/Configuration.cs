@@ -83,6 +83,15 @@ internal sealed class Configuration
     /// <summary>Gets the epoch, which increases with every change of the members or votes.</summary>
     public uint Epoch { get; }
 
+    /// <summary>Gets the cell of these members and the cluster map, or null if the cluster has never had a spare node.</summary>
+    public Placement? Placement { get; private init; }
+
+    /// <summary>Returns what these members do with a shard. Without a cluster map, they serve all shards.</summary>
+    public ShardRole GetRole(int shard) => Placement?.GetRole(shard) ?? ShardRole.Serving;
+
+    /// <summary>Returns a copy with the given placement. See <c>MapChange</c> for when this needs a new epoch.</summary>
+    public Configuration WithPlacement(Placement? placement) => new(Members, Votes, Shards, Epoch) { Placement = placement };
+
     /// <summary>Returns a member's rank in the preference order for owning a shard. Rank 0 is the most preferred.</summary>
     /// <param name="shard">The shard index.</param>
     /// <param name="member">The member index.</param>
@@ -135,8 +144,11 @@ internal sealed class Configuration
     /// <param name="members">The members, indexed by slot. At most 8 slots are allowed.</param>
     /// <param name="votes">The number of votes of each slot.</param>
     /// <param name="epoch">The epoch of the new configuration.</param>
-    internal Configuration With(IReadOnlyList<Member> members, IReadOnlyList<int> votes, uint epoch) =>
-        Create(members, votes, Shards, epoch);
+    internal Configuration With(IReadOnlyList<Member> members, IReadOnlyList<int> votes, uint epoch)
+    {
+        var next = Create(members, votes, Shards, epoch);
+        return Placement is null ? next : next.WithPlacement(Placement.WithMembersOf(next));
+    }
 
     /// <summary>Creates a configuration that may contain vacant slots.</summary>
     /// <exception cref="ArgumentException">The members, votes or shard count are invalid, or a vacant slot has votes.</exception>

@@ -38,6 +38,9 @@ internal enum OperationKind : byte
 
     /// <summary>Removes a transaction's lock. See <see cref="TransactionStep.CreateFinish"/>.</summary>
     Finish = 11,
+
+    /// <summary>Reads the record of a sealed shard for the cell that imports it. See <see cref="Operation.Pull"/>.</summary>
+    Pull = 12,
 }
 
 /// <summary>
@@ -75,7 +78,7 @@ internal sealed record Operation
     /// </summary>
     public RecordVersion ExpectedVersion { get; init; }
 
-    /// <summary>Gets the amount that an increment adds.</summary>
+    /// <summary>Gets the amount that an increment adds, or the epoch of the move to which a pull belongs.</summary>
     public long Delta { get; init; }
 
     /// <summary>Gets a value indicating whether a put, delete or update returns the previous value.</summary>
@@ -124,8 +127,8 @@ internal sealed record Operation
     public bool DeletesKey =>
         Kind switch
         {
-            OperationKind.Get or OperationKind.Increment or OperationKind.Lock or OperationKind.Peek or OperationKind.Check =>
-                false,
+            _ when IsRead => false,
+            OperationKind.Increment or OperationKind.Lock => false,
             OperationKind.Finish => Step!.Writes && Value is null,
             OperationKind.Update => Update!.Change == UpdateChange.Delete,
             _ => Value is null,
@@ -140,8 +143,10 @@ internal sealed record Operation
     /// <summary>Gets a value indicating whether the operation is a get, which never changes the value.</summary>
     public bool IsGet => Kind == OperationKind.Get;
 
-    /// <summary>Gets a value indicating whether the operation is a get or a step of a transaction that only reads.</summary>
-    public bool IsRead => Kind is OperationKind.Get or OperationKind.Peek or OperationKind.Check;
+    /// <summary>
+    /// Gets a value indicating whether the operation is a get, a pull or a step of a transaction that only reads.
+    /// </summary>
+    public bool IsRead => Kind is OperationKind.Get or OperationKind.Peek or OperationKind.Check or OperationKind.Pull;
 
     /// <summary>Gets the reason why the operation is invalid, or null if it is valid.</summary>
     internal string? ValidationError =>
@@ -188,6 +193,9 @@ internal sealed record Operation
 
     /// <summary>Gets the operation that reads the value of a key.</summary>
     public static Operation Get { get; } = new() { Kind = OperationKind.Get };
+
+    /// <summary>Creates an operation that reads a key's record in the cell that sealed its shard in the given epoch.</summary>
+    public static Operation Pull(uint moveEpoch) => new() { Kind = OperationKind.Pull, Delta = moveEpoch };
 
     /// <summary>Creates an operation that sets the value of a key and optionally returns the previous value.</summary>
     public static Operation Put(byte[] value, bool returnsOld = false) =>

@@ -87,7 +87,7 @@ internal readonly struct PackedDedupList
 
     public void WriteTo(ByteWriter writer)
     {
-        Invariant.That(_bytes is null || _bytes[0] < writer.MemberCount);
+        Invariant.That(_bytes is null || _bytes[0] < writer.BallotMemberCount);
         writer.WriteRaw(Packed);
     }
 

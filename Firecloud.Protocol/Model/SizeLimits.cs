@@ -46,6 +46,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     internal string? ValidateRequest(Key key, Operation operation, bool allowReservedKeys = false) =>
         !TransactionKeys.Contains(key) ? ValidateKeyOrLock(key.Span, operation.Value?.Length ?? 0, allowReservedKeys)
         : operation is { Kind: OperationKind.Get or OperationKind.Put or OperationKind.CompareVersionAndSet, ReturnsOld: false }
+        || operation.Kind == OperationKind.Pull
         || (key == TransactionKeys.RunningBackups && operation is { Update.Change: UpdateChange.Set, ReturnsOld: false })
             ? ValidateCommit(operation.Value?.Length ?? 0)
         : ReservedKeys.Error;

@@ -64,10 +64,13 @@ internal sealed class Admission(Proposer proposer)
             Refuse(origin, error, request.IsDenied ? ReplyStatus.Denied : ReplyStatus.Invalid);
             return false;
         }
+        if (request.Operation.Kind == OperationKind.Pull || !proposer.IsForThisCell(request))
+            return true; // The proposer takes no ballot for such a request.
         var owner = GetOwner(request);
         var minBallot = _context.Rules.AtMostOnce.GetMinBallot(request);
         if (
             !_context.Rules.AtMostOnce.IsWithinJumpLimit(minBallot, owner.HighestSeen, gateway.From.IsTrusted)
+            && !owner.IsFromEarlierCell(minBallot)
             && _context.Reachability.HasQuorum
         )
         {

@@ -59,7 +59,6 @@ internal sealed class Coordinator
     private readonly int _self;
     private readonly Rules _rules;
     private readonly ulong _boot;
-    private readonly ulong _gatewayId;
     private readonly GatewayTable _gateways;
     private readonly HashSet<GatewayPeer> _gatewaysWithReplies = [];
     private readonly ForwardedRequests _forwardedRequests;
@@ -68,7 +67,7 @@ internal sealed class Coordinator
     private Configuration _configuration;
     private ProposerContext _context;
     private Admission _admission;
-    private ulong _serial;
+    private long _epochGraceEndMs = long.MinValue;
     private long _lastInputMs = long.MaxValue;
 
     /// <summary>Creates the coordinator of one member.</summary>
@@ -95,11 +94,11 @@ internal sealed class Coordinator
     )
     {
         _rules = rules ?? Rules.Protocol;
-        (_configuration, _self, _boot, _limits, _gatewayId) = (configuration, self, boot, limits, gatewayId ?? boot);
+        (_configuration, _self, _boot, _limits) = (configuration, self, boot, limits);
         Proposer = new Proposer(configuration, self, boot, limits.Proposer, _rules);
         _context = Proposer.Context;
         _admission = new Admission(Proposer);
-        Gateway = new Gateway(configuration, self, _gatewayId, limits.Gateway, jitter, _rules);
+        Gateway = new Gateway(configuration, self, gatewayId ?? boot, limits.Gateway, jitter, _rules);
         _clientRequests = new ClientRequestQueue(limits.Gateway, _rules, Start, r => _admission.RefuseAsBusy(r));
         _resolver = new LockResolver(Gateway, _context.TransactionCounters, _rules);
         _gateways = new GatewayTable(limits.MaxGateways);
@@ -150,6 +149,8 @@ internal sealed class Coordinator
         Proposer = Proposer.CreateForNextEpoch(configuration);
         (_context, _admission) = (Proposer.Context, new Admission(Proposer));
         Gateway.Adopt(configuration);
+        if (configuration.Placement is not null)
+            _epochGraceEndMs = _context.NowMs + _limits.Gateway.QuorumGraceMs;
         foreach (var lost in _forwardedRequests.TakeLost(reachable: []))
             QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
     }
@@ -317,6 +318,8 @@ internal sealed class Coordinator
         var output = new CoordinatorOutput();
         _admission.CompleteVerifications();
         _resolver.Resolve(_context.LockWaits.Overdue);
+        foreach (var pull in Drain(Proposer.Outbox.Pulls))
+            Gateway.Submit(pull);
         _clientRequests.StartWaiting(_context.NowMs);
         Gateway.StartWaiting(); // A pause between large requests may have ended.
         _clientRequests.StartWaiting(_context.NowMs);
@@ -334,9 +337,7 @@ internal sealed class Coordinator
             if (member == _self)
                 continue;
             foreach (var part in Batching.Split(Gateway.TakeBatch(member, _context.NowMs), _limits.FrameSize))
-            {
-                output.ToCoordinator.Add((member, new RequestBatch(_gatewayId, ++_serial, part)));
-            }
+                output.ToCoordinator.Add((member, Gateway.CreateBatch(part)));
         }
         foreach (var peer in _gatewaysWithReplies)
         {
@@ -437,6 +438,10 @@ internal sealed class Coordinator
 
     private void QueueReply(GatewayPeer peer, Reply reply)
     {
+        // Every move starts an epoch, in which the members briefly have no quorum. A remote gateway cannot see this, and would
+        // refuse the request instead of retrying it.
+        if (reply.Status == ReplyStatus.NoQuorum && _context.NowMs < _epochGraceEndMs)
+            reply = reply with { Status = ReplyStatus.NotReady };
         (reply.Status == ReplyStatus.Invalid ? peer.InvalidReplies : peer.Replies).Add(reply);
         _gatewaysWithReplies.Add(peer);
     }

@@ -11,6 +11,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -84,16 +85,28 @@ internal sealed class Proposer
     public void Submit(Request request, IRequestOrigin origin)
     {
         var shard = request.Key.Shard(Configuration.Shards);
-        if (GetRejectionReason(request) is { } status)
+        if ((IsForThisCell(request) ? GetRejectionReason(request) : ReplyStatus.Moved) is { } status)
         {
             Outbox.Reply(origin, NotExecuted(request, shard, status));
             return;
         }
         var owner = GetOwner(shard);
-        if (CanUseQuorumRead(request, owner))
+        if (CanUseQuorumRead(request, owner) || request.Operation.Kind == OperationKind.Pull)
             Calls.StartRead(shard, new PendingOperation(request, origin, IsFirstAttempt: false));
         else
             owner.Submit(request, origin);
+    }
+
+    /// <summary>Returns false if a request must be rejected because of the location of its shard.</summary>
+    public bool IsForThisCell(Request request)
+    {
+        var isPull = request.Operation.Kind == OperationKind.Pull;
+        if (Configuration.Placement is not { } placement)
+            return !isPull;
+        var shard = request.Key.Shard(Configuration.Shards);
+        return isPull
+            ? Rules.Moves.AnswersPull(placement, shard, (uint)request.Operation.Delta)
+            : Rules.Moves.Serves(placement, request.Key, shard);
     }
 
     /// <summary>Rejects a request with the status <see cref="ReplyStatus.NotReady"/>.</summary>
@@ -182,7 +195,11 @@ internal sealed class Proposer
     public void Refresh(Key key, bool isTombstone)
     {
         var isPurgeImpossible = isTombstone && !Reachability.AreAllReachable;
-        if (!isPurgeImpossible && ShouldHandleMaintenance(key, out var owner))
+        if (
+            !isPurgeImpossible
+            && ShouldHandleMaintenance(key, out var owner)
+            && (!isTombstone || Rules.Moves.AllowsPurge(owner.Role))
+        )
             owner.Refresh(key);
     }
 
@@ -215,7 +232,8 @@ internal sealed class Proposer
     private bool ShouldHandleMaintenance(Key key, out ShardOwner owner)
     {
         owner = GetOwner(key.Shard(Configuration.Shards));
-        return Reachability.IsCurrentOrPreferredOwner(owner) && Reachability.HasQuorum && !Calls.IsHalfFull;
+        var isServed = Configuration.Placement?.Serves(key, owner.Shard) != false;
+        return isServed && Reachability.IsCurrentOrPreferredOwner(owner) && Reachability.HasQuorum && !Calls.IsHalfFull;
     }
 
     private void OnResponse(int from, CrashVector crashVector, in ReplicaResponseItem item)
@@ -283,12 +301,24 @@ internal sealed class Proposer
                 confirm.Owner!.OnConfirmed(confirm);
                 break;
             case RecordCall { Owner: { } owner } prepare:
-                owner.OnPrepared(prepare);
+                owner.Loader.OnPrepared(prepare);
+                break;
+            case RecordCall { ReadOperation.Request.Operation.Kind: OperationKind.Pull } pull:
+                OnPullRead(pull);
                 break;
             case RecordCall read:
                 OnRead(read);
                 break;
         }
+    }
+
+    // Returns the latest record of a sealed shard. The record need not be chosen, because the importing cell writes it again.
+    private void OnPullRead(RecordCall call)
+    {
+        var (votes, pull) = (Configuration.Votes, call.ReadOperation);
+        var value = CellCodec.EncodePulled(call.GetNewest(votes, Rules).Record, call.PurgeWatermark(votes, Rules));
+        call.IsDone = true;
+        Outbox.Reply(pull.Origin, call.CreateReply(Record.None) with { Value = value });
     }
 
     // Evaluates a quorum read. The latest version is known to be chosen only if the members that have accepted it form a quorum.
@@ -301,9 +331,10 @@ internal sealed class Proposer
             owner.ObserveBallot(newest.Version.Ballot);
         if (isKnown && (!Rules.Reads.ReadNeedsAgreement || call.IsAcceptedByQuorum(Configuration.Votes, newest.Version, Rules)))
         {
-            // Redirect the get if the value may have expired or is locked, because only the shard owner decides its state.
+            // Only the shard owner decides the state of a key that is locked, may have expired or has not been imported yet.
             if (
-                Rules.Transactions.IsBlocked(newest, Operation.Get)
+                (!newest.Exists && !Rules.Moves.ProvesAbsence(owner.Role))
+                || Rules.Transactions.IsBlocked(newest, Operation.Get)
                 || Rules.Expiration.GetQuorumReadResult(newest, Context.WallMs) is not { } result
             )
             {

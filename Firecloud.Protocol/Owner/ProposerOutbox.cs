@@ -22,6 +22,9 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
 
     public List<(IRequestOrigin Origin, Reply Reply)> Replies { get; } = [];
 
+    /// <summary>Gets the requests for the records of imported keys, which the coordinator submits to its gateway.</summary>
+    public List<PendingPull> Pulls { get; } = [];
+
     public void Reply(IRequestOrigin origin, Reply reply) => Replies.Add((origin, reply));
 
     /// <summary>Schedules an announcement of the shard's ballot and latest chosen version.</summary>

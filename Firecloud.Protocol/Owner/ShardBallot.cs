@@ -3,7 +3,7 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>Tracks a coordinator's own ballot and the highest ballot that it has seen for one shard.</summary>
-internal sealed class ShardBallot(ProposerContext context)
+internal sealed class ShardBallot(ProposerContext context, int shard)
 {
     private Ballot _localBallot; // The last ballot that this coordinator took, which it may no longer hold.
     private long _blindWritesAllowedAtMs;
@@ -22,13 +22,19 @@ internal sealed class ShardBallot(ProposerContext context)
     /// </summary>
     public bool AllowsBlindWrites => context.NowMs >= _blindWritesAllowedAtMs;
 
+    /// <summary>
+    /// Returns true if a ballot dates from before the shard moved to this cell. Every ballot of this cell is higher, so the round
+    /// of such a ballot is irrelevant. It must be ignored, because this cell cannot verify it.
+    /// </summary>
+    public bool IsFromEarlierCell(Ballot ballot) => ballot.Epoch < context.Configuration.Placement?.GetArrivalEpoch(shard);
+
     /// <summary>Records a ballot that was seen for the shard.</summary>
     /// <returns>True if this coordinator owns the shard and its ballot has been superseded.</returns>
     public bool Observe(Ballot ballot)
     {
         // Ignore a ballot from a future epoch, because this node could not choose a ballot above it. A correct node never sends
         // such a ballot.
-        if (HighestSeen < ballot && ballot.Epoch <= context.Configuration.Epoch)
+        if (HighestSeen < ballot && ballot.Epoch <= context.Configuration.Epoch && !IsFromEarlierCell(ballot))
             HighestSeen = ballot;
         return IsOwner && _localBallot < HighestSeen;
     }

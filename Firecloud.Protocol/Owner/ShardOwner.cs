@@ -14,7 +14,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
 {
     private readonly ShardKeys _keys = new(context.Cache, context.Rules);
     private readonly ReorderedAttempts _reorderedAttempts = new();
-    private readonly ShardBallot _ballot = new(context);
+    private readonly ShardBallot _ballot = new(context, shard);
     private readonly LeaseStarts _leaseStarts = new(context);
     private int _consecutiveReads; // The number of consecutive quorum reads. At a threshold, this node retakes the shard.
 
@@ -22,6 +22,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private ConfirmCall? _reclaimCall;
 
     public int Shard { get; } = shard;
+
+    /// <summary>Gets what the node's cell does with the shard in the current epoch.</summary>
+    public ShardRole Role { get; } = context.Configuration.GetRole(shard);
 
     /// <summary>Gets the highest ballot that this coordinator has seen for the shard.</summary>
     public Ballot HighestSeen => _ballot.HighestSeen;
@@ -50,6 +53,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public OwnerReplies Replies => field ??= new OwnerReplies(context, this);
 
     public DeferredReplyQueue DeferredReplies => field ??= new DeferredReplyQueue(context, this);
+
+    public KeyLoader Loader => field ??= new KeyLoader(context, this, _keys, _leaseStarts);
 
     private TransactionExecutor Transactions => field ??= new TransactionExecutor(context, this);
 
@@ -116,24 +121,14 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// </summary>
     public void OnQuorumLost() => StepDown(ReplyStatus.NoQuorum);
 
-    public void OnPrepared(RecordCall call)
+    /// <inheritdoc cref="ShardBallot.IsFromEarlierCell"/>
+    public bool IsFromEarlierCell(Ballot ballot) => _ballot.IsFromEarlierCell(ballot);
+
+    /// <summary>Continues the work that was waiting for the record of a key.</summary>
+    /// <param name="state">The state of the key.</param>
+    /// <param name="initiator">The request that started the Prepare call, if any.</param>
+    public void OnLoaded(KeyState state, Request? initiator)
     {
-        call.IsDone = true;
-        context.Calls.Remove(call); // The memory of the waiting requests must not count against them below.
-        _leaseStarts.OnBallotPromised();
-        if (_keys.Find(call.Key) is not { } state || state.PendingPrepare != call)
-            return;
-        state.PendingPrepare = null;
-        var newest = call.GetNewest(context.Configuration.Votes, context.Rules).Record;
-        if (context.Rules.Ballots.HasLostOwnership(newest.Version, Ballot))
-        {
-            // A newer owner wrote this record, so this node has lost the shard. Step down and redirect the waiting requests.
-            ObserveBallot(newest.Version.Ballot);
-            StepDown();
-            return;
-        }
-        if (!context.Rules.KeyCache.IsPrepareObsolete(state.Latest))
-            ApplyPrepareResult(state, call, newest);
         if (state.NeedsRewrite)
             RefreshCached(state);
         if (state.NeedsExpiryCheck)
@@ -146,7 +141,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             if (context.Calls.IsFull)
                 context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(pendingOperation.Request, ReplyStatus.Busy));
             else
-                ExecuteCached(state, pendingOperation, confirmed: ReferenceEquals(pendingOperation.Request, call.Initiator));
+                ExecuteCached(state, pendingOperation, confirmed: ReferenceEquals(pendingOperation.Request, initiator));
         }
     }
 
@@ -197,7 +192,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             return;
         state.NeedsRewrite = true;
         if (state.Latest is null)
-            StartPrepare(state);
+            Loader.Start(state);
         else
             RefreshCached(state);
     }
@@ -214,7 +209,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             return; // The replica will report the key again.
         state.NeedsExpiryCheck = true;
         if (state.Latest is null)
-            StartPrepare(state);
+            Loader.Start(state);
         else
             CheckReportedExpiry(state);
     }
@@ -277,6 +272,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             ExecuteCached(state, pendingOperation);
         else if (
             _ballot.AllowsBlindWrites
+            && context.Rules.Moves.AllowsBlindWrites(Role)
             && context.Rules.KeyCache.CanWriteBlindly(
                 pendingOperation.Request,
                 pendingOperation.IsFirstAttempt,
@@ -285,15 +281,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         )
             AcceptBlind(state, pendingOperation);
         else
-            WaitForPrepare(state, pendingOperation);
-    }
-
-    private void WaitForPrepare(KeyState state, PendingOperation pendingOperation)
-    {
-        state.Waiting.Add(pendingOperation);
-        if (state.PendingPrepare is null)
-            StartPrepare(state, pendingOperation.Request);
-        context.Calls.ReserveMemory(state.PendingPrepare!, pendingOperation.Request);
+            Loader.Wait(state, pendingOperation);
     }
 
     private void RefreshCached(KeyState state)
@@ -305,28 +293,6 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         // The rewrite then creates a new tombstone, which removes the old value.
         if (!isInFlight)
             Rewrite(state, state.Latest!);
-    }
-
-    private void StartPrepare(KeyState state, Request? initiator = null) =>
-        state.PendingPrepare = context.Calls.StartPrepare(this, state.Key, initiator);
-
-    private void ApplyPrepareResult(KeyState state, RecordCall call, Record newest)
-    {
-        var (votes, rules) = (context.Configuration.Votes, context.Rules);
-        state.Latest = newest.Exists ? newest : rules.Purging.CreateAbsentRecord(call.PurgeWatermark(votes, rules));
-        var isDecided = !rules.Reads.PrepareNeedsAgreement || call.IsAcceptedByQuorum(votes, newest.Version, rules);
-        state.KnownSinceMs = _leaseStarts.OnRecordRead(newest, Ballot, isDecided);
-        if (isDecided)
-        {
-            state.ChosenUpTo = newest.Version;
-            UpdateNewestChosen(newest.Version);
-        }
-        else
-        {
-            // An earlier owner may have left this write incomplete. No client may see the record until a quorum has accepted it
-            // under the current ballot.
-            Rewrite(state, newest);
-        }
     }
 
     /// <summary>Executes a request against the cached record of its key.</summary>
@@ -466,7 +432,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         );
     }
 
-    private void Rewrite(KeyState state, Record record) =>
+    /// <summary>Writes a record again under a new version of the current ballot.</summary>
+    public void Rewrite(KeyState state, Record record) =>
         Accept(state, context.Rules.Transactions.Rewrite(record, NextVersion()), null, default);
 
     /// <summary>Starts the write of a key's next record.</summary>
@@ -483,7 +450,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <inheritdoc cref="ProposerContext.NextVersion"/>
     public RecordVersion NextVersion() => context.NextVersion(Ballot);
 
-    private void UpdateNewestChosen(RecordVersion version)
+    public void UpdateNewestChosen(RecordVersion version)
     {
         if (NewestChosen >= version)
             return;

@@ -27,6 +27,8 @@ internal sealed class TombstonePurger(ProposerContext context)
     /// </summary>
     public void OnResponse(AcceptCall call)
     {
+        if (!context.Rules.Moves.AllowsPurge(call.Owner!.Role))
+            return;
         var votes = context.Configuration.Votes;
         if (call.AwaitsPurge || !context.Rules.Purging.CanPurge(votes, call.Tally.GetCountedMembers(votes, context.Rules)))
             return;

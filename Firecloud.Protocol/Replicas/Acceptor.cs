@@ -25,6 +25,9 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
 
     internal Rules Rules { get; init; } = Rules.Protocol;
 
+    /// <summary>Gets the roles of the cell. A Read of a sealed shard serves a pull, so its value is never omitted.</summary>
+    internal Placement? Placement { get; init; }
+
     /// <summary>
     /// Gets the callback that stores a record received through read repair. See <see cref="AntiEntropy.StoreUnaccepted"/>.
     /// </summary>
@@ -148,7 +151,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     private ReplicaResponseItem Read(in ReplicaItem item, int from)
     {
         var stored = store.Get(item.Shard, item.Key);
-        var isLarge = stored.Record.Value?.Length > MaxRemoteReadBytes;
+        var isLarge = stored.Record.Value?.Length > MaxRemoteReadBytes && Placement?.GetRole(item.Shard) != ShardRole.Exporting;
         return CreateRecordResponse(item, isLarge && from != self ? stored.WithoutValue() : stored);
     }
 

@@ -124,7 +124,7 @@ internal sealed class AntiEntropy(
         var differing = new List<int>();
         for (var shard = 0; shard < configuration.Shards && shard < request.Hashes.Count; shard++)
         {
-            if (ComputeShardHash(store, shard) != request.Hashes[shard])
+            if (IsStored(shard) && ComputeShardHash(store, shard) != request.Hashes[shard])
                 differing.Add(shard);
         }
         // Each response starts at a different shard, so that a shard that cannot be repaired does not block the others.
@@ -252,7 +252,7 @@ internal sealed class AntiEntropy(
     {
         var shard = key.Shard(configuration.Shards);
         var local = store.GetMetadata(shard, key);
-        if (record.Version <= local.Version || !CanStoreUnaccepted(local, record.Version, key))
+        if (record.Version <= local.Version || !IsStored(shard) || !CanStoreUnaccepted(local, record.Version, key))
             return false;
         if (_rules.Ballots.PromisesOnCopy)
             store.RaisePromised(shard, record.Version.Ballot);
@@ -272,6 +272,9 @@ internal sealed class AntiEntropy(
             hash = unchecked(hash * 0x9E3779B97F4A7C15 + store.GetLeafHash(shard, leaf));
         return hash;
     }
+
+    // The replicas erase a shard that has moved away at different times, so they must not copy its records from each other.
+    private bool IsStored(int shard) => configuration.Placement?.Stores(shard) != false;
 
     private bool CanStoreUnaccepted(in RecordMetadata local, RecordVersion version, Key key) =>
         !_rules.Purging.IsTooOldToCopy(local.Version, version, store.GetPurgeWatermark(key.Shard(configuration.Shards)));

@@ -91,7 +91,8 @@ internal interface IRecordStore
     void RaisePurgeWatermark(int shard, RecordVersion version);
 
     /// <summary>
-    /// Removes a key's record, even if it holds a value. This is allowed only while the store is being filled by a recovery.
+    /// Removes a key's record, even if it holds a value. This is allowed only during a recovery, and for the
+    /// records that <see cref="ShardEraser"/> finds obsolete.
     /// </summary>
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to remove.</param>

@@ -17,6 +17,8 @@ namespace Firecloud.Protocol.Replicas;
 /// <summary>The replica of one member, which stores records and votes in quorums.</summary>
 internal sealed class Replica
 {
+    private const int ErasedKeysPerTick = 1024;
+
     private readonly int _self;
     private Member _member; // The member that this replica represents, even if it has since been removed.
     private readonly IRecordStore _store;
@@ -36,6 +38,7 @@ internal sealed class Replica
     private StateTransferQueue _stateQueue = null!;
     private ReplicaOutbox _immediate = null!; // The messages that do not depend on unsynced state.
     private ReplicaOutbox _afterSync = null!; // The messages that must wait for the next sync.
+    private ShardEraser? _eraser; // Null if the cluster has no map or the store is incomplete.
 
     private ReplicaView _view = ReplicaView.None;
     private ConfigurationRecord? _pendingConfiguration; // A new configuration record that is waiting for the next sync.
@@ -87,7 +90,8 @@ internal sealed class Replica
         _view.State == NodeState.Voting
         && _store.Identity.IsComplete
         && _rules.Reconfiguration.IsStoreOf(_store.Identity.JoinedInEpoch, SlotOccupant)
-        && IsMember;
+        && IsMember
+        && _eraser is not { BlocksVoting: true };
 
     /// <summary>
     /// Gets a value indicating whether this replica still occupies its member slot. False if the slot is vacant or was given to
@@ -99,10 +103,10 @@ internal sealed class Replica
     public uint Epoch => _configuration.Epoch;
 
     /// <summary>
-    /// Gets a value indicating whether state transfer requests from recovering members are queued. The hosting actor should then
-    /// tick more often.
+    /// Gets a value indicating whether state transfer requests are queued or records must be erased. The hosting actor
+    /// should then tick more often.
     /// </summary>
-    public bool HasPendingStateRequests => _stateQueue.HasPendingRequests;
+    public bool HasBackgroundWork => _stateQueue.HasPendingRequests || _eraser is { IsDone: false };
 
     /// <summary>
     /// Gets the recovery in progress, for status reports and logging, or null if the replica is not recovering.
@@ -117,14 +121,14 @@ internal sealed class Replica
 
     private bool MustSync =>
         !_afterSync.IsEmpty
-        || HasUnsyncedRecoveryData
+        || HasUnsyncedBulkChanges
         || _pendingConfiguration is not null
         || (_changeLog.HasDueResponses && CanVote);
 
     private Member SlotOccupant => _self < _configuration.Members.Count ? _configuration.Members[_self] : Member.Vacant;
 
-    // Recovered records are synced to disk while the recovery is still running, because they may not all fit into memory.
-    private bool HasUnsyncedRecoveryData => Recovery is not null && _store.IsDirty;
+    // Recovered and erased records are synced while that work is still running, because the changes may not fit into memory.
+    private bool HasUnsyncedBulkChanges => (Recovery is not null || _eraser is not null) && _store.IsDirty;
 
     /// <summary>Handles a batch of operations from the local coordinator or from another member's coordinator.</summary>
     public void OnRequest(ReplicaRequest request)
@@ -218,7 +222,7 @@ internal sealed class Replica
     /// <param name="replyTo">The destination of the page, which is returned with the result.</param>
     public void OnScanRequest(ScanRequest request, ReplyTarget replyTo)
     {
-        var page = CanVote ? ScanServer.ReadPage(_store, _configuration, _self, request, _limits.FrameSize) : null;
+        var page = CanVote ? ScanServer.ReadPage(_store, _configuration, _self, request, _limits.FrameSize, _rules) : null;
         _afterSync.Add(ReplicaReceiver.Host, _self, new ScanPageResult(replyTo, page));
     }
 
@@ -292,6 +296,7 @@ internal sealed class Replica
         _stateQueue.OnTick(nowMs, _hadRequestsSinceTick);
         _hadRequestsSinceTick = false;
         ServeStateRequests();
+        Erase();
         if (CanVote)
         {
             _antiEntropy.OnTick(nowMs);
@@ -380,11 +385,32 @@ internal sealed class Replica
             StoreUnaccepted = _antiEntropy.StoreUnaccepted,
             OnAccepted = _changeLog.Add,
             MaxRemoteReadBytes = _limits.MaxRemoteReadBytes,
+            Placement = configuration.Placement,
         };
         _stateServer = new StateTransferServer(_store, configuration, _self, _limits.FrameSize, _rules);
         _stateQueue = new StateTransferQueue();
         _immediate = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
         _afterSync = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
+        StartErasing();
+    }
+
+    // An arriving shard is normally empty, so the first step ends before the replica has to vote.
+    private void StartErasing()
+    {
+        _eraser = _store.Identity.IsComplete && _configuration.Placement is { } cell ? new(_store, cell, _rules) : null;
+        _eraser?.Run(maxKeys: 1);
+    }
+
+    private void Erase()
+    {
+        if (_eraser is not { IsDone: false, BlocksVoting: var wasBlocked })
+        {
+            _eraser = null;
+            return;
+        }
+        _eraser.Run(ErasedKeysPerTick);
+        if (wasBlocked && CanVote)
+            SetView(_view, _nowMs);
     }
 
     private bool IsSameStoreInSlot(Configuration configuration) =>
@@ -428,6 +454,7 @@ internal sealed class Replica
             IsRecovering = false,
         };
         _afterSync.Add(ReplicaReceiver.Host, _self, notification);
+        StartErasing();
     }
 
     // Sends the promised ballots to the local coordinator, so that it starts with ballots above them. Otherwise, its first writes

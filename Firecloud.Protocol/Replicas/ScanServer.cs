@@ -34,12 +34,14 @@ internal static class ScanServer
     /// <param name="self">The replica's member index.</param>
     /// <param name="request">The request, which specifies the order, the start position and whether to include values.</param>
     /// <param name="maxBytes">The approximate maximum number of bytes to read for the page.</param>
+    /// <param name="rules">The protocol's safety rules, or null for the standard rules.</param>
     public static ScanResponse ReadPage(
         IRecordStore store,
         Configuration configuration,
         int self,
         ScanRequest request,
-        int maxBytes
+        int maxBytes,
+        Rules? rules = null
     )
     {
         var (entries, bytes, shards) = (new List<ScanEntry>(), 0, configuration.Shards);
@@ -90,7 +92,7 @@ internal static class ScanServer
 
         void Add(Key key, in StoredRecord stored)
         {
-            entries.Add(CreateEntry(key, stored, request.WithValues, Rules.Protocol));
+            entries.Add(CreateEntry(key, stored, request.WithValues, configuration, rules ?? Rules.Protocol));
             // Count the value even if the response omits it, so that the page's byte limit also bounds the data read.
             bytes += Batching.SizeOf(key, stored.Record);
         }
@@ -126,7 +128,9 @@ internal static class ScanServer
             // Most pages are either very short or full, so the list grows in one step.
             if (entries.Count == ShortPageEntries)
                 entries.Capacity = maxRecords;
-            entries.Add(CreateEntry(key, stored, request.Content == RangePageContent.Values, rules ?? Rules.Protocol));
+            entries.Add(
+                CreateEntry(key, stored, request.Content == RangePageContent.Values, configuration, rules ?? Rules.Protocol)
+            );
             keyBytes += key.Length + EntryOverheadBytes;
             valueBytes += (stored.Record.Value?.Length ?? 0) + (stored.Record.Previous?.Length ?? 0);
         }
@@ -148,15 +152,24 @@ internal static class ScanServer
         }
     }
 
-    private static ScanEntry CreateEntry(Key key, in StoredRecord stored, bool withValue, Rules rules)
+    private static ScanEntry CreateEntry(
+        Key key,
+        in StoredRecord stored,
+        bool withValue,
+        Configuration configuration,
+        Rules rules
+    )
     {
         var record = stored.Record;
+        var hasMoved = rules.Moves.IsUndecidedInPage(configuration.GetRole(key.Shard(configuration.Shards)), record);
         return new ScanEntry(
             key,
             record.Version,
             record.Modified,
-            // The value of a locked record may be outdated. Marking the record as unaccepted makes the reader use a get.
-            stored.IsUnaccepted || rules.Transactions.IsUndecidedInPage(record),
+            // The value of a locked or moved record may be outdated. Marking it as unaccepted makes the reader use a get.
+            stored.IsUnaccepted
+                || hasMoved
+                || rules.Transactions.IsUndecidedInPage(record),
             record.IsTombstone,
             record.ExpiresAt,
             withValue ? record.Value : null

@@ -37,6 +37,8 @@ internal sealed class Rules
 
     public ReconfigurationRules Reconfiguration { get; init; } = new();
 
+    public MoveRules Moves { get; init; } = new();
+
     public RangeRules Ranges { get; init; } = new();
 
     public TransactionRules Transactions { get; init; } = new();

@@ -14,4 +14,7 @@ internal static class ActorNames
     /// all keys.
     /// </summary>
     public const string Scans = "scans";
+
+    /// <summary>The name of the actor that executes admin commands. Only peers with the members' secret can reach it.</summary>
+    public const string Master = "master";
 }

@@ -35,6 +35,9 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     // A per-thread writer that is reused, so that encoding allocates nothing except the resulting frame.
     private static ByteWriter? _cachedWriter;
 
+    /// <inheritdoc cref="ByteReader.AllowsForeignBallots"/>
+    public bool AllowsForeignBallots { get; init; }
+
     /// <summary>Encodes a message of one of the types listed in <see cref="MessageKind"/>.</summary>
     /// <param name="message">The message to encode.</param>
     /// <param name="clusterId">The sender's cluster ID, or 0 for clients and for nodes that do not belong to a cluster.</param>
@@ -55,6 +58,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
         if (writer?.ShardCount != shardCount)
             writer = new ByteWriter(memberCount, shardCount);
         writer.Reset();
+        writer.AllowsForeignBallots = AllowsForeignBallots;
         Write(writer, message, clusterId);
         if (writer.Capacity <= MaxCachedWriterBytes)
             _cachedWriter = writer;
@@ -69,7 +73,10 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     /// </exception>
     public object Decode(ReadOnlySpan<byte> frame)
     {
-        var reader = new ByteReader(frame, IsEpochScoped(PeekKind(frame)) ? memberCount : Votes.MaxMembers, shardCount);
+        var reader = new ByteReader(frame, IsEpochScoped(PeekKind(frame)) ? memberCount : Votes.MaxMembers, shardCount)
+        {
+            AllowsForeignBallots = AllowsForeignBallots,
+        };
         var format = reader.ReadByte();
         if (format is not (Format or FormatWithEpoch))
             throw new MalformedBytesException(
@@ -327,6 +334,14 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.MemberRequest);
                 NodeCodec.Write(writer, m);
                 break;
+            case CellRequest m:
+                WriteHeader(MessageKind.CellRequest);
+                CellCodec.Write(writer, m);
+                break;
+            case MapUpdate m:
+                WriteHeader(MessageKind.MapUpdate);
+                CellCodec.Write(writer, m);
+                break;
             case ConfigurationUpdate m:
                 WriteHeader(MessageKind.ConfigurationUpdate);
                 ConfigurationCodec.Write(writer, m.Record);
@@ -406,6 +421,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.PublishBatch => PublishCodec.ReadBatch(ref reader),
             MessageKind.PublishAck => PublishCodec.ReadAck(ref reader),
             MessageKind.PublishRejection => PublishCodec.ReadRejection(ref reader),
+            MessageKind.CellRequest => CellCodec.ReadRequest(ref reader),
+            MessageKind.MapUpdate => CellCodec.ReadMapUpdate(ref reader),
             MessageKind.ConfigurationUpdate => new ConfigurationUpdate(ConfigurationCodec.Read(ref reader)),
             MessageKind.ConfigurationUpdateRequest => new ConfigurationUpdateRequest(reader.ReadEpoch(), reader.ReadEpoch()),
             _ => throw new MalformedBytesException($"Message kind {(byte)kind} is not supported by this node."),

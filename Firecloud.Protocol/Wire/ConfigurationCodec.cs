@@ -10,6 +10,7 @@ internal static class ConfigurationCodec
 {
     private const byte Format = 1;
     private const byte HasGoal = 1;
+    private const byte HasPlacement = 2;
 
     /// <summary>Encodes a configuration record as a byte array.</summary>
     public static byte[] Encode(ConfigurationRecord record)
@@ -42,7 +43,10 @@ internal static class ConfigurationCodec
             for (var i = 0; i < votes.Members; i++)
                 writer.WriteInt32(votes[i]);
         }
-        writer.WriteByte(record.Goal is null ? (byte)0 : HasGoal);
+        var placement = record.Configuration.Placement;
+        writer.WriteByte((byte)((record.Goal is null ? 0 : HasGoal) | (placement is null ? 0 : HasPlacement)));
+        if (placement is not null)
+            CellCodec.Write(writer, placement);
         if (record.Goal is not null)
             WriteMembers(writer, record.Goal);
     }
@@ -66,21 +70,23 @@ internal static class ConfigurationCodec
                     votes[k] = reader.ReadInt32();
                 unsettled[i] = new Votes(votes);
             }
-            var hasGoal = reader.ReadFlags(HasGoal) == HasGoal;
+            var flags = reader.ReadFlags(HasGoal | HasPlacement);
+            if ((flags & HasPlacement) != 0)
+                configuration = configuration.WithPlacement(CellCodec.ReadPlacement(ref reader, shards));
             return new ConfigurationRecord(configuration)
             {
                 Revision = revision,
                 Unsettled = unsettled,
-                Goal = hasGoal ? ReadMembers(ref reader, shards, epoch) : null,
+                Goal = (flags & HasGoal) != 0 ? ReadMembers(ref reader, shards, epoch) : null,
             };
         }
         catch (ArgumentException e)
         {
-            throw new MalformedBytesException($"The decoded configuration is invalid: {e.Message}");
+            throw Invalid(e);
         }
     }
 
-    private static void WriteMembers(ByteWriter writer, Configuration configuration)
+    public static void WriteMembers(ByteWriter writer, Configuration configuration)
     {
         writer.WriteInt32(configuration.Members.Count);
         for (var i = 0; i < configuration.Members.Count; i++)
@@ -93,7 +99,7 @@ internal static class ConfigurationCodec
         }
     }
 
-    private static Configuration ReadMembers(ref ByteReader reader, int shards, uint epoch)
+    public static Configuration ReadMembers(ref ByteReader reader, int shards, uint epoch)
     {
         var members = new Member[reader.ReadCount(4)];
         var votes = new int[members.Length];
@@ -103,6 +109,16 @@ internal static class ConfigurationCodec
             votes[i] = reader.ReadInt32();
             members[i] = member.HasSameAddress(Member.Vacant) ? Member.Vacant : member;
         }
-        return Configuration.Create(members, votes, shards, epoch);
+        try
+        {
+            return Configuration.Create(members, votes, shards, epoch);
+        }
+        catch (ArgumentException e)
+        {
+            throw Invalid(e);
+        }
     }
+
+    private static MalformedBytesException Invalid(ArgumentException e) =>
+        new($"The decoded configuration is invalid: {e.Message}");
 }

@@ -115,7 +115,7 @@ internal static class GatewayCodec
         var requests = new CompletedRequest[count];
         for (var i = 0; i < requests.Length; i++)
         {
-            var kind = (OperationKind)reader.ReadEnum((byte)OperationKind.Finish);
+            var kind = (OperationKind)reader.ReadEnum((byte)OperationKind.Pull);
             var result = (ResultKind)reader.ReadEnum((byte)ResultKind.Unknown);
             var reason =
                 result == ResultKind.Refused ? (RefusalCode)reader.ReadEnum((byte)RefusalCode.PermissionDenied) : default;
@@ -205,6 +205,9 @@ internal static class GatewayCodec
             case OperationKind.Update:
                 Write(writer, operation, operation.Update!);
                 break;
+            case OperationKind.Pull:
+                writer.WriteVarint((ulong)operation.Delta);
+                break;
             case >= OperationKind.Lock:
                 TransactionCodec.Write(writer, operation);
                 break;
@@ -273,13 +276,15 @@ internal static class GatewayCodec
     {
         var kinds = reader.ReadByte();
         var (kind, valueKind) = ((OperationKind)(kinds & ~ValueKindBits.Mask), ValueKindBits.FromFlagsUnchecked(kinds));
-        if (kind is < OperationKind.Get or > OperationKind.Finish)
+        if (kind is < OperationKind.Get or > OperationKind.Pull)
             throw new MalformedBytesException(
-                $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Finish}."
+                $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Pull}."
             );
         var (flags, value) = (reader.ReadByte(), reader.ReadOptionalBytes());
+        validationError = null;
         var operation =
             kind == OperationKind.Update ? ReadUpdate(ref reader, flags, value, out validationError)
+            : kind == OperationKind.Pull ? Operation.Pull(reader.ReadEpoch())
             : kind >= OperationKind.Lock ? TransactionCodec.Read(ref reader, kind, value, out validationError)
             : ReadOperation(ref reader, kind, flags, value, out validationError);
         if (valueKind != ValueKind.String)
@@ -366,7 +371,7 @@ internal static class GatewayCodec
 
     private static Reply ReadReply(ref ByteReader reader)
     {
-        var status = (ReplyStatus)reader.ReadEnum((byte)ReplyStatus.Waiting);
+        var status = (ReplyStatus)reader.ReadEnum((byte)ReplyStatus.SourceUnavailable);
         var id = reader.ReadRequestId();
         var attempt = (int)Math.Min(reader.ReadVarint(), int.MaxValue);
         var (shard, ballot, chosen) = (reader.ReadShard(), reader.ReadBallot(), reader.ReadVersion());

@@ -198,4 +198,10 @@ internal enum MessageKind : byte
 
     /// <summary>The response to messages for another run of a member. See <see cref="Messages.PublishRejection"/>.</summary>
     PublishRejection = 48,
+
+    /// <summary>A command that changes the cluster map. See <see cref="Messages.CellRequest"/>.</summary>
+    CellRequest = 49,
+
+    /// <summary>A cell's copy of the cluster map. See <see cref="Messages.MapUpdate"/>.</summary>
+    MapUpdate = 50,
 }

@@ -10,6 +10,7 @@ internal static class NodeCodec
     private const byte IsReady = 1;
     private const byte IsReadOnly = 2;
     private const byte HasPrefixes = 4;
+    private const byte HasPlacement = 8;
 
     // The flag bits of membership commands, heartbeat responses and admin replies. Each message type has its own flags byte.
     private const byte IsDryRun = 1;
@@ -106,9 +107,8 @@ internal static class NodeCodec
         writer.WriteInt32(reply.MaxKeyBytes);
         writer.WriteInt32(reply.MaxValueBytes);
         var (isReadOnly, prefixes) = reply.Rights;
-        writer.WriteByte(
-            (byte)((reply.Ready ? IsReady : 0) | (isReadOnly ? IsReadOnly : 0) | (prefixes.Count > 0 ? HasPrefixes : 0))
-        );
+        var rights = (isReadOnly ? IsReadOnly : 0) | (prefixes.Count > 0 ? HasPrefixes : 0);
+        writer.WriteByte((byte)(rights | (reply.Ready ? IsReady : 0) | (reply.Placement is null ? 0 : HasPlacement)));
         if (prefixes.Count > 0)
             writer.WriteInt32(prefixes.Count);
         foreach (var prefix in prefixes)
@@ -119,13 +119,15 @@ internal static class NodeCodec
             writer.WriteString(reply.Members[i]);
             writer.WriteInt32(reply.Votes[i]);
         }
+        if (reply.Placement is { } placement)
+            CellCodec.Write(writer, placement);
     }
 
     public static ConfigurationReply ReadConfiguration(ref ByteReader reader)
     {
         var (from, epoch) = (reader.ReadByte(), reader.ReadEpoch());
         var (shards, maxKey, maxValue) = (reader.ReadInt32(), reader.ReadInt32(), reader.ReadInt32());
-        var flags = reader.ReadFlags(IsReady | IsReadOnly | HasPrefixes);
+        var flags = reader.ReadFlags(IsReady | IsReadOnly | HasPrefixes | HasPlacement);
         var prefixes = new byte[(flags & HasPrefixes) != 0 ? reader.ReadCount(1) : 0][];
         for (var i = 0; i < prefixes.Length; i++)
             prefixes[i] = reader.ReadBytes();
@@ -139,6 +141,7 @@ internal static class NodeCodec
         return new ConfigurationReply(from, epoch, shards, members, votes, maxKey, maxValue, (flags & IsReady) != 0)
         {
             Rights = new ClientRights((flags & IsReadOnly) != 0, prefixes),
+            Placement = (flags & HasPlacement) != 0 ? CellCodec.ReadPlacement(ref reader, shards) : null,
         };
     }
 

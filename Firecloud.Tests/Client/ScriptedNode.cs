@@ -51,6 +51,8 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
 
     public Configuration Configuration => new([Address], new Votes([1]), shards: 1);
 
+    public CellView? Cells => null;
+
     public SizeLimits Limits { get; } = new(100, 1000);
 
     public static OperationResult Applied(ulong sequence = 1) =>

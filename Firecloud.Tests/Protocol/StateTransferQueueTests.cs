@@ -96,7 +96,7 @@ public class StateTransferQueueTests
             replica.OnTick(now += TickMs, 0);
             for (var i = 0; i < 10; i++)
                 replica.TryHandle(new StateTransferRequest(3, (ulong)i, 0, 0));
-            return replica.HasPendingStateRequests;
+            return replica.HasBackgroundWork;
         }
     }
 

@@ -171,6 +171,15 @@ internal sealed class RandomMessages(Random random)
                     return new CompletedRequest(kind, result, reason, random.Next());
                 })
             ),
+            MessageKind.CellRequest => new CellRequest((CellCommand)random.Next(1, 6))
+            {
+                Cell = random.Next(100),
+                Members = RandomArray(() => new Member($"host{random.Next(9)}", random.Next(1, 65536))),
+                Shards = RandomArray(() => random.Next(65536)),
+                Mode = (BalancerMode)random.Next(1, 4),
+                IsDryRun = NextBool(),
+            },
+            MessageKind.MapUpdate => new MapUpdate(Placement(), NextBool()),
             MessageKind.ConfigurationUpdate => new ConfigurationUpdate(ConfigurationRecord()),
             MessageKind.ConfigurationUpdateRequest => new ConfigurationUpdateRequest(Epoch(), (uint)random.Next()),
             MessageKind.MemberRequest => new MemberRequest(
@@ -187,6 +196,14 @@ internal sealed class RandomMessages(Random random)
                 "RandomMessages has no generator for this message kind. Add one."
             ),
         };
+
+    private Placement Placement()
+    {
+        var members = new Configuration([new Member("a", 1), new Member("b", 1)], new Votes([2, 1]), shards: 4);
+        var map = ClusterMap.Create(NextUInt64(), 0, members).With(new Cell(3, (CellState)random.Next(1, 4), members));
+        var sealedMap = map.Seal([random.Next(4)], target: 3, epoch: (uint)random.Next(1, 1000));
+        return new Placement(NextBool() ? 0 : 3, NextBool() ? sealedMap : sealedMap.Release(source: 0));
+    }
 
     private static RangeEntry RangeEntry(ScanEntry e) => new(e.Key, e.Version, e.ValueKind, e.Value, e.ExpiresAt, e.LeaseMs);
 

@@ -42,7 +42,7 @@ internal sealed class SimReplica
     public bool IsBusy =>
         Hub is not null
         || _replica.Recovery is not null
-        || _replica.HasPendingStateRequests
+        || _replica.HasBackgroundWork
         || (_node.HasCompleteState && _simulation.Options.AntiEntropyIntervalMs > 0);
 
     /// <summary>Gets the node's watch hub, or null if the run has no watcher.</summary>

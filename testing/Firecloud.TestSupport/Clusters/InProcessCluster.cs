@@ -61,6 +61,9 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     /// <summary>Gets the number of initial members.</summary>
     public int Count { get; }
 
+    /// <summary>Gets a value indicating whether the nodes store their records on disk.</summary>
+    public bool IsOnDisk => _directory is not null;
+
     /// <param name="votes">The votes of each member.</param>
     /// <param name="settings">Additional HOCON settings.</param>
     /// <param name="onDisk">Whether the nodes store their records in a temporary directory.</param>

@@ -1,0 +1,97 @@
+using Akka.Actor;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
+
+namespace Firecloud.Actors.Coordinator;
+
+/// <summary>
+/// Connects the <see cref="CellLinks"/> of a node's gateway to the transport. This class runs inside
+/// <see cref="CoordinatorActor"/>, which only peers with the members' secret can send responses to.
+/// </summary>
+internal sealed class OtherCells
+{
+    private readonly ActorSystem _system;
+    private readonly IActorRef _self;
+    private readonly RemoteActors _nodes;
+
+    // Every cell has its own cluster ID and member count, so the frames between cells carry no cluster ID and allow any member.
+    private readonly Codec _codec;
+
+    public OtherCells(ActorSystem system, IActorRef self, Gateway gateway, NodeContext node)
+    {
+        (_system, _self, _codec) = (system, self, new Codec(Votes.MaxMembers, node.Configuration.Shards));
+        _nodes = new RemoteActors(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Clients}");
+        Links = new CellLinks(gateway, node.Settings.FrameSize, member => _nodes.IsLinkUp(member.Host, member.Port));
+        Links.Changed = () => node.OtherCells = Links.CreateView();
+    }
+
+    public CellLinks Links { get; }
+
+    /// <summary>Returns true for the response to a periodic heartbeat, which must not keep the node from becoming idle.</summary>
+    public static bool IsHeartbeat(object message) =>
+        message is Frame frame && Codec.PeekKind(frame.Bytes.Span) == MessageKind.ConfigurationReply;
+
+    public void OnConfigurationInstalled(Configuration configuration, long nowMs)
+    {
+        if (configuration.Placement is null)
+            return;
+        // A cluster without a map does not subscribe, because every client that connects causes these events.
+        foreach (var type in (Type[])[typeof(PeerReachable), typeof(PeerUnreachable), typeof(PeerSuspected)])
+            _system.EventStream.Subscribe(_self, type);
+        Links.OnTick(nowMs);
+        Links.OnHomePlacement(configuration.Placement);
+    }
+
+    /// <summary>Handles a frame if it is a response from a member of another cell, and returns false otherwise.</summary>
+    public bool TryHandle(Frame frame, IActorRef sender)
+    {
+        if (
+            Links.Placement is null
+            || Codec.PeekKind(frame.Bytes.Span)
+                is not (MessageKind.Replies or MessageKind.Announcements or MessageKind.ConfigurationReply)
+            || ToMember(sender.Path.Address) is var from && !Links.Contains(from)
+        )
+            return false;
+        try
+        {
+            Links.TryHandle(from, _codec.Decode(frame.Bytes.Span));
+            frame.Release();
+            return true;
+        }
+        catch (MalformedBytesException)
+        {
+            return false; // The coordinator counts the frame as malformed.
+        }
+    }
+
+    /// <summary>Handles a message if it is an event of the transport, and returns false otherwise.</summary>
+    public bool TryHandlePeerEvent(object message)
+    {
+        if (message is PeerReachable up)
+            Links.OnLinkChanged(ToMember(up.Peer), isUp: true);
+        else if (message is PeerUnreachable down)
+            Links.OnLinkChanged(ToMember(down.Peer), isUp: false);
+        else if (message is PeerSuspected peer)
+            Links.OnSuspicion(ToMember(peer.Peer), peer.Suspected);
+        return message is PeerReachable or PeerUnreachable or PeerSuspected;
+    }
+
+    /// <summary>Sends the requests and heartbeats that are queued for other cells.</summary>
+    public void Flush(long nowMs)
+    {
+        Links.Flush(nowMs);
+        foreach (var (member, message) in Links.Outbox)
+            new OutgoingFrame(_codec.EncodeToSpan(message)).SendTo(_nodes.Get(member.Host, member.Port), _self);
+        Links.Outbox.Clear();
+        while (Links.Unresponsive.TryDequeue(out var member))
+            _nodes.RenewSession(member.Host, member.Port);
+    }
+
+    private static Member ToMember(Address address) => new(address.Host ?? "", address.Port ?? 0);
+}

@@ -1,0 +1,137 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Gateways;
+
+/// <summary>Holds what a gateway knows about the members of one cell, and the requests that it has queued for them.</summary>
+/// <param name="configuration">The members and votes of the cell.</param>
+/// <param name="self">The index of the member whose coordinator runs in the same actor, or -1 if there is none.</param>
+/// <param name="gatewayId">The ID of the gateway.</param>
+/// <param name="maxBatches">The maximum number of unacknowledged batches per member.</param>
+internal sealed class CellRoute(Configuration configuration, int self, ulong gatewayId, int maxBatches)
+{
+    private readonly BatchWindow[] _windows = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new BatchWindow(maxBatches))];
+
+    public Configuration Configuration { get; private set; } = configuration;
+
+    /// <summary>Gets the index of the member whose coordinator runs in the same actor, or -1 if there is none.</summary>
+    public int Self => self;
+
+    public ShardKnowledge Shards { get; } = new(configuration.Shards);
+
+    /// <summary>Gets the requests that are waiting to be sent, indexed by the coordinator's member index.</summary>
+    public List<Request>[] Outbox { get; } = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new List<Request>())];
+
+    public MemberSet Reachable { get; private set; } = configuration.Votes.AllMembers;
+
+    /// <summary>
+    /// Gets the reachable members that are not suspected of having failed, or all reachable members if every one is suspected.
+    /// </summary>
+    public MemberSet Responsive { get; private set; } = configuration.Votes.AllMembers;
+
+    /// <summary>Gets or sets the time at which the reachable members last stopped forming a quorum, in milliseconds.</summary>
+    public long? QuorumLostMs { get; set; }
+
+    /// <summary>Gets or sets the time at which the cell last completed a request, in milliseconds.</summary>
+    public long LastDoneMs { get; set; } = long.MinValue / 2;
+
+    /// <summary>Gets the last time at which the cell is known to have had a quorum, in milliseconds.</summary>
+    public long LastQuorumMs => Math.Max(QuorumLostMs ?? LastDoneMs, LastDoneMs);
+
+    /// <summary>Switches to a new configuration of the cell.</summary>
+    /// <returns>The slots whose member has changed. Their queued requests have been discarded.</returns>
+    public MemberSet Adopt(Configuration next, long nowMs)
+    {
+        var (previous, changed) = (Configuration.Members, MemberSet.Empty);
+        Configuration = next;
+        Shards.ForgetOwnersAndBallots();
+        // No quorum exists until enough members have installed the new configuration. Restart the grace period, so that requests
+        // wait briefly instead of being refused.
+        QuorumLostMs = nowMs;
+        for (var i = 0; i < _windows.Length; i++)
+        {
+            _windows[i].Clear();
+            if (i < previous.Count && i < next.Members.Count && next.Members[i] == previous[i])
+                continue;
+            Outbox[i].Clear();
+            changed = changed.With(i);
+        }
+        (Reachable, Responsive) = (Reachable - changed, Responsive - changed);
+        return changed;
+    }
+
+    public void SetReachable(MemberSet members, MemberSet suspected, long nowMs)
+    {
+        if (Configuration.Votes.IsQuorum(Reachable) && !Configuration.Votes.IsQuorum(members))
+            QuorumLostMs = nowMs;
+        var responsive = members - suspected.Without(self);
+        (Reachable, Responsive) = (members, responsive.IsEmpty ? members : responsive);
+        foreach (var window in _windows)
+            window.Clear();
+    }
+
+    /// <summary>
+    /// Removes and returns the queued requests for a coordinator. Returns an empty array if too many batches to that coordinator
+    /// are already in flight.
+    /// </summary>
+    public Request[] TakeBatch(int member, long nowMs)
+    {
+        var requests = Outbox[member];
+        if (!_windows[member].Poll(nowMs) || requests.Count == 0)
+            return [];
+        // Only this gateway's own requests count towards the limit on batches in flight. Replies to forwarded requests go
+        // directly to the originating gateway, so they never arrive here.
+        var firstLocalIndex = requests.FindIndex(r => r.Id.Client == gatewayId);
+        if (firstLocalIndex >= 0)
+            _windows[member].OnSent(requests[firstLocalIndex].Id.Number, nowMs);
+        Request[] taken = [.. requests];
+        requests.Clear();
+        return taken;
+    }
+
+    public void OnReply(int from, Reply reply)
+    {
+        Shards.OnReply(from, reply);
+        _windows[from].OnResponse(reply.Id.Number, isExecuted: reply.Status == ReplyStatus.Done);
+    }
+
+    /// <summary>
+    /// Returns the member that receives a request, or -1 if none is available. Gets are sent to the local coordinator, which
+    /// performs a quorum read if it does not own the shard. All other operations are sent to the shard owner.
+    /// </summary>
+    public int ChooseCoordinator(PendingRequest pending)
+    {
+        var usable = Responsive - pending.MembersWithoutQuorum;
+        if (usable.IsEmpty)
+            usable = Reachable - pending.MembersWithoutQuorum;
+        if (self >= 0 && pending.Operation.IsGet && (pending.Mode & RequestMode.AsOwner) == 0)
+            return self;
+        var owner = Shards.GetOwner(pending.Shard);
+        if (owner >= 0 && usable.Contains(owner))
+            return owner;
+        return Configuration.GetPreferredOwner(pending.Shard, usable);
+    }
+
+    /// <summary>Returns the member that receives a redirected request, or -1 if none is available.</summary>
+    /// <param name="pending">The request.</param>
+    /// <param name="from">The member that redirected the request.</param>
+    /// <param name="ballot">The highest ballot that the member has seen for the shard.</param>
+    public int FollowRedirect(PendingRequest pending, int from, Ballot ballot)
+    {
+        const int MaxHops = 3;
+        pending.Mode |= RequestMode.AsOwner;
+        var owner = Configuration.GetOwner(pending.Shard, ballot, Responsive);
+        if (++pending.Hops > MaxHops || !Responsive.Contains(owner))
+        {
+            pending.Mode |= RequestMode.MustOwn;
+            pending.Hops = 0;
+            Shards.ForgetOwner(pending.Shard);
+            return Configuration.GetPreferredOwner(pending.Shard, Responsive - pending.MembersWithoutQuorum);
+        }
+        if (owner != from)
+            Shards.SetOwner(pending.Shard, owner);
+        return owner;
+    }
+
+    public string GetMemberName(int member) => Configuration.Members[member].ToString();
+}

@@ -1,0 +1,53 @@
+// Messages that add and remove cells and that move shards between them (see docs/internals/cells.md). They require the members'
+// secret, and are accepted in any epoch.
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
+
+/// <summary>
+/// Specifies a change to the cluster map. Values may only be appended, because they are part of the wire format.
+/// </summary>
+internal enum CellCommand : byte
+{
+    /// <summary>Creates the cluster map if it does not exist, which makes the cluster's members cell 0.</summary>
+    Enable = 1,
+
+    /// <summary>Adds a cell without shards. Only cell 0 executes this command.</summary>
+    Add = 2,
+
+    /// <summary>
+    /// Marks a cell as draining. Cell 0 removes it when it has no data left. Only cell 0 executes this command.
+    /// </summary>
+    Drain = 3,
+
+    /// <summary>Moves shards from the cell that executes the command to another cell.</summary>
+    Move = 4,
+
+    /// <summary>Changes the mode of the balancer. Only cell 0 executes this command.</summary>
+    SetBalancer = 5,
+}
+
+/// <summary>A command that changes the cluster map. The response is an <see cref="AdminReply"/>.</summary>
+/// <param name="Command">The kind of change.</param>
+internal sealed record CellRequest(CellCommand Command)
+{
+    /// <summary>Gets the number of the cell to drain, or of the cell that receives the shards.</summary>
+    public int Cell { get; init; }
+
+    /// <summary>Gets the members of the cell to add. The first member becomes its master.</summary>
+    public IReadOnlyList<Member> Members { get; init; } = [];
+
+    /// <summary>Gets the shards to move.</summary>
+    public IReadOnlyList<int> Shards { get; init; } = [];
+
+    /// <summary>Gets the new mode of the balancer.</summary>
+    public BalancerMode Mode { get; init; } = BalancerMode.Running;
+
+    /// <summary>Gets a value indicating whether the command is only validated and described.</summary>
+    public bool IsDryRun { get; init; }
+}
+
+/// <summary>Sends a cell's committed map to a member of another cell, which merges it and responds with the result.</summary>
+/// <param name="Sender">The number and the map of the sender's cell.</param>
+/// <param name="IsResponse">True if the message is a response and must not be answered.</param>
+internal sealed record MapUpdate(Placement Sender, bool IsResponse);

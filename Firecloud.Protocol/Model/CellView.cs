@@ -1,0 +1,6 @@
+namespace Firecloud.Protocol.Model;
+
+/// <summary>A snapshot of what a node or a client knows about the cells of its cluster. The snapshot may be outdated.</summary>
+/// <param name="Placement">The home cell and the newest known map.</param>
+/// <param name="Responsive">The responsive members of every other cell, by the number of the cell.</param>
+internal sealed record CellView(Placement Placement, IReadOnlyDictionary<int, IReadOnlyList<Member>> Responsive);

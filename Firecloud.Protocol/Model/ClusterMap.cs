@@ -1,0 +1,160 @@
+// The cluster map records which cell serves each shard (see docs/internals/cells.md). Every cell stores a copy in its
+// configuration record. Only one cell at a time may change each entry, and every change makes the entry newer, so copies can be
+// merged in any order.
+namespace Firecloud.Protocol.Model;
+
+/// <summary>Specifies the stage in the life of a cell. A cell only advances to later stages.</summary>
+internal enum CellState : byte
+{
+    /// <summary>The cell may receive shards.</summary>
+    Active = 1,
+
+    /// <summary>The cell receives no further shards, and is removed when its last shard has moved away.</summary>
+    Draining = 2,
+
+    /// <summary>The cell no longer exists. Its number is never used again.</summary>
+    Removed = 3,
+}
+
+/// <summary>Specifies whether the balancer executes its plans.</summary>
+internal enum BalancerMode : byte
+{
+    /// <summary>The balancer replaces failed members and moves shards.</summary>
+    Running = 1,
+
+    /// <summary>The balancer only reports what it would do.</summary>
+    DryRun = 2,
+
+    /// <summary>The balancer does nothing. Moves and membership changes that have started still finish.</summary>
+    Paused = 3,
+}
+
+/// <summary>A replica group that serves a subset of the shards.</summary>
+/// <param name="Id">The number of the cell. The first cell of a cluster has the number 0.</param>
+/// <param name="State">The stage in the life of the cell.</param>
+/// <param name="Configuration">The members and votes. Its epoch is the one in which they last changed.</param>
+internal sealed record Cell(int Id, CellState State, Configuration Configuration)
+{
+    /// <summary>Gets the members without the vacant slots.</summary>
+    public IEnumerable<Member> Members => Configuration.Members.Where(member => member != Member.Vacant);
+}
+
+/// <summary>The cell that serves a shard.</summary>
+/// <param name="Cell">The number of the cell.</param>
+/// <param name="Epoch">
+/// The epoch in which the previous cell sealed the shard, or 0 if the shard has never moved. All versions that earlier cells
+/// assigned have a lower epoch, and all versions that <paramref name="Cell"/> assigns have at least this epoch.
+/// </param>
+/// <param name="Source">The previous location while the records are still being copied from it, otherwise null.</param>
+internal sealed record ShardLocation(int Cell, uint Epoch, ShardLocation? Source = null)
+{
+    /// <summary>The location of a shard that has never moved.</summary>
+    public static readonly ShardLocation Initial = new(0, 0);
+
+    /// <summary>Returns true if this location belongs to a later move, or to a later step of the same move.</summary>
+    public bool IsNewerThan(ShardLocation other) =>
+        Epoch > other.Epoch || (Epoch == other.Epoch && Source is null && other.Source is not null);
+}
+
+/// <summary>An immutable copy of the cluster's cells and of the locations of its shards.</summary>
+/// <param name="ClusterId">The cluster ID of cell 0, or 0 in a new cell that has not received the map yet.</param>
+/// <param name="Cells">The cells in ascending order of their numbers, including the removed cells.</param>
+/// <param name="Shards">The location of each shard.</param>
+internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IReadOnlyList<ShardLocation> Shards)
+{
+    /// <summary>Gets the mode of the balancer, with the number of times that cell 0 has changed it.</summary>
+    public (uint Revision, BalancerMode Mode) Balancer { get; init; } = (0, BalancerMode.Running);
+
+    /// <summary>Gets the cells that have not been removed.</summary>
+    public IEnumerable<Cell> LiveCells => Cells.Where(cell => cell.State != CellState.Removed);
+
+    /// <summary>
+    /// Gets the shard of the configuration key. Every cell stores its own configuration in this shard, so the shard's other keys
+    /// always remain in cell 0.
+    /// </summary>
+    public int PinnedShard => ConfigurationRecord.Key.Shard(Shards.Count);
+
+    /// <summary>Creates a map in which no shard has moved.</summary>
+    public static ClusterMap Create(ulong clusterId, int cell, Configuration configuration) =>
+        new(
+            clusterId,
+            [new Cell(cell, CellState.Active, configuration.WithPlacement(null))],
+            [.. Enumerable.Repeat(ShardLocation.Initial, configuration.Shards)]
+        );
+
+    /// <summary>Returns the cell with the given number, or null if the map does not contain it.</summary>
+    public Cell? FindCell(int id) => Cells.FirstOrDefault(cell => cell.Id == id);
+
+    /// <summary>Returns the cell that has a member at the given address, or null if there is none.</summary>
+    public Cell? FindCell(Member address) => LiveCells.LastOrDefault(cell => cell.Members.Any(address.HasSameAddress));
+
+    /// <summary>Returns the shards that a cell serves, including those that it is still importing.</summary>
+    public IEnumerable<int> GetShards(int cell) => Enumerable.Range(0, Shards.Count).Where(shard => Shards[shard].Cell == cell);
+
+    /// <summary>Returns true if a cell is the source or the target of an unfinished move.</summary>
+    public bool IsMoving(int cell) =>
+        Shards.Any(shard => shard.Source is { } source && (source.Cell == cell || shard.Cell == cell));
+
+    /// <summary>Returns true if a cell serves a shard or stores the records of an unfinished move.</summary>
+    public bool HasData(int cell) => Shards.Any(shard => shard.Cell == cell || shard.Source?.Cell == cell);
+
+    /// <summary>Returns a copy that contains the given cell instead of any cell with the same number.</summary>
+    public ClusterMap With(Cell cell) =>
+        this with
+        {
+            Cells = [.. Cells.Where(c => c.Id != cell.Id).Append(cell).OrderBy(c => c.Id)],
+        };
+
+    /// <summary>Returns a copy in which the given shards have moved to another cell but have not been copied yet.</summary>
+    /// <param name="shards">The shards, none of which may be part of an unfinished move.</param>
+    /// <param name="target">The number of the cell that receives the shards.</param>
+    /// <param name="epoch">The epoch in which the source cell stops serving the shards.</param>
+    public ClusterMap Seal(IEnumerable<int> shards, int target, uint epoch)
+    {
+        ShardLocation[] next = [.. Shards];
+        foreach (var shard in shards)
+            next[shard] = new ShardLocation(target, epoch, Shards[shard]);
+        return this with { Shards = next };
+    }
+
+    /// <summary>Returns a copy in which all moves from the given cell are finished.</summary>
+    public ClusterMap Release(int source) =>
+        this with
+        {
+            Shards = [.. Shards.Select(shard => shard.Source?.Cell == source ? shard with { Source = null } : shard)],
+        };
+
+    /// <summary>Returns true if another map describes the same cluster, so that the two maps can be merged.</summary>
+    public bool IsOfSameCluster(ClusterMap other) => ClusterId == other.ClusterId && Shards.Count == other.Shards.Count;
+
+    /// <summary>Returns true if another map of the same cluster contains nothing that is newer than this map.</summary>
+    public bool Includes(ClusterMap other) => ReferenceEquals(Merge(other), this);
+
+    /// <summary>Combines the newest entries of two maps. Returns this instance if the other map has no newer entry.</summary>
+    public ClusterMap Merge(ClusterMap other)
+    {
+        var merged = other.Balancer.Revision > Balancer.Revision ? this with { Balancer = other.Balancer } : this;
+        foreach (var cell in other.Cells)
+        {
+            var own = FindCell(cell.Id);
+            var newest = own is null ? cell : MergeCell(own, cell);
+            if (!ReferenceEquals(newest, own))
+                merged = merged.With(newest);
+        }
+        var pairs = Shards.Zip(other.Shards);
+        return pairs.Any(pair => pair.Second.IsNewerThan(pair.First))
+            ? merged with
+            {
+                Shards = [.. pairs.Select(pair => pair.Second.IsNewerThan(pair.First) ? pair.Second : pair.First)],
+            }
+            : merged;
+    }
+
+    // Cell 0 changes the state of a cell, whereas the cell itself changes its members, so the two parts are merged separately.
+    private static Cell MergeCell(Cell own, Cell other)
+    {
+        if (other.State > own.State)
+            own = own with { State = other.State };
+        return other.Configuration.Epoch > own.Configuration.Epoch ? own with { Configuration = other.Configuration } : own;
+    }
+}

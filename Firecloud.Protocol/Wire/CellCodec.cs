@@ -1,0 +1,154 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Wire;
+
+/// <summary>Encodes and decodes the cluster map, the commands that change it, and the result of a pull.</summary>
+internal static class CellCodec
+{
+    public static void Write(ByteWriter writer, Placement placement)
+    {
+        var map = placement.Map;
+        writer.WriteInt32(placement.Cell);
+        writer.WriteFixed64(map.ClusterId);
+        writer.WriteVarint(map.Balancer.Revision);
+        writer.WriteByte((byte)map.Balancer.Mode);
+        writer.WriteInt32(map.Shards.Count);
+        foreach (var shard in map.Shards)
+        {
+            WriteLocation(shard);
+            WriteFlag(writer, shard.Source is not null);
+            if (shard.Source is { } source)
+                WriteLocation(source);
+        }
+        writer.WriteInt32(map.Cells.Count);
+        foreach (var cell in map.Cells)
+        {
+            writer.WriteInt32(cell.Id);
+            writer.WriteByte((byte)cell.State);
+            writer.WriteVarint(cell.Configuration.Epoch);
+            ConfigurationCodec.WriteMembers(writer, cell.Configuration);
+        }
+
+        void WriteLocation(ShardLocation location)
+        {
+            writer.WriteInt32(location.Cell);
+            writer.WriteVarint(location.Epoch);
+        }
+    }
+
+    /// <summary>Reads a placement.</summary>
+    /// <param name="reader">The reader.</param>
+    /// <param name="shardCount">The number of shards that the map must have, or null to accept any number.</param>
+    public static Placement ReadPlacement(ref ByteReader reader, int? shardCount = null)
+    {
+        var (own, clusterId) = (reader.ReadInt32(), reader.ReadFixed64());
+        var balancer = (reader.ReadEpoch(), (BalancerMode)reader.ReadEnum((byte)BalancerMode.Paused));
+        var shards = new ShardLocation[reader.ReadCount(3)];
+        for (var i = 0; i < shards.Length; i++)
+        {
+            var (cell, epoch) = (reader.ReadInt32(), reader.ReadEpoch());
+            var source = ReadFlag(ref reader) ? new ShardLocation(reader.ReadInt32(), reader.ReadEpoch()) : null;
+            shards[i] = new ShardLocation(cell, epoch, source);
+        }
+        var cells = new Cell[reader.ReadCount(4)];
+        for (var i = 0; i < cells.Length; i++)
+        {
+            var (id, state, epoch) = (
+                reader.ReadInt32(),
+                (CellState)reader.ReadEnum((byte)CellState.Removed),
+                reader.ReadEpoch()
+            );
+            cells[i] = new Cell(id, state, ConfigurationCodec.ReadMembers(ref reader, shards.Length, epoch));
+        }
+        var ids = cells.Select(cell => cell.Id).ToHashSet();
+        // The map of a new cell does not list cell 0 until the cell has received the cluster's map.
+        var isValid =
+            ids.Count == cells.Length
+            && ids.Contains(own)
+            && shards.Length == (shardCount ?? shards.Length)
+            && shards.All(shard => shard == ShardLocation.Initial || IsValidLocation(shard, ids));
+        return isValid
+            ? new Placement(own, new ClusterMap(clusterId, cells, shards) { Balancer = balancer })
+            : throw new MalformedBytesException(
+                "The cluster map has the wrong number of shards, or an unknown or duplicate cell."
+            );
+    }
+
+    public static void Write(ByteWriter writer, MapUpdate update)
+    {
+        WriteFlag(writer, update.IsResponse);
+        Write(writer, update.Sender);
+    }
+
+    public static MapUpdate ReadMapUpdate(ref ByteReader reader) =>
+        new(IsResponse: ReadFlag(ref reader), Sender: ReadPlacement(ref reader));
+
+    public static void Write(ByteWriter writer, CellRequest request)
+    {
+        writer.WriteByte((byte)request.Command);
+        writer.WriteInt32(request.Cell);
+        writer.WriteByte((byte)request.Mode);
+        WriteFlag(writer, request.IsDryRun);
+        writer.WriteInt32(request.Members.Count);
+        foreach (var member in request.Members)
+        {
+            writer.WriteString(member.Host);
+            writer.WriteInt32(member.Port);
+        }
+        writer.WriteInt32(request.Shards.Count);
+        foreach (var shard in request.Shards)
+            writer.WriteInt32(shard);
+    }
+
+    public static CellRequest ReadRequest(ref ByteReader reader)
+    {
+        var request = new CellRequest((CellCommand)reader.ReadEnum((byte)CellCommand.SetBalancer))
+        {
+            Cell = reader.ReadInt32(),
+            Mode = (BalancerMode)reader.ReadEnum((byte)BalancerMode.Paused),
+            IsDryRun = ReadFlag(ref reader),
+        };
+        var members = new Member[reader.ReadCount(2)];
+        for (var i = 0; i < members.Length; i++)
+            members[i] = new Member(reader.ReadString(), reader.ReadInt32());
+        var shards = new int[reader.ReadCount(1)];
+        for (var i = 0; i < shards.Length; i++)
+            shards[i] = reader.ReadInt32();
+        return request with { Members = members, Shards = shards };
+    }
+
+    /// <summary>Encodes the result of a pull, which the reply carries as its value.</summary>
+    public static byte[] EncodePulled(Record record, RecordVersion purgeWatermark)
+    {
+        var writer = new ByteWriter(Votes.MaxMembers, 0, (int)record.SizeInBytes);
+        ReplicaCodec.Write(writer, new StoredRecord(record, IsUnaccepted: false), ballotKnown: false);
+        writer.WriteVersion(purgeWatermark);
+        return writer.ToArray();
+    }
+
+    /// <summary>Decodes the result of a pull, or returns null if the bytes are malformed.</summary>
+    public static (Record Record, RecordVersion PurgeWatermark)? DecodePulled(byte[]? bytes)
+    {
+        var reader = new ByteReader(bytes, Votes.MaxMembers, 0);
+        try
+        {
+            return (ReplicaCodec.ReadRecord(ref reader, Ballot.None).Record, reader.ReadVersion());
+        }
+        catch (MalformedBytesException)
+        {
+            return null;
+        }
+    }
+
+    private static bool IsValidLocation(ShardLocation shard, HashSet<int> cells) =>
+        cells.Contains(shard.Cell)
+        && (
+            shard.Source is not { } source
+            || (cells.Contains(source.Cell) && source.Cell != shard.Cell && source.Epoch < shard.Epoch)
+        );
+
+    private static void WriteFlag(ByteWriter writer, bool value) => writer.WriteByte(value ? (byte)1 : (byte)0);
+
+    private static bool ReadFlag(ref ByteReader reader) => reader.ReadFlags(1) != 0;
+}

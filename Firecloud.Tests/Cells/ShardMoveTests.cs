@@ -1,0 +1,81 @@
+using System.Text;
+using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.Cells;
+
+/// <summary>Moves shards between cells whose nodes run in the test process and use the real transport.</summary>
+public sealed class ShardMoveTests(ITestOutputHelper output)
+{
+    private const int Keys = 300;
+
+    [Fact]
+    public async Task Cluster_stays_linearizable_while_it_grows_to_two_cells_and_shrinks_again()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(settings: TestCells.FastMoves, spares: 4);
+        await WriteKeysAsync(cluster);
+        var load = new CheckedLoad([cluster.GetEndpoint(0)], keys: 60, Random.Shared.Next(), clients: 2, prefix: "load ")
+        {
+            ThinkTime = TimeSpan.FromMilliseconds(5),
+        };
+
+        var result = await load.RunAsync(async () =>
+        {
+            await cluster.AddCellAsync(1);
+            await cluster.BalanceAsync();
+            Assert.Equal(128, cluster.GetMap().GetShards(1).Count());
+            await AssertKeysAsync(cluster, node: 1);
+            await AssertKeysAsync(cluster, node: 6);
+            await cluster.UntilAsync(3, status => status.Counters["keys"] < 0.7 * Keys + 60);
+            await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Drain) { Cell = 1 });
+            await cluster.BalanceAsync();
+            await cluster.UntilAsync(0, status => status.ScaleOut!.Cells.Count == 1);
+            foreach (var node in TestCells.GetNodes(1))
+                await cluster.CrashAsync(node);
+        });
+
+        output.WriteLine($"{result}");
+        Assert.Equal(0, result.Refused);
+        await AssertKeysAsync(cluster, node: 2);
+    }
+
+    [Fact]
+    public async Task Move_finishes_when_both_masters_fail_after_the_seal()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(settings: TestCells.FastMoves, spares: 4);
+        await WriteKeysAsync(cluster);
+        await cluster.AddCellAsync(1);
+        await cluster.CrashAsync(4);
+
+        await cluster.StartMoveAsync(ShardBalance.Plan(cluster.GetMap(), _ => true)[0]);
+        await cluster.UntilAsync(1, status => status.ScaleOut!.Cells[1].Shards > 0);
+        await cluster.CrashAsync(0);
+        await cluster.UntilMovesFinishedAsync();
+
+        await AssertKeysAsync(cluster, node: 5);
+    }
+
+    // Every tenth value is larger than the values that a quorum read returns to another member.
+    private static string GetValue(int index) => $"{index}".PadRight(index % 10 == 0 ? 5000 : 0, '.');
+
+    private static async Task WriteKeysAsync(InProcessCluster cluster)
+    {
+        var results = await Task.WhenAll(
+            Enumerable.Range(0, Keys).Select(i => cluster.PutAsync(0, $"key {i}", GetValue(i), 30_000))
+        );
+        Assert.All(results, result => Assert.Equal(ResultKind.Done, result.Kind));
+    }
+
+    private static async Task AssertKeysAsync(InProcessCluster cluster, int node)
+    {
+        var results = await Task.WhenAll(Enumerable.Range(0, Keys).Select(i => cluster.GetAsync(node, $"key {i}", 30_000)));
+        Assert.All(results, (result, i) =>
+            Assert.Equal(GetValue(i), result.Value is null ? $"{result}" : Encoding.UTF8.GetString(result.Value))
+        );
+    }
+}

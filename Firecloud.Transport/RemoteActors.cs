@@ -1,0 +1,31 @@
+using Akka.Actor;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
+
+namespace Firecloud.Transport;
+
+/// <summary>Resolves the actor at one path on any node. This type is not thread-safe.</summary>
+/// <param name="system">The local actor system.</param>
+/// <param name="remoteSystemName">The name of the nodes' actor systems.</param>
+/// <param name="path">The path of the actor, without a leading slash.</param>
+internal sealed class RemoteActors(ActorSystem system, string remoteSystemName, string path)
+{
+    private readonly Dictionary<(string Host, int Port), IActorRef> _actors = [];
+
+    /// <summary>Returns a reference that sends frames through the <see cref="FrameFastPath"/>.</summary>
+    public IActorRef Get(string host, int port)
+    {
+        if (_actors.TryGetValue((host, port), out var actor))
+            return actor;
+        var root = new RootActorPath(new Address("akka.udp", remoteSystemName, host, port));
+        actor = ((ExtendedActorSystem)system).Provider.ResolveActorRef(root / path.Split('/'));
+        return _actors[(host, port)] = FrameFastPath.For(system).Wrap(actor);
+    }
+
+    /// <summary>Returns true if the transport has a session with a node.</summary>
+    public bool IsLinkUp(string host, int port) => PeerDirectory.For(system).IsReachable(Get(host, port).Path.Address);
+
+    /// <summary>Replaces the session with a node whose datagrams arrive although its actors do not respond.</summary>
+    public void RenewSession(string host, int port) =>
+        _ = UdpTransport.Manage(system, new RenewSession(Get(host, port).Path.Address));
+}

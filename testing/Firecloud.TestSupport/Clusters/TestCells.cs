@@ -1,0 +1,103 @@
+using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Xunit;
+
+namespace Firecloud.TestSupport.Clusters;
+
+/// <summary>
+/// Adds cells to an in-process cluster and moves shards without the control plane. Cell N consists of the nodes 4N to 4N + 3, so
+/// the cluster needs four spare nodes for each added cell.
+/// </summary>
+internal static class TestCells
+{
+    /// <summary>The settings with which a move ends as soon as its records are copied.</summary>
+    public const string FastMoves = "firecloud.coordinator.tombstone-purge-delay = 300 ms";
+
+    private const int CellSize = 4;
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
+
+    /// <summary>Starts the nodes of a cell, adds the cell to the map and waits until all cells can reach it.</summary>
+    public static async Task AddCellAsync(this InProcessCluster cluster, int cell)
+    {
+        foreach (var node in GetNodes(cell))
+            cluster.StartCellNode(node);
+        Member[] members = [.. GetNodes(cell).Select(node => cluster.Node(node).Address)];
+        await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Add) { Members = members });
+        foreach (var node in cluster.RunningNodes.ToArray())
+        {
+            await cluster.UntilAsync(node, status =>
+                status.ScaleOut?.Cells.Any(c => c.Id == cell && c.Responsive.Count == CellSize) == true
+                && status.ScaleOut.Cells.All(c => c.Responsive.Count > 0)
+            );
+        }
+    }
+
+    /// <summary>Starts or restarts a node as a member of its cell.</summary>
+    public static void StartCellNode(this InProcessCluster cluster, int node)
+    {
+        var cell = node / CellSize;
+        var members = string.Join(", ", GetNodes(cell).Select(member => $"\"{cluster.GetEndpoint(member)}\""));
+        var directory = cluster.IsOnDisk ? $"firecloud.storage.data-dir = \"{cluster.GetDataDirectory(node)}\"" : "";
+        cluster.StartNode(
+            node,
+            $"firecloud.cell = {cell}\nfirecloud.node = {node % CellSize}\nfirecloud.members = [{members}]\n{directory}"
+        );
+    }
+
+    /// <summary>Returns the newest map that any running node has installed.</summary>
+    public static ClusterMap GetMap(this InProcessCluster cluster) =>
+        cluster
+            .RunningNodes.Select(node => cluster.Node(node).Configuration.Placement?.Map)
+            .OfType<ClusterMap>()
+            .Aggregate((left, right) => left.Merge(right));
+
+    /// <summary>Seals shards in their cell. The move is unfinished on return.</summary>
+    public static Task StartMoveAsync(this InProcessCluster cluster, ShardMove move) =>
+        cluster.ExecuteAsync(move.Source, new CellRequest(CellCommand.Move) { Cell = move.Target, Shards = move.Shards });
+
+    /// <summary>Waits until no running node knows of an unfinished move, and all of them have the same shard locations.</summary>
+    public static async Task UntilMovesFinishedAsync(this InProcessCluster cluster)
+    {
+        foreach (var node in cluster.RunningNodes.ToArray())
+        {
+            await cluster.UntilAsync(node, _ =>
+                cluster.Node(node).Configuration.Placement is { Map: var map } placement
+                && (
+                    cluster.GetMap().FindCell(placement.Cell)!.State == CellState.Removed
+                    || (map.Shards.SequenceEqual(cluster.GetMap().Shards) && map.Shards.All(shard => shard.Source is null))
+                )
+            );
+        }
+    }
+
+    /// <summary>Moves shards until the active cells have equal shares and the draining cells have none.</summary>
+    public static async Task BalanceAsync(this InProcessCluster cluster)
+    {
+        await cluster.UntilMovesFinishedAsync();
+        while (ShardBalance.Plan(cluster.GetMap(), _ => true) is [var move, ..])
+        {
+            await cluster.StartMoveAsync(move);
+            await cluster.UntilMovesFinishedAsync();
+        }
+    }
+
+    /// <summary>Executes a command at a running node of a cell, and waits until that node has installed the result.</summary>
+    public static async Task ExecuteAsync(this InProcessCluster cluster, int cell, CellRequest command)
+    {
+        var node = GetNodes(cell).First(cluster.IsUp);
+        var start = DateTime.UtcNow;
+        AdminReply reply;
+        // The command is refused if it loses against a concurrent update of the map, or if it arrives before such an update.
+        while ((reply = await cluster.Node(node).ExecuteCellCommandAsync(command, Timeout)) is { Done: false, IsUnknown: false })
+        {
+            Assert.True(DateTime.UtcNow - start < Timeout, reply.Message);
+            await Polling.DelayAsync(DateTime.UtcNow - start);
+        }
+        Assert.True(reply.Done, reply.Message);
+        await cluster.UntilAsync(node, status => !reply.Committed!.IsNewerThan(status.Epoch, status.Revision));
+    }
+
+    /// <summary>Returns the indexes of the nodes of a cell, starting with its master.</summary>
+    public static int[] GetNodes(int cell) => [.. Enumerable.Range(cell * CellSize, CellSize)];
+}
