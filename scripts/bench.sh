@@ -17,6 +17,7 @@ usage: scripts/bench.sh --quick                     compare puts and gets with e
        scripts/bench.sh transfers [--rounds N] [--seconds S] [--warm S]                 compare two-key transactions with etcd on 10,000 and on 10 accounts
        scripts/bench.sh scripts [--memory] [--rounds N] [--seconds S] [--warm S]        compare a Lua script that increments one hot key with INCR
        scripts/bench.sh replace [--keys N] [--memory]                                   measure the duration and client impact of replacing a dead node
+       scripts/bench.sh cells [--keys N] [--memory] [--rounds N] [--seconds S] [--warm S]   compare the data and CPU time per node of one cell and of three cells
        scripts/bench.sh clients [--callers N] [--rounds N]                              compare the client library with StackExchange.Redis on the same nodes
        scripts/bench.sh watch [--watchers N] [--rate N] [--keys N] [--clients N]        measure the CPU usage, memory usage and latency of watches
        scripts/bench.sh lane                                                            measure the peak throughput of one shard owner thread, without network or disk
@@ -56,7 +57,7 @@ TEXT
 case "${1:-}" in
     -h|--help) usage; exit 0 ;;
     --quick) shift; set -- peers --quick "$@" ;;
-    transport|loss|overload|abuse|store|durable|watch|lane|peers|versions|telemetry|targets|growth|ranges|transfers|scripts|replace|clients) ;;
+    transport|loss|overload|abuse|store|durable|watch|lane|peers|versions|telemetry|targets|growth|ranges|transfers|scripts|replace|cells|clients) ;;
     *) echo "'${1:-}' is not a known benchmark." >&2; usage >&2; exit 2 ;;
 esac
 
@@ -67,7 +68,7 @@ fi
 
 require_sdk
 case "$1" in
-    peers|versions|telemetry|targets|growth|ranges|transfers|scripts|replace|clients|watch|overload|abuse)
+    peers|versions|telemetry|targets|growth|ranges|transfers|scripts|replace|cells|clients|watch|overload|abuse)
         ensure_build
         export FIRECLOUD_DLL="$dll" ;;
 esac

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs fault-injection tests on four nodes, each in its own network namespace (see docs/internals/fault-injection.md). Requires root, iproute2 and iptables.
+# Runs fault-injection tests on real nodes, each in its own network namespace (see docs/internals/fault-injection.md). Requires root, iproute2 and iptables.
 # Exit codes: 0 success, 1 a history is not linearizable or a node did not recover, 2 invalid argument, 3 a target was missed,
 # 4 network namespaces or required programs are unavailable.
 set -euo pipefail
@@ -8,6 +8,7 @@ cd "$(dirname "$0")/.."
 usage() {
     cat <<'TEXT'
 usage: scripts/lab.sh [all|short|NAME …] [--peer etcd] [--members 3|4] [--seconds N] [--seed N] [--settings FILE] [--out FOLDER]
+       scripts/lab.sh cells [NAME …] [--seed N] [--settings FILE] [--out FOLDER]    inject faults while shards move between cells
        scripts/lab.sh list                  list the scenarios
        scripts/lab.sh compare FOLDER …      compare the results of earlier runs
 --seconds N      scale every scenario to last N seconds

@@ -26,6 +26,7 @@ root.Subcommands.Add(RangesBench.Command());
 root.Subcommands.Add(TransfersBench.Command());
 root.Subcommands.Add(ScriptsBench.Command());
 root.Subcommands.Add(ReplaceBench.Command());
+root.Subcommands.Add(CellsBench.Command());
 root.Subcommands.Add(ClientsBench.Command());
 root.Subcommands.Add(WatchBench.Command());
 root.Subcommands.Add(OwnerThreadBench.Command());

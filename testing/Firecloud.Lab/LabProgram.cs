@@ -3,6 +3,7 @@
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text.Json;
+using Firecloud.Lab.Cells;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Report;
 using Firecloud.Lab.Runs;
@@ -53,6 +54,8 @@ internal static class LabProgram
         {
             foreach (var scenario in all)
                 Console.WriteLine($"{scenario.Name, -24} {scenario.Description}");
+            foreach (var (name, description) in CellScenarios.Descriptions)
+                Console.WriteLine($"{$"cells {name}", -24} {description}");
             return 0;
         }
         if (LabNetwork.UnsupportedReason is { } reason)
@@ -65,6 +68,8 @@ internal static class LabProgram
         using var terminate = PosixSignalRegistration.Create(PosixSignal.SIGTERM, Cancel);
         await LabSlot.CleanAllAsync();
         Directory.CreateDirectory(arguments.Out);
+        if (arguments.Names is ["cells", ..])
+            return await RunCellsAsync(arguments, stop.Token);
         var setupFailures = new List<string>();
         var results = await RunAllAsync(SelectScenarios(all, arguments), arguments, setupFailures, stop.Token);
         var table = LabTables.FormatRun(results);
@@ -77,6 +82,18 @@ internal static class LabProgram
             context.Cancel = true;
             stop.Cancel();
         }
+    }
+
+    private static async Task<int> RunCellsAsync(LabArguments arguments, CancellationToken stop)
+    {
+        var report = await CellScenarios.RunAsync(CellScenarios.Select([.. arguments.Names.Skip(1)]), arguments, stop);
+        await File.WriteAllTextAsync(Path.Combine(arguments.Out, "cells.md"), report.Table, stop);
+        Console.WriteLine($"\n{report.Table}\nLogs and results: {arguments.Out}");
+        foreach (var line in report.Failures.Select(f => $"FAILED {f}").Concat(report.MissedTargets.Select(m => $"missed {m}")))
+            Console.WriteLine(line);
+        return report.Failures.Count > 0 ? ExitFailed
+            : report.MissedTargets.Count > 0 ? ExitTargetMissed
+            : 0;
     }
 
     private static List<Scenario> SelectScenarios(IReadOnlyList<Scenario> all, LabArguments arguments)

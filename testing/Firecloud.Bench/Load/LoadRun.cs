@@ -24,6 +24,9 @@ internal readonly record struct Measurement(
     /// <summary>Gets the 99th percentile latency of gets only, in microseconds.</summary>
     public double GetP99 { get; init; }
 
+    /// <summary>Gets the CPU time of the busiest server per call, in microseconds.</summary>
+    public double BusiestCpu { get; init; }
+
     /// <summary>Gets the number of calls per second that an open loop really started, or 0 for a closed loop.</summary>
     public double OfferedPerSecond { get; init; }
 
@@ -41,6 +44,7 @@ internal readonly record struct Measurement(
         )
         {
             GetP99 = MedianOf(r => r.GetP99),
+            BusiestCpu = MedianOf(r => r.BusiestCpu),
         };
 
         double MedianOf(Func<Measurement, double> metric) => Spread.FromValues(runs.Select(metric)).Median;
@@ -73,7 +77,8 @@ internal static class LoadRun
         await Task.Delay(time);
         window.Close();
         var offered = (callers as OpenLoopGenerator)?.StartedPerSecond ?? 0;
-        (servers, client) = (GetCpuSeconds(peer) - servers, Environment.CpuUsage.TotalTime - client);
+        servers = [.. GetCpuSeconds(peer).Zip(servers, (after, before) => Math.Max(0, after - before))];
+        client = Environment.CpuUsage.TotalTime - client;
         await callers.StopAsync();
         foreach (var connection in connections)
             await connection.DisposeAsync();
@@ -84,12 +89,13 @@ internal static class LoadRun
             LatencyAt(50),
             LatencyAt(99),
             LatencyAt(99.9),
-            1e6 * servers / count,
+            1e6 * servers.Sum() / count,
             client.TotalMicroseconds / count,
             window.FailedCount
         )
         {
             GetP99 = Percentile(window.ReadLatencies(), 99),
+            BusiestCpu = 1e6 * servers.DefaultIfEmpty().Max() / count,
             OfferedPerSecond = offered,
         };
 
@@ -99,5 +105,5 @@ internal static class LoadRun
     private static double Percentile(LongHistogram times, double percent) =>
         times.TotalCount == 0 ? 0 : times.GetValueAtPercentile(percent);
 
-    private static double GetCpuSeconds(IBenchmarkStore peer) => peer.Servers.Where(s => s.IsRunning).Sum(s => s.CpuSeconds);
+    private static double[] GetCpuSeconds(IBenchmarkStore peer) => [.. peer.Servers.Select(s => s.IsRunning ? s.CpuSeconds : 0)];
 }

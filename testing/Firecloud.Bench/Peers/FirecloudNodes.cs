@@ -131,13 +131,16 @@ internal sealed class FirecloudNodes : IAsyncDisposable
 /// <summary>
 /// Accesses Firecloud through the .NET client library. All callers share at most four clients, each with its own socket.
 /// </summary>
-internal sealed class FirecloudLibrary(FirecloudNodes nodes) : IRangeStore, ITransferStore
+internal sealed class FirecloudLibrary(string[] seeds, IReadOnlyList<ServerProcess> servers) : IRangeStore, ITransferStore
 {
     private const int MaxClients = 4;
 
     private readonly List<FirecloudClient> _clients = [];
 
-    public IReadOnlyList<ServerProcess> Servers => nodes.Servers;
+    public FirecloudLibrary(FirecloudNodes nodes)
+        : this(nodes.Addresses, nodes.Servers) { }
+
+    public IReadOnlyList<ServerProcess> Servers => servers;
 
     public async Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
     {
@@ -148,7 +151,7 @@ internal sealed class FirecloudLibrary(FirecloudNodes nodes) : IRangeStore, ITra
                 ConnectTimeout = TimeSpan.FromSeconds(30),
                 OperationTimeout = TimeSpan.FromSeconds(30),
             };
-            _clients.Add(await FirecloudClient.ConnectAsync(nodes.Addresses, options));
+            _clients.Add(await FirecloudClient.ConnectAsync(seeds, options));
         }
         return [.. Enumerable.Range(0, connections).Select(i => new Connection(_clients[i % _clients.Count], data))];
     }

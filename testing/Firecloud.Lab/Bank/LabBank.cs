@@ -1,7 +1,7 @@
 using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Lab.Stores;
+using Firecloud.Lab.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 
@@ -14,8 +14,7 @@ internal sealed class LabBank : IAsyncDisposable
 {
     private const int TransfersPerAudit = 4;
     private const int MaxAmount = 100;
-    private static readonly TimeSpan OperationInterval = TimeSpan.FromMilliseconds(10);
-    private static readonly TimeSpan BackupInterval = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan BackupRetryDelay = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan FinalTimeout = TimeSpan.FromSeconds(30);
 
     private readonly CancellationTokenSource _stop = new();
@@ -34,16 +33,28 @@ internal sealed class LabBank : IAsyncDisposable
         _counters = [.. clients.Select((_, i) => $"bank/counter/{i}")];
     }
 
-    /// <summary>Creates the accounts, one Redis client per node, and the same number of .NET clients.</summary>
-    public static async Task<LabBank> CreateAsync(FirecloudStore store, int accounts, TimeSpan timeout)
+    /// <summary>Gets or sets the pause between two operations of a client.</summary>
+    public TimeSpan OperationInterval { get; set; } = TimeSpan.FromMilliseconds(10);
+
+    /// <summary>Gets or sets the pause after a completed backup.</summary>
+    public TimeSpan BackupInterval { get; set; } = BackupRetryDelay;
+
+    /// <summary>
+    /// Creates the accounts, one Redis client per given connection, and the same number of .NET clients. The bank disposes the
+    /// library client and the connections.
+    /// </summary>
+    public static async Task<LabBank> CreateAsync(
+        FirecloudClient library,
+        IReadOnlyList<RespLabClient> connections,
+        int accounts,
+        TimeSpan timeout
+    )
     {
-        var library = await store.ConnectAsync();
-        var members = Enumerable.Range(0, store.Members);
         var bank = new LabBank(
             library,
             [
-                .. members.Select(member => new RespBankClient(store.CreateNodeClient(member), timeout)),
-                .. members.Select(_ => new LibraryBankClient(library.WithTimeout(timeout))),
+                .. connections.Select(connection => new RespBankClient(connection, timeout)),
+                .. connections.Select(_ => new LibraryBankClient(library.WithTimeout(timeout))),
             ],
             [.. Enumerable.Range(0, accounts).Select(i => $"bank/account/{i}")]
         );
@@ -109,7 +120,7 @@ internal sealed class LabBank : IAsyncDisposable
 
     private async Task TakeBackupsAsync()
     {
-        for (var number = 0; !_stop.IsCancellationRequested; number++, await Task.Delay(BackupInterval))
+        for (var number = 0; !_stop.IsCancellationRequested; number++)
         {
             var file = Path.Combine(_directory.Path, $"{number}.backup");
             try
@@ -121,6 +132,8 @@ internal sealed class LabBank : IAsyncDisposable
             {
                 _checker.AddError(BankChecker.Backups, e.Message);
             }
+            await Task.Delay(_backups.Contains(file) ? BackupInterval : BackupRetryDelay, _stop.Token)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 

@@ -18,7 +18,6 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
 {
     private const int Keys = 12;
     private const int Counters = 3;
-    private static readonly TimeSpan OperationInterval = TimeSpan.FromMilliseconds(5);
 
     private readonly HistoryRecorder _recorder = new();
     private readonly ConcurrentQueue<Sample> _samples = new();
@@ -30,6 +29,12 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
     private long _scenarioStartUs;
     private long _stallUs;
     private Task? _running;
+
+    /// <summary>Gets the time between the starts of two operations of a client.</summary>
+    public TimeSpan OperationInterval { get; init; } = TimeSpan.FromMilliseconds(5);
+
+    /// <summary>Gets the function that returns the key that a client, given by its index, uses for a key name.</summary>
+    public Func<int, string, string> MapKey { get; init; } = (_, name) => name;
 
     /// <summary>Gets the time since the start of the scenario, in microseconds.</summary>
     public long NowUs => RawUs - Volatile.Read(ref _scenarioStartUs);
@@ -124,7 +129,7 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
 
     private Operation NextOperation(int clientIndex, int i, Random random, Dictionary<string, HistoryVersion?> knownVersions)
     {
-        var key = string.Create(CultureInfo.InvariantCulture, $"k{random.Next(Keys)}");
+        var key = MapKey(clientIndex, string.Create(CultureInfo.InvariantCulture, $"k{random.Next(Keys)}"));
         var value = string.Create(CultureInfo.InvariantCulture, $"{clientIndex}.{i}");
         return random.Next(10) switch
         {
@@ -132,7 +137,7 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
             < 7 => Operation.Put(clientIndex, key, value),
             7 when supportsIncrement => Operation.Increment(
                 clientIndex,
-                string.Create(CultureInfo.InvariantCulture, $"n{random.Next(Counters)}"),
+                MapKey(clientIndex, string.Create(CultureInfo.InvariantCulture, $"n{random.Next(Counters)}")),
                 1
             ),
             _ when knownVersions.TryGetValue(key, out var version) => Operation.CompareAndSetByVersion(

@@ -18,6 +18,7 @@ internal static class LockHolder
     /// </summary>
     public const string HeldPrefix = "held";
 
+    public const string LockName = "contended-lock";
     public const string ReadyMessage = "ready";
     private const string SecretVariable = "FIRECLOUD_SECRET";
     private static readonly LockOptions Options = new() { Lease = TimeSpan.FromSeconds(3), Wait = TimeSpan.FromSeconds(2) };
@@ -65,7 +66,7 @@ internal static class LockHolder
     // One in four acquisitions holds the lock for up to two seconds, so that some faults occur while it is held.
     private static async Task HoldAsync(FirecloudClient client, Random random, CancellationToken stop)
     {
-        var result = await client.TryLockAsync("contended-lock", Options, stop).AsResult();
+        var result = await client.TryLockAsync(LockName, Options, stop).AsResult();
         var from = Stopwatch.GetTimestamp();
         if (result is not Done<IFirecloudLock?>({ } held))
         {

@@ -88,14 +88,17 @@ internal static class LabTables
         return FormatTable(lines);
     }
 
-    private static string FormatWorst((double Ms, string Client)? worst) => worst is { } w ? $"{Ms(w.Ms)} ({w.Client})" : "–";
+    /// <summary>Formats a time in milliseconds with the name of its client, or returns a dash for null.</summary>
+    public static string FormatWorst((double Ms, string Client)? worst) => worst is { } w ? $"{Ms(w.Ms)} ({w.Client})" : "–";
 
-    private static string Ms(double ms) =>
+    /// <summary>Formats a time that is given in milliseconds.</summary>
+    public static string Ms(double ms) =>
         ms < 1000
             ? ms.ToString("0 ms", CultureInfo.InvariantCulture)
             : (ms / 1000).ToString("0.0 s", CultureInfo.InvariantCulture);
 
-    private static string FormatTable(List<string[]> lines)
+    /// <summary>Formats a table whose first line is the header.</summary>
+    public static string FormatTable(List<string[]> lines)
     {
         var widths = Enumerable.Range(0, lines[0].Length).Select(i => lines.Max(l => l[i].Length)).ToArray();
         var text = new StringBuilder();

@@ -125,8 +125,8 @@ internal static class GapAnalyzer
         };
     }
 
-    // Splits the range from fromUs to toUs into consecutive intervals at the given times.
-    private static IEnumerable<Interval> Between(IReadOnlyList<long> times, long fromUs, long toUs)
+    /// <summary>Splits a range into consecutive intervals at the given times.</summary>
+    public static IEnumerable<Interval> Between(IReadOnlyList<long> times, long fromUs, long toUs)
     {
         var last = fromUs;
         foreach (var time in times)

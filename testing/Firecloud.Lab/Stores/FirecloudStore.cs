@@ -14,9 +14,9 @@ namespace Firecloud.Lab.Stores;
 /// </summary>
 internal sealed class FirecloudStore : LabStore
 {
+    public const int RespPort = 7379;
+    public const string Secret = "jMSOQGSr2yG8UNaA3x7tiR7sedN_TyKY36McuiYsEY4";
     private const int Port = 8808;
-    private const int RespPort = 7379;
-    private const string Secret = "jMSOQGSr2yG8UNaA3x7tiR7sedN_TyKY36McuiYsEY4";
 
     private readonly ProcessCluster _cluster;
     private readonly HashSet<int> _removed = [];
@@ -29,20 +29,9 @@ internal sealed class FirecloudStore : LabStore
     {
         Votes = members == 4 ? [2, 1, 1, 1] : [.. Enumerable.Repeat(1, members)];
         _cluster = ProcessCluster.Create(
-            new ProcessClusterOptions
+            CreateOptions(network, members, settings) with
             {
                 Votes = Votes,
-                OnDisk = true,
-                RootDirectory = network.Slot.WorkDirectory,
-                Addresses = [.. Enumerable.Range(0, members).Select(i => $"{network.Address(i)}:{Port}")],
-                RespPorts = [.. Enumerable.Repeat(RespPort, members)],
-                ClientSecret = Secret,
-                Settings = $"""
-                akka.remote.firecloud-udp.secrets = ["{Secret}"]
-                firecloud.anonymous-access = admin
-                firecloud.resp.protected-mode = off
-                {(settings is null ? "" : $"include \"{settings}\"")}
-                """,
                 WrapCommand = (node, command) =>
                     network.Slot.InNamespace(
                         node < members ? node : _extraMemberHost,
@@ -58,6 +47,27 @@ internal sealed class FirecloudStore : LabStore
     public override bool SupportsIncrement => true;
 
     private string[] Addresses => _cluster.Addresses;
+
+    /// <summary>Returns the options of nodes that run in the namespaces of a network.</summary>
+    /// <param name="network">The network.</param>
+    /// <param name="nodes">The number of nodes.</param>
+    /// <param name="settings">The path of a HOCON file with additional settings, or null if there is none.</param>
+    public static ProcessClusterOptions CreateOptions(LabNetwork network, int nodes, string? settings) =>
+        new()
+        {
+            OnDisk = true,
+            RootDirectory = network.Slot.WorkDirectory,
+            Addresses = [.. Enumerable.Range(0, nodes).Select(i => $"{network.Address(i)}:{Port}")],
+            RespPorts = [.. Enumerable.Repeat(RespPort, nodes)],
+            ClientSecret = Secret,
+            Settings = $"""
+                akka.remote.firecloud-udp.secrets = ["{Secret}"]
+                firecloud.anonymous-access = admin
+                firecloud.resp.protected-mode = off
+                {(settings is null ? "" : $"include \"{settings}\"")}
+                """,
+            WrapCommand = (node, command) => network.Slot.InNamespace(node, command.FileName, [.. command.ArgumentList]),
+        };
 
     public override string GetDataDirectory(int member) => _cluster.GetDataDirectory(member);
 

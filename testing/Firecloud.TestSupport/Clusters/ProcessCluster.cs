@@ -115,6 +115,14 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
         return cluster.StartAllAsync();
     }
 
+    /// <summary>Returns the settings of the <c>firecloud</c> section that make a node one of the given members.</summary>
+    public static string FormatMembership(int slot, IEnumerable<string> members, IEnumerable<int> votes) =>
+        $"""
+            node = {slot}
+              members = [{string.Join(", ", members.Select(member => $"\"{member}\""))}]
+              votes = [{string.Join(", ", votes)}]
+            """;
+
     /// <summary>Returns the most recently started process of a node.</summary>
     public ServerProcess Node(int node) => _nodes[node];
 
@@ -276,9 +284,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
             ConfigFile(node),
             $$"""
             firecloud {
-              node = {{slot}}
-              members = [{{string.Join(", ", members.Select(member => $"\"{member}\""))}}]
-              votes = [{{string.Join(", ", votes)}}]
+              {{_options.GetMembership?.Invoke(node) ?? FormatMembership(slot, members, votes)}}
               storage.kind = {{(_options.OnDisk ? "disk" : "memory")}}
               storage.data-dir = "{{GetDataDirectory(node)}}"
               resp.listen = "{{(respPort is null ? "" : $"{host}:{respPort}")}}"

@@ -15,6 +15,11 @@ internal sealed record ProcessClusterOptions
     /// <summary>HOCON that is appended to the configuration of every node.</summary>
     public string Settings { get; init; } = "";
 
+    /// <summary>
+    /// Returns the HOCON that tells a node which members it belongs to, or is null if all nodes are members of one replica group.
+    /// </summary>
+    public Func<int, string>? GetMembership { get; init; }
+
     /// <summary>The UDP address (host:port) of each member, or null to use free loopback ports.</summary>
     public IReadOnlyList<string>? Addresses { get; init; }
 

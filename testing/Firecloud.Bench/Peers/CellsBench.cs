@@ -1,0 +1,204 @@
+// Compares a cluster of one cell with a cluster that has grown to three cells. A single machine cannot show more throughput, so
+// the benchmark measures what limits a cluster on separate machines: the data and the CPU time of the busiest node.
+using System.CommandLine;
+using System.Diagnostics;
+using System.Globalization;
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Report;
+using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
+using HdrHistogram;
+using Command = System.CommandLine.Command;
+
+namespace Firecloud.Bench.Peers;
+
+internal static class CellsBench
+{
+    private const int Cells = 3;
+    private const int CallersPerCell = 64;
+    private const double MaxDataShare = 0.4;
+    private const double MaxBusiestCpuRatio = 0.45;
+    private const double MaxTotalCpuRatio = 1.2;
+    private const double MaxWaitMs = 1000;
+
+    private static readonly TimeSpan RampUp = TimeSpan.FromMilliseconds(300);
+    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(10);
+
+    public static Command Command()
+    {
+        var keys = new Option<int>("--keys")
+        {
+            Description = "Number of keys in each cluster (10000 to 1000000).",
+            DefaultValueFactory = _ => 60_000,
+        };
+        keys.RequireRange(10_000, 1_000_000);
+        var memory = new Option<bool>("--memory") { Description = "Use in-memory storage instead of disk storage." };
+        var (rounds, seconds) = (RunOptions.Rounds(3), RunOptions.Seconds(2));
+        var warm = RunOptions.Warm(25, "Duration of the unmeasured warm-up for each cell");
+        var command = new Command("cells", "Compare the data and the CPU time per node of one cell and of three cells.")
+        {
+            keys,
+            memory,
+            rounds,
+            seconds,
+            warm,
+        };
+        command.SetAction(
+            (parsed, _) =>
+                SetupErrorHandler.RunAsync(() =>
+                    RunAsync(
+                        new Workload { Keys = parsed.GetValue(keys), Clients = CallersPerCell, ReadFraction = 0.5 },
+                        !parsed.GetValue(memory),
+                        parsed.GetValue(rounds),
+                        TimeSpan.FromSeconds(parsed.GetValue(seconds)),
+                        TimeSpan.FromSeconds(parsed.GetValue(warm))
+                    )
+                )
+        );
+        return command;
+    }
+
+    private static async Task<int> RunAsync(Workload mixed, bool onDisk, int rounds, TimeSpan time, TimeSpan warmUp)
+    {
+        await using var small = Create(1, onDisk);
+        await using var large = Create(Cells, onDisk);
+        await Task.WhenAll(small.StartAsync(), large.StartAsync());
+        await using var one = CreateLibrary(small);
+        await using var three = CreateLibrary(large);
+        await Task.WhenAll(
+            Preloader.FillAsync(one, 0, mixed.Keys, mixed.Bytes),
+            Preloader.FillAsync(three, 0, mixed.Keys, mixed.Bytes)
+        );
+        await large.AddCellsAsync();
+        List<MeasuredTarget> targets = [.. await GrowAsync(large, three, mixed)];
+
+        await LoadRun.RunAsync(one, mixed, TimeSpan.Zero, warmUp, seed: 0);
+        await LoadRun.RunAsync(three, mixed with { Clients = Cells * CallersPerCell }, TimeSpan.Zero, Cells * warmUp, seed: 0);
+        var table = new Table("load", "cells", "callers", "per second", "busiest node, µs", "all nodes, µs", "client, µs");
+        foreach (var readFraction in (double[])[1, 0])
+            targets.AddRange(await CompareAsync(one, three, mixed with { ReadFraction = readFraction }, rounds, time, table));
+        targets.AddRange(await MeasureDataAsync(small, large, mixed));
+        Console.WriteLine($"\n{table.ToMarkdown()}\n{MeasuredTarget.ToTable(targets).ToMarkdown()}\n{ReportDirectory.Machine}");
+        return targets.Exists(target => target.IsMet == false) ? 1 : 0;
+    }
+
+    private static ProcessCells Create(int cells, bool onDisk) =>
+        new(
+            new ProcessClusterOptions
+            {
+                HostDll = FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable),
+                OnDisk = onDisk,
+                Addresses = [.. FreePorts.Udp(cells * ProcessCells.CellSize).Select(port => $"127.0.0.1:{port}")],
+            },
+            cells
+        );
+
+    private static FirecloudLibrary CreateLibrary(ProcessCells cluster) =>
+        new(cluster.Seeds, [.. Enumerable.Range(0, cluster.Nodes.Count).Select(cluster.Nodes.Node)]);
+
+    // Executes the balancer's plan under load. The slowest call is the longest time for which any caller made no progress.
+    private static async Task<MeasuredTarget[]> GrowAsync(ProcessCells cluster, FirecloudLibrary library, Workload load)
+    {
+        var data = new Dataset(load.Bytes);
+        using var window = new MeasurementWindow();
+        var callers = new ClosedLoopGenerator(await library.ConnectAsync(load.Clients, data), load, window, seed: 0);
+        callers.Start();
+        window.Open();
+        while (await cluster.UntilMovesFinishedAsync() is var map && ShardBalance.Plan(map, _ => true) is [var move, ..])
+        {
+            var shards = move.Shards.ToHashSet();
+            var keys = Enumerable.Range(0, load.Keys).Count(key => shards.Contains(new Key(data.Key(key)).Shard(map.Shards.Count)));
+            var clock = Stopwatch.StartNew();
+            await cluster.StartMoveAsync(move);
+            await cluster.UntilCopiedAsync(move.Source * ProcessCells.CellSize, 1, TimeSpan.FromMilliseconds(100));
+            var seconds = clock.Elapsed.TotalSeconds;
+            PrintLine($"Copied {keys:n0} keys to cell {move.Target} under load in {seconds:f1} s ({keys / seconds:n0} per second).");
+        }
+        await callers.StopAsync();
+        window.Close();
+        return
+        [
+            new("slowest call during the moves, in ms", window.AllLatencies().GetMaxValue() / 1000.0, MaxWaitMs),
+            new("failed calls during the moves", window.FailedCount, 0),
+        ];
+    }
+
+    // The first two variants have the same number of callers per cell, and the last two have the same total number of callers.
+    private static async Task<List<MeasuredTarget>> CompareAsync(
+        FirecloudLibrary one,
+        FirecloudLibrary three,
+        Workload load,
+        int rounds,
+        TimeSpan time,
+        Table table
+    )
+    {
+        (FirecloudLibrary Store, int Callers, List<Measurement> Runs)[] variants =
+        [
+            (one, CallersPerCell, []),
+            (three, Cells * CallersPerCell, []),
+            (one, Cells * CallersPerCell, []),
+        ];
+        for (var round = 0; round < rounds; round++)
+        {
+            foreach (var (store, callers, runs) in round % 2 == 0 ? variants : Enumerable.Reverse(variants))
+                runs.Add(await LoadRun.RunAsync(store, load with { Clients = callers }, RampUp, time, seed: 1000 * round));
+        }
+        foreach (var (store, callers, runs) in variants)
+        {
+            var median = Measurement.Median(runs);
+            double[] values = [store == one ? 1 : Cells, callers, median.PerSecond, median.BusiestCpu, median.Cpu, median.ClientCpu];
+            table.Add([load.Mix, .. values.Select(Spread.Format)]);
+        }
+        (string Name, Func<Measurement, double> Metric, double Limit)[] metrics =
+        [
+            ("CPU time of the busiest node", run => run.BusiestCpu, MaxBusiestCpuRatio),
+            ("CPU time of all nodes and the client", run => run.Cpu + run.ClientCpu, MaxTotalCpuRatio),
+        ];
+        List<MeasuredTarget> targets = [new($"{load.Mix}: failed calls", variants.Sum(v => v.Runs.Sum(r => r.FailedCount)), 0)];
+        foreach (var (name, metric, limit) in metrics)
+        {
+            var (perCell, inTotal) = (GetRatio(variants[0].Runs), GetRatio(variants[2].Runs));
+            PrintLine($"{load.Mix}, {name}: {perCell.DisplayText} with equal callers per cell, {inTotal.DisplayText} with equal callers in total");
+            targets.Add(new MeasuredTarget($"{load.Mix}: {name}, relative to one cell", perCell.Median, limit));
+
+            Spread GetRatio(List<Measurement> baseline) =>
+                Spread.FromValues(variants[1].Runs.Zip(baseline, (grown, single) => metric(grown) / metric(single)));
+        }
+        return targets;
+    }
+
+    // Reads every replica directly, so that records count even if their shard has moved away.
+    private static async Task<MeasuredTarget[]> MeasureDataAsync(ProcessCells small, ProcessCells large, Workload load)
+    {
+        var nodes = await Task.WhenAll(Enumerable.Range(0, large.Nodes.Count).Select(node => ReadReplicaAsync(large, node)));
+        var single = await ReadReplicaAsync(small, 0);
+        PrintLine($"Largest data files of a node: {nodes.Max(n => n.FileBytes) / 1e6:f1} MB, and {single.FileBytes / 1e6:f1} MB with one cell.");
+        return
+        [
+            new("largest share of the keys on one node", nodes.Max(node => node.Keys) / (double)load.Keys, MaxDataShare),
+            new("largest share of the bytes on one node", nodes.Max(node => node.Bytes) / (double)single.Bytes, MaxDataShare),
+        ];
+    }
+
+    private static async Task<(long Keys, long Bytes, long FileBytes)> ReadReplicaAsync(ProcessCells cluster, int node)
+    {
+        var status = await cluster.UntilAsync(node, "responds", _ => true);
+        var (position, bytes) = (default(ScanPosition), 0L);
+        while (position.Shard < status.Shards)
+        {
+            var request = new ScanRequest(status.Epoch, 1, position, WithValues: true);
+            var reply = await cluster.Client.Nodes.RequestAsync(status.Address, ActorNames.Scans, request, RequestTimeout);
+            var page = reply as ScanResponse ?? throw new SetupException($"Node {node} did not return its records: {reply}");
+            bytes += page.Entries.Sum(entry => entry.Key.Length + (entry.Value?.Length ?? 0));
+            position = page.UpTo;
+        }
+        return (status.Counters["keys"], bytes, status.Store?.SizeBytes ?? 0);
+    }
+
+    private static void PrintLine(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));
+}

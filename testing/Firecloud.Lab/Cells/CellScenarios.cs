@@ -1,0 +1,201 @@
+// The scenarios with cells (see docs/internals/fault-injection.md). Their faults depend on the progress of a move instead of on
+// the clock, so they are code and not scenario files. Each scenario reuses one cluster for many trials.
+using Firecloud.Client;
+using Firecloud.Lab.Runs;
+using Firecloud.Lab.Stores;
+using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
+using static Firecloud.TestSupport.Clusters.ProcessCells;
+
+namespace Firecloud.Lab.Cells;
+
+/// <summary>A sequence of trials on one cluster.</summary>
+/// <param name="Name">The prefix of the scenario's log files and messages.</param>
+/// <param name="Cells">The number of initial cells. The other nodes are spares.</param>
+/// <param name="Settings">Additional HOCON for all nodes.</param>
+/// <param name="RedisNodes">The node of the Redis client of each group of shards.</param>
+/// <param name="PrepareAsync">The steps that run before the load starts.</param>
+/// <param name="RunAsync">The trials.</param>
+internal sealed record CellScenario(
+    string Name,
+    int Cells,
+    string Settings,
+    IReadOnlyList<int> RedisNodes,
+    Func<ProcessCells, Task> PrepareAsync,
+    Func<CellLab, Task> RunAsync
+);
+
+/// <summary>Defines, selects and runs the scenarios with cells.</summary>
+internal static class CellScenarios
+{
+    private const int CellCount = 3;
+    private const string Growth = "growth";
+
+    // These settings shorten only the pauses between the steps. The timeouts that decide availability keep their defaults.
+    private const string FastMoves = "firecloud.coordinator.tombstone-purge-delay = 500 ms";
+    private const string FastBalancer = FastMoves + "\nfirecloud.control { move-interval = 1 s, replace-after = 20 s }";
+
+    // An outage of a cell lasts longer than the three seconds after which a gateway gives up on the cell.
+    private static readonly TimeSpan OutageDuration = TimeSpan.FromSeconds(3.5);
+    private static readonly TimeSpan SealPollInterval = TimeSpan.FromMilliseconds(25);
+
+    // The fraction of the shards that has been copied at each step of a move.
+    private static readonly (string Name, double Copied)[] Steps = [("seal", 0), ("copy", 0.3), ("release", 1)];
+
+    private static readonly (string Name, string Description, Func<int, int, Outage> Create)[] Faults =
+    [
+        ("nodes", "A non-master node of the source and one of the target are killed", (s, t) => new([s * CellSize + 1, t * CellSize + 1], [])),
+        ("masters", "The masters of the source and of the target are killed", (s, t) => new([s * CellSize, t * CellSize], [])),
+        ("source", "All nodes of the source are killed", (s, _) => new(TestCells.GetNodes(s), [s, ShardGroups.Moving])),
+        ("target", "All nodes of the target are killed", (_, t) => new(TestCells.GetNodes(t), [t, ShardGroups.Moving])),
+        ("partition", "All links between the source and the target fail", (s, t) => new([], [ShardGroups.Moving]) { Cut = [.. GetLinks(s, t), .. GetLinks(t, s)] }),
+    ];
+
+    /// <summary>Gets the names that select trials, with a description of each.</summary>
+    public static IReadOnlyList<(string Name, string Description)> Descriptions { get; } =
+    [
+        .. Faults.Select(fault => (fault.Name, $"{fault.Description} at each step of a move")),
+        (Growth, "The cluster grows to three cells and shrinks to one, the balancer is killed, and a spare replaces a dead member"),
+    ];
+
+    /// <summary>Returns the scenarios that contain the named trials, or all trials if the list is empty.</summary>
+    /// <exception cref="ScenarioException">A name is unknown.</exception>
+    public static IReadOnlyList<CellScenario> Select(IReadOnlyList<string> names)
+    {
+        string[] valid = [.. Descriptions.Select(entry => entry.Name)];
+        if (names.Except(valid).FirstOrDefault() is { } unknown)
+            throw new ScenarioException($"Unknown scenario 'cells {unknown}'. Valid names: {string.Join(", ", valid)}.");
+        names = names.Count > 0 ? names : valid;
+        List<CellScenario> scenarios = [];
+        if (names.Any(name => name != Growth))
+            scenarios.Add(new("moves", CellCount, FastMoves, [3, 7, 11, 2], DistributeAsync, lab => InterruptMovesAsync(lab, names)));
+        if (names.Contains(Growth))
+            scenarios.Add(new(Growth, 1, FastBalancer, [0, 1, 2, 3], cells => UntilSparesAsync(cells, 2 * CellSize), GrowAndShrinkAsync));
+        return scenarios;
+    }
+
+    /// <summary>Runs scenarios in sequence. A scenario that cannot be completed is reported as a failure.</summary>
+    public static async Task<CellReport> RunAsync(IReadOnlyList<CellScenario> scenarios, LabArguments arguments, CancellationToken stop)
+    {
+        var report = new CellReport();
+        foreach (var scenario in scenarios)
+        {
+            try
+            {
+                await CellLab.RunAsync(scenario, arguments, report, stop);
+            }
+            catch (Exception e) when (e is InvalidOperationException or TimeoutException or SetupException or FirecloudException)
+            {
+                report.Failures.Add($"{scenario.Name}: could not be completed: {e.Message}");
+            }
+        }
+        return report;
+    }
+
+    private static IEnumerable<(int, int)> GetLinks(int from, int to) =>
+        TestCells.GetNodes(from).SelectMany(_ => TestCells.GetNodes(to), (sender, receiver) => (sender, receiver));
+
+    private static async Task DistributeAsync(ProcessCells cells)
+    {
+        await cells.AddCellsAsync();
+        for (var cell = 1; cell < CellCount; cell++)
+        {
+            await cells.StartMoveAsync(new ShardMove(0, cell, ShardGroups.GetShards(cell)));
+            await cells.UntilMovesFinishedAsync();
+        }
+    }
+
+    // The moving shards visit the cells in turn, so each fault hits each cell once. The order of the steps rotates with the fault.
+    private static async Task InterruptMovesAsync(CellLab lab, IReadOnlyList<string> names)
+    {
+        foreach (var (index, fault) in Faults.Index().Where(fault => names.Contains(fault.Item.Name)))
+        {
+            for (var source = 0; source < CellCount; source++)
+            {
+                var move = new ShardMove(source, (source + 1) % CellCount, ShardGroups.GetShards(ShardGroups.Moving));
+                var (step, outage) = (Steps[(source + index) % Steps.Length], fault.Create(move.Source, move.Target));
+                await lab.RunTrialAsync($"{fault.Name}, {move.Source} to {move.Target}", async () =>
+                {
+                    await lab.Cells.StartMoveAsync(move);
+                    await InjectAtAsync(lab, step, move.Source * CellSize, outage);
+                    // If both cells keep their quorums, the move must finish without the killed nodes.
+                    await (outage.UnavailableGroups.Count > 0 ? Task.Delay(OutageDuration, lab.Cells.Stop) : lab.Cells.UntilMovesFinishedAsync());
+                    await lab.HealAsync();
+                    await lab.Cells.UntilMovesFinishedAsync();
+                });
+            }
+        }
+    }
+
+    private static async Task InjectAtAsync(CellLab lab, (string Name, double Copied) step, int sourceMaster, Outage outage)
+    {
+        var copied = step.Copied == 0 ? 0 : await lab.Cells.UntilCopiedAsync(sourceMaster, step.Copied);
+        await lab.InjectAsync(outage, $", {step.Name} ({(copied is { } fraction ? $"{100 * fraction:0}% copied" : "released")})");
+    }
+
+    private static async Task GrowAndShrinkAsync(CellLab lab)
+    {
+        await lab.RunTrialAsync("add cell 1, kill the balancer", () => ResizeAsync(lab, 2, Steps[0], "add"));
+        await lab.RunTrialAsync("add cell 2, kill the balancer", () => ResizeAsync(lab, 3, Steps[1], "add"));
+        await lab.RunTrialAsync("remove cell 2, kill the balancer", () => ResizeAsync(lab, 2, Steps[2], "remove", "2"));
+        await lab.RunTrialAsync("replace the dead master of cell 1", () => ReplaceAsync(lab));
+        await lab.RunTrialAsync("remove cell 1", () => ResizeAsync(lab, 1, null, "remove", "1"));
+    }
+
+    // Runs a 'firecloud cell' command, and kills the balancer's node at a step of the first move that the balancer starts.
+    private static async Task ResizeAsync(CellLab lab, int count, (string, double)? step, params string[] arguments)
+    {
+        var cells = lab.Cells;
+        var control = await UntilSparesAsync(cells, arguments[0] == "add" ? CellSize : 0);
+        var info = Command.Host(["cell", .. arguments]);
+        (info.Environment["FIRECLOUD_NODES"], info.Environment["FIRECLOUD_SECRET"]) = (string.Join(' ', cells.Seeds), FirecloudStore.Secret);
+        await using var command = ServerProcess.Start(info);
+        if (step is not null)
+        {
+            var status = await cells.UntilAsync(0, "knows of a move", s => HasFailed() || FindSource(s) is not null, SealPollInterval);
+            if (FindSource(status) is { } source)
+            {
+                var master = source.Members.Zip(source.Votes).MaxBy(member => member.Second).First;
+                await InjectAtAsync(lab, step.Value, cells.IndexOf(master), new Outage([cells.IndexOf(control.BalancerNode!)], []));
+                await cells.UntilMovesFinishedAsync();
+                await lab.HealAsync();
+            }
+        }
+        await cells.UntilAsync(() => $"The command did not finish: {command.Log}", () => Task.FromResult(!command.IsRunning));
+        if (HasFailed())
+            throw new InvalidOperationException($"'firecloud cell {string.Join(' ', arguments)}' failed: {command.Log}");
+        await cells.UntilMapAsync($"{count} cells have equal shares", map =>
+            map.LiveCells.Count() == count
+            && map.LiveCells.All(cell => !map.IsMoving(cell.Id))
+            && ShardBalance.GetSurpluses(map).Values.All(surplus => surplus == 0)
+        );
+
+        bool HasFailed() => command.Exited is { IsCompletedSuccessfully: true, Result.ExitCode: not 0 };
+
+        static CellStatus? FindSource(NodeStatus status) => status.ScaleOut?.Cells.FirstOrDefault(cell => cell.Exporting > 0);
+    }
+
+    private static async Task ReplaceAsync(CellLab lab)
+    {
+        var cells = lab.Cells;
+        await UntilSparesAsync(cells, 1);
+        var dead = cells.GetMembers((await cells.UntilMovesFinishedAsync()).FindCell(1)!)[0];
+        await lab.InjectAsync(new Outage([dead], []));
+        await cells.UntilMapAsync("a spare has replaced the dead member", map => !cells.GetMembers(map.FindCell(1)!).Contains(dead));
+        await cells.UntilHealthyAsync();
+        lab.Retire(dead);
+    }
+
+    private static async Task<ControlPlaneStatus> UntilSparesAsync(ProcessCells cells, int count)
+    {
+        var status = await cells.UntilAsync(0, $"knows of a balancer and of {count} spares", s =>
+            s.ScaleOut?.ControlPlane is { BalancerNode: not null } control
+            && control.Nodes.All(node => node.Reachable)
+            && control.Nodes.Count(node => node.Spare) >= count
+        );
+        return status.ScaleOut!.ControlPlane!;
+    }
+}
