@@ -17,7 +17,9 @@ namespace Firecloud.Protocol.Replicas;
 /// <summary>The replica of one member, which stores records and votes in quorums.</summary>
 internal sealed class Replica
 {
-    private const int ErasedKeysPerTick = 1024;
+    // Erasing a record can cost a seek on disk, during which requests wait. Large steps are therefore taken only without a vote.
+    private const int ErasedKeysPerTick = 32;
+    private const int ErasedKeysPerTickWithoutVote = 1024;
 
     private readonly int _self;
     private Member _member; // The member that this replica represents, even if it has since been removed.
@@ -408,7 +410,7 @@ internal sealed class Replica
             _eraser = null;
             return;
         }
-        _eraser.Run(ErasedKeysPerTick);
+        _eraser.Run(wasBlocked ? ErasedKeysPerTickWithoutVote : ErasedKeysPerTick);
         if (wasBlocked && CanVote)
             SetView(_view, _nowMs);
     }
