@@ -19,7 +19,7 @@ internal sealed class CellLab
     private const long SlowOperationUs = 300_000;
 
     private static readonly TimeSpan OperationTimeout = TimeSpan.FromSeconds(2);
-    private static readonly TimeSpan OperationInterval = TimeSpan.FromMilliseconds(25);
+    private static readonly TimeSpan OperationInterval = TimeSpan.FromMilliseconds(40);
     private static readonly TimeSpan WarmUp = TimeSpan.FromSeconds(3);
 
     private readonly LabNetwork _network;

@@ -9,8 +9,8 @@ namespace Firecloud.Lab.Cells;
 /// </summary>
 internal sealed class Ledger(FirecloudClient client) : IAsyncDisposable
 {
-    private const int InitialKeys = 3000;
-    private static readonly TimeSpan WriteInterval = TimeSpan.FromMilliseconds(40);
+    private const int InitialKeys = 1500;
+    private static readonly TimeSpan WriteInterval = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan BulkTimeout = TimeSpan.FromSeconds(30);
     private static readonly ParallelOptions Bulk = new() { MaxDegreeOfParallelism = 128 };
 
