@@ -37,6 +37,27 @@ groups:
         annotations:
           summary: "A membership change has been in progress for more than an hour."
           description: "Run 'firecloud member list' to see what the change is waiting for."
+      - alert: FirecloudCellUnreachable
+        expr: firecloud_cell_quorum_reachable == 0 and firecloud_cell_shards > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach a quorum of cell {{ $labels.firecloud_cell }}."
+          description: "The keys of the cell are unavailable through this node. Run 'firecloud doctor' for a diagnosis."
+      - alert: FirecloudShardMoveStalled
+        expr: max by (firecloud_cell) (firecloud_cell_shards_exporting) > 0
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: "Cell {{ $labels.firecloud_cell }} has been exporting shards for more than 6 hours."
+          description: "Run 'firecloud cell list' to see the progress of the move and what delays it."
+      - alert: FirecloudBalancerNotRunning
+        expr: max(firecloud_balancer_running) == 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "No balancer is running, so failed members are not replaced."
+          description: "Run 'firecloud cell balancer run' if the balancer is paused, or 'firecloud doctor' for a diagnosis."
       - alert: FirecloudDirectLinkDown
         expr: firecloud_link_relays != 0
         for: 5m

@@ -5,6 +5,17 @@ read -r -a servers <<< "${FIRECLOUD_SERVERS//,/ }"
 read -r -a votes <<< "${FIRECLOUD_VOTES//,/ }"
 read -r -a resp_ports <<< "${FIRECLOUD_RESP_PORTS//,/ }"
 read -r -a http_ports <<< "${FIRECLOUD_HTTP_PORTS//,/ }"
+# The servers that "launch.sh grow" has added follow the initial servers. Each line of the file has an address and two TCP ports.
+initial_servers=("${servers[@]}")
+added_servers_file="$FIRECLOUD_STATE/added-servers"
+register_server() {
+    resp_ports[${#servers[@]}]="$2"
+    http_ports[${#servers[@]}]="$3"
+    servers+=("$1")
+}
+if [[ -f "$added_servers_file" ]]; then
+    while read -r -a added_server; do register_server "${added_server[@]}"; done < "$added_servers_file"
+fi
 dll="${FIRECLOUD_DLL:-$root/Firecloud.Host/bin/ready/Firecloud.Host.dll}"
 export DOTNET_NOLOGO=1 DOTNET_CLI_TELEMETRY_OPTOUT=1
 
@@ -143,4 +154,4 @@ pid_of() {
 }
 
 # Runs one client command against the configured servers.
-firecloud() { FIRECLOUD_NODES="${FIRECLOUD_NODES:-${servers[*]}}" dotnet "$dll" "$@"; }
+firecloud() { FIRECLOUD_NODES="${FIRECLOUD_NODES:-${initial_servers[*]}}" dotnet "$dll" "$@"; }

@@ -31,7 +31,7 @@ internal enum ChangeState
 internal readonly record struct ChangeProgress(ChangeState State, string? Detail = null);
 
 /// <summary>
-/// Waits for a membership change or forced recovery to complete. If the wait fails, the outcome is reported as unknown, because
+/// Waits for a change of the cluster or a forced recovery to complete. If the wait fails, the outcome is reported as unknown, because
 /// the operation may still complete.
 /// </summary>
 internal static class ChangeTracker
@@ -47,6 +47,9 @@ internal static class ChangeTracker
             604_800,
             defaultValue: 86_400
         );
+
+    /// <summary>Gets a value indicating whether the output goes to a terminal, on which the progress is updated in place.</summary>
+    public static bool IsInteractive => !Console.IsErrorRedirected && !Console.IsOutputRedirected;
 
     /// <summary>Determines the progress of a membership change by comparing a node's status with the target membership.</summary>
     /// <param name="request">The membership command that started the change.</param>
@@ -92,7 +95,7 @@ internal static class ChangeTracker
     /// <exception cref="FirecloudException">
     /// The change was abandoned, or the wait ended before the change completed. The outcome is unknown.
     /// </exception>
-    public static async Task<NodeStatus> WaitAsync(
+    public static Task<NodeStatus> WaitAsync(
         FirecloudClient client,
         IReadOnlyList<string> nodes,
         Func<NodeStatus, ChangeProgress> evaluate,
@@ -101,12 +104,55 @@ internal static class ChangeTracker
         CancellationToken cancellationToken
     )
     {
-        if (json || Console.IsErrorRedirected || Console.IsOutputRedirected)
-            return await PollAsync(_ => { });
-        var console = AnsiConsole.Create(new AnsiConsoleSettings { Out = new AnsiConsoleOutput(Console.Error) });
-        return await console.Status().StartAsync("…", context => PollAsync(text => context.Status(Markup.Escape(text))));
+        return WaitAsync(PollAsync, PollInterval, parseResult, json, cancellationToken);
 
-        async Task<NodeStatus> PollAsync(Action<string> showProgress)
+        async Task<NodeStatus?> PollAsync(Action<string> report, CancellationToken stop)
+        {
+            var survey = await ClusterSurvey.RunAsync(client, nodes, ClusterSurvey.DefaultTimeout, IsFinal, includesOtherCells: false, stop);
+            foreach (var status in survey.Statuses)
+            {
+                var (state, detail) = evaluate(status);
+                if (state == ChangeState.Completed)
+                    return status;
+                if (state == ChangeState.Abandoned)
+                    throw new FirecloudOutcomeUnknownException(detail!);
+            }
+            return null;
+
+            // Reports the progress of one member, and returns true if the change has ended. Each status is handled as soon as it
+            // arrives, so that an unresponsive member does not delay the result.
+            bool IsFinal(NodeStatus status)
+            {
+                var (state, detail) = evaluate(status);
+                if (detail is not null)
+                    report(detail);
+                return state != ChangeState.Pending;
+            }
+        }
+    }
+
+    /// <summary>Repeats a poll until it returns a result, and shows the progress on a terminal.</summary>
+    /// <param name="poll">A function that passes the progress to its callback, and returns null while the change is pending.</param>
+    /// <param name="interval">The pause between two polls.</param>
+    /// <param name="parseResult">The command line, which contains <see cref="WaitOption"/>.</param>
+    /// <param name="json">True if the output is JSON, which shows no progress.</param>
+    /// <param name="cancellationToken">A token that ends the wait.</param>
+    /// <exception cref="FirecloudException">The wait ended before the change completed. The outcome is unknown.</exception>
+    public static async Task<T> WaitAsync<T>(
+        Func<Action<string>, CancellationToken, Task<T?>> poll,
+        TimeSpan interval,
+        ParseResult parseResult,
+        bool json,
+        CancellationToken cancellationToken
+    )
+        where T : class
+    {
+        if (json || !IsInteractive)
+            return await RepeatAsync(_ => { });
+        var console = AnsiConsole.Create(new AnsiConsoleSettings { Out = new AnsiConsoleOutput(Console.Error) });
+        return await console.Status().StartAsync("…", context => RepeatAsync(text => context.Status(Markup.Escape(text))));
+
+        async Task<T> RepeatAsync(Action<string> showProgress)
         {
             using var deadline = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
             deadline.CancelAfter(TimeSpan.FromSeconds(parseResult.GetValue(WaitOption)));
@@ -115,22 +161,9 @@ internal static class ChangeTracker
             {
                 while (sinceLastReport.Elapsed < NoReportTimeout)
                 {
-                    var survey = await ClusterSurvey.RunAsync(
-                        client,
-                        nodes,
-                        ClusterSurvey.DefaultTimeout,
-                        IsFinal,
-                        deadline.Token
-                    );
-                    foreach (var status in survey.Statuses)
-                    {
-                        var (state, detail) = evaluate(status);
-                        if (state == ChangeState.Completed)
-                            return status;
-                        if (state == ChangeState.Abandoned)
-                            throw new FirecloudOutcomeUnknownException(detail!);
-                    }
-                    await Task.Delay(PollInterval, deadline.Token);
+                    if (await poll(Report, deadline.Token) is { } result)
+                        return result;
+                    await Task.Delay(interval, deadline.Token);
                 }
             }
             catch (OperationCanceledException)
@@ -145,18 +178,25 @@ internal static class ChangeTracker
                 lastState
             );
 
-            // Records the progress that one member reports, and returns true if the change has ended. Each status is handled as
-            // soon as it arrives, so that an unresponsive member does not delay the result.
-            bool IsFinal(NodeStatus status)
+            void Report(string detail)
             {
-                var (state, detail) = evaluate(status);
-                if (detail is not null)
-                {
-                    sinceLastReport.Restart();
-                    showProgress(lastState = detail);
-                }
-                return state != ChangeState.Pending;
+                sinceLastReport.Restart();
+                showProgress(lastState = detail);
             }
+        }
+    }
+
+    /// <summary>Prints a line about a change that is still in progress.</summary>
+    public static void PrintProgress(TextWriter writer, string text)
+    {
+        try
+        {
+            writer.WriteLine(text);
+        }
+        catch (IOException)
+        {
+            // Ignore the failure to print progress, and keep waiting for the change. The exit code for an output failure would
+            // wrongly imply that the change has completed. The failure is reported with the final result instead.
         }
     }
 

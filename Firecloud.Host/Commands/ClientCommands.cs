@@ -51,6 +51,7 @@ internal static class ClientCommands
             DoctorCommand.Create(NodesOption, JsonOption),
             .. BackupCommands.CreateAll(NodesOption, JsonOption),
             .. MemberCommands.CreateAll(NodesOption, JsonOption),
+            CellCommands.Create(NodesOption, JsonOption),
         ];
 
     private static Command CreateGetCommand()

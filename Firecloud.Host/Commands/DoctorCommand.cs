@@ -40,7 +40,7 @@ internal static class DoctorCommand
                             timeout,
                             cancellationToken
                         );
-                        return Print(ClusterChecks.FindProblems(survey.Nodes), parseResult.GetValue(json));
+                        return Print(ClusterChecks.FindProblems(survey.Nodes, survey.Cells), parseResult.GetValue(json));
                     })
         );
         return command;

@@ -1,8 +1,6 @@
 using System.CommandLine;
-using System.Diagnostics;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
-using Firecloud.Host.Doctor;
 using Firecloud.Host.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
@@ -17,23 +15,20 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static class MemberCommands
 {
-    private static readonly TimeSpan RetryInterval = TimeSpan.FromMilliseconds(250);
-    private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(10);
-    private static readonly TimeSpan ServingTimeout = TimeSpan.FromSeconds(2);
+    public static Option<bool> DryRun { get; } = new("--dry-run") { Description = "Print the planned steps without applying them." };
 
-    private static readonly Option<bool> DryRun = new("--dry-run")
-    {
-        Description = "Print the planned steps without applying them.",
-    };
+    public static Option<bool> NoWait { get; } =
+        new("--no-wait") { Description = "Return as soon as the change is accepted, without waiting for it to complete." };
 
     private static readonly Option<bool> Force = new("--force")
     {
         Description = "Apply the change even if, during one of its steps, the cluster could not tolerate a member failure.",
     };
 
-    private static readonly Option<bool> NoWait = new("--no-wait")
+    private static readonly Option<int?> Cell = new("--cell")
     {
-        Description = "Return as soon as the change is accepted, without waiting for it to complete.",
+        Description = "The number of the cell, in a cluster with several cells. The default is the cell of the named member.",
+        HelpName = "N",
     };
 
     /// <param name="nodes">The option that specifies the nodes to contact. One responding node is sufficient.</param>
@@ -164,7 +159,7 @@ internal static class MemberCommands
         var command = new Command(name, description);
         foreach (var argument in arguments)
             command.Arguments.Add(argument);
-        foreach (var option in (Option[])[nodes, json, .. options])
+        foreach (var option in (Option[])[nodes, json, Cell, .. options])
             command.Options.Add(option);
         SecretOptions.AddTo(command);
         command.SetAction(
@@ -192,19 +187,19 @@ internal static class MemberCommands
     {
         var options = SecretOptions.ApplyTo(parseResult, new FirecloudClientOptions());
         await using var client = await FirecloudClient.ConnectAsync(nodes, options, cancellationToken);
-        var status = await FindServingNodeAsync(client, nodes, cancellationToken);
+        var cell = parseResult.GetValue(Cell);
+        var selector = new CellSelector(client, nodes, map => SelectCell(map, cell, request?.Member));
+        var status = await selector.FindServingNodeAsync(cancellationToken);
+        if (CheckCell(status, cell, request) is { } refusal)
+            return Printer.PrintFailure("refused", $"{refusal} Nothing was changed.", json, ExitCodes.Refused);
         if (request is null)
             return PrintMembers(status, json);
         request = request with { IsDryRun = parseResult.GetValue(DryRun), IsForced = parseResult.GetValue(Force) };
-        var reply = await client.Nodes.ExecuteCommandAsync(status.Address, request, CommandTimeout, cancellationToken);
-        // Retry if the node refused the command for lack of a quorum. This can happen briefly after a membership change, while
-        // the members install the new configuration.
-        for (var stopwatch = Stopwatch.StartNew(); reply.IsRetryable && stopwatch.Elapsed < CommandTimeout; )
-        {
-            await Task.Delay(RetryInterval, cancellationToken);
-            status = await FindServingNodeAsync(client, nodes, cancellationToken);
-            reply = await client.Nodes.ExecuteCommandAsync(status.Address, request, CommandTimeout, cancellationToken);
-        }
+        (var reply, status) = await selector.ExecuteAsync(
+            status,
+            (node, timeout) => client.Nodes.ExecuteCommandAsync(node, request, timeout, cancellationToken),
+            cancellationToken
+        );
         if (!reply.Done)
             return Printer.PrintFailure("refused", reply.Message, json, ExitCodes.Refused);
         // Return immediately if --no-wait was specified or nothing was committed, as in a dry run.
@@ -214,7 +209,7 @@ internal static class MemberCommands
             return Printer.PrintResult(json, ExitCodes.Success, reply.Message, ("steps", steps));
         }
         if (!json)
-            PrintSteps(reply.Message);
+            ChangeTracker.PrintProgress(Console.Out, reply.Message);
         // The change may remove the nodes that the user specified, so the members of the new configuration are polled too.
         var members = (committed.Goal ?? committed.Configuration).Members.Where(m => m != Member.Vacant).Select(m => $"{m}");
         var finalStatus = await ChangeTracker.WaitAsync(
@@ -231,49 +226,18 @@ internal static class MemberCommands
         return PrintMembers(finalStatus, json);
     }
 
-    private static void PrintSteps(string steps)
-    {
-        try
-        {
-            Console.WriteLine(steps);
-        }
-        catch (IOException)
-        {
-            // Ignore the failure to print progress, and keep waiting for the membership change. The exit code for an output
-            // failure would wrongly imply that the change has completed. The failure is reported with the final result instead.
-        }
-    }
+    private static int? SelectCell(ScaleOutStatus map, int? cell, string? member) =>
+        map.Cells.FirstOrDefault(c => cell is null ? c.Members.Contains(member, StringComparer.OrdinalIgnoreCase) : c.Id == cell)?.Id;
 
-    // Finds a node that is serving requests. The search is retried until the timeout, because nodes briefly stop serving
-    // whenever they switch to a new cluster configuration.
-    private static async Task<NodeStatus> FindServingNodeAsync(
-        FirecloudClient client,
-        string[] nodes,
-        CancellationToken cancellationToken
-    )
+    // A command that names neither a member nor a cell must not change whichever cell happens to respond first.
+    private static string? CheckCell(NodeStatus status, int? cell, MemberRequest? request)
     {
-        for (var stopwatch = Stopwatch.StartNew(); ; await Task.Delay(RetryInterval, cancellationToken))
-        {
-            var survey = await ClusterSurvey.RunAsync(
-                client,
-                nodes,
-                ClusterSurvey.DefaultTimeout,
-                status => status.Serving,
-                cancellationToken
-            );
-            if (survey.Statuses.FirstOrDefault(s => s.Serving) is { } serving)
-                return serving;
-            if (stopwatch.Elapsed < ServingTimeout)
-                continue;
-            var states = survey.Nodes.Select(n =>
-                n.Status is { } status
-                    ? $"{n.Node} is not serving requests. {status.NotVotingReason}".TrimEnd()
-                    : $"{n.Node} is not responding."
-            );
-            throw new FirecloudRefusedException(
-                $"No member is serving requests. Run 'firecloud doctor' for a diagnosis. {string.Join(' ', states)}"
-            );
-        }
+        int[] cells = [.. status.ScaleOut?.Cells.Select(c => c.Id) ?? [0]];
+        return cell is not null && cell != (status.ScaleOut?.Cell ?? 0)
+                ? $"Cell {cell} does not exist. The cells are {string.Join(", ", cells)}."
+            : cell is null && cells.Length > 1 && request is { Member: "" }
+                ? $"The cluster has the cells {string.Join(", ", cells)}. Select one of them with --cell."
+            : null;
     }
 
     private static int PrintMembers(NodeStatus status, bool json)
@@ -293,12 +257,16 @@ internal static class MemberCommands
                 json,
                 ExitCodes.Success,
                 "",
-                ("epoch", status.Epoch),
-                ("members", new JsonArray([.. members])),
-                ("change", status.Change)
+                [
+                    .. status.ScaleOut is { } map ? [("cell", map.Cell)] : Array.Empty<(string, JsonNode?)>(),
+                    ("epoch", status.Epoch),
+                    ("members", new JsonArray([.. members])),
+                    ("change", status.Change),
+                ]
             );
         }
-        Console.WriteLine($"epoch {status.Epoch}; reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}");
+        var cell = status.ScaleOut is null ? "" : $"cell {status.ScaleOut.Cell}; ";
+        Console.WriteLine($"{cell}epoch {status.Epoch}; reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}");
         foreach (var member in status.Members)
         {
             var votes = Printer.FormatCount(member.Votes, "vote");

@@ -63,7 +63,7 @@ internal static class StatusCommand
         {
             await using var client = await FirecloudClient.ConnectAsync(nodes, options, cancellationToken);
             var survey = await SurveyAsync(client, nodes, requestTimeout, cancellationToken);
-            var faults = ClusterChecks.FindFaults(survey.Nodes);
+            var faults = ClusterChecks.FindFaults(survey.Nodes, survey.Cells);
             if (json)
                 Console.WriteLine(ToJson(survey, faults).ToJsonString(new() { WriteIndented = true }));
             else
@@ -95,7 +95,7 @@ internal static class StatusCommand
                 // go down.
                 if (survey.Members.Count > 0)
                     seeds = [.. survey.Members.Select(m => m.Address), .. nodes];
-                var faults = ClusterChecks.FindFaults(survey.Nodes);
+                var faults = ClusterChecks.FindFaults(survey.Nodes, survey.Cells);
                 if (json)
                 {
                     Console.WriteLine(ToJson(survey, faults).ToJsonString());

@@ -16,13 +16,35 @@ internal static class StatusTable
     {
         if (Console.IsOutputRedirected)
             AnsiConsole.Profile.Width = RedirectedOutputWidth;
-        var members = survey.Members;
+        if (survey.Cells is not { } cluster)
+        {
+            PrintCell(survey.Nodes, survey.Members, faults);
+            return;
+        }
+        var groups = cluster.GroupByCell(survey.Nodes);
+        foreach (var cell in cluster.Cells)
+        {
+            NodeProbeResult[] nodes = [.. groups[cell.Id]];
+            AnsiConsole.WriteLine(CellTable.FormatHeading(cell));
+            PrintCell(
+                nodes,
+                cell.Statuses.MaxBy(s => (s.Epoch, s.Revision))?.Members ?? [],
+                faults.Where(fault => nodes.Any(n => n.Node == fault.Address))
+            );
+            AnsiConsole.WriteLine();
+        }
+        foreach (var line in CellTable.FormatControlPlane(cluster))
+            AnsiConsole.WriteLine(line);
+    }
+
+    private static void PrintCell(IEnumerable<NodeProbeResult> nodes, IReadOnlyList<MemberStatus> members, IEnumerable<Finding> faults)
+    {
         var table = new Table().Border(TableBorder.None).AddColumns("node", "state", "reachable votes", "keys", "shards owned");
         foreach (var member in members)
             table.AddColumn($"to n{member.Node}");
         foreach (var column in table.Columns)
             column.PadRight(2).NoWrap();
-        foreach (var (node, status, _, _) in survey.Nodes)
+        foreach (var (node, status, _, _) in nodes)
             table.AddRow(status is null ? [node.EscapeMarkup(), "[red]not responding[/]"] : [.. FormatRow(status, members)]);
         AnsiConsole.Write(table);
         foreach (var fault in faults)

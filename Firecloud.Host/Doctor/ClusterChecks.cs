@@ -14,7 +14,12 @@ internal sealed record Finding(string Address, string Problem, string Remedy);
 /// <param name="Status">The status of the node, or null if the node did not respond.</param>
 /// <param name="RequestSentMs">The time at which the request was sent, in Unix milliseconds on the local clock.</param>
 /// <param name="ResponseReceivedMs">The time at which the response arrived, in Unix milliseconds on the local clock.</param>
-internal sealed record NodeProbeResult(string Node, NodeStatus? Status, long RequestSentMs, long ResponseReceivedMs);
+internal sealed record NodeProbeResult(string Node, NodeStatus? Status, long RequestSentMs, long ResponseReceivedMs)
+{
+    /// <summary>Returns the result for an address. A node that was not contacted counts as not responding.</summary>
+    public static NodeProbeResult Find(IEnumerable<NodeProbeResult> results, string address) =>
+        results.FirstOrDefault(r => r.Node.Equals(address, StringComparison.OrdinalIgnoreCase)) ?? new(address, null, 0, 0);
+}
 
 /// <summary>Diagnoses cluster problems by comparing the statuses that the nodes report.</summary>
 internal static class ClusterChecks
@@ -24,12 +29,13 @@ internal static class ClusterChecks
     private const long MinDatagramsForLossCheck = 1000;
     private const long ClockSkewThresholdMs = 1000;
 
-    public static IReadOnlyList<Finding> FindProblems(IReadOnlyList<NodeProbeResult> nodes)
+    public static IReadOnlyList<Finding> FindProblems(IReadOnlyList<NodeProbeResult> nodes, CellOverview? cells = null)
     {
         var responding = nodes.Where(n => n.Status is not null).ToList();
         return
         [
-            .. FindFaults(nodes),
+            .. FindFaults(nodes, cells),
+            .. cells is null ? [] : CellChecks.FindRisks(cells),
             .. FindMismatches(
                 responding,
                 s => $"limits of {s.MaxKeyBytes} bytes per key and {s.MaxValueBytes} bytes per value",
@@ -50,7 +56,13 @@ internal static class ClusterChecks
     /// Finds the problems that currently reduce availability. These problems determine the exit code of the <c>status</c>
     /// command.
     /// </summary>
-    public static IReadOnlyList<Finding> FindFaults(IReadOnlyList<NodeProbeResult> nodes)
+    public static IReadOnlyList<Finding> FindFaults(IReadOnlyList<NodeProbeResult> nodes, CellOverview? cells = null) =>
+        cells is null
+            ? FindFaultsInCell(nodes)
+            : [.. CellChecks.FindFaults(cells), .. cells.GroupByCell(nodes).SelectMany(cell => FindFaultsInCell([.. cell]))];
+
+    // Each cell has its own cluster ID, epoch and membership, so these checks compare only the nodes of one cell.
+    private static IReadOnlyList<Finding> FindFaultsInCell(IReadOnlyList<NodeProbeResult> nodes)
     {
         var responding = nodes.Where(n => n.Status is not null).ToList();
         return

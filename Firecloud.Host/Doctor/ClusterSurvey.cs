@@ -8,9 +8,9 @@ namespace Firecloud.Host.Doctor;
 
 /// <summary>The statuses of all members of a cluster, discovered from the member lists of the specified nodes.</summary>
 /// <param name="Nodes">
-/// The status result of each member, in member order. Nodes that the user specified but that are not members come last.
+/// The status result of each member, ordered by cell and member. Nodes that the user specified but that are not members come last.
 /// </param>
-/// <param name="Members">The newest member list that any node reported. The list is empty if no node responded.</param>
+/// <param name="Members">The newest member list of the specified nodes' cell. The list is empty if no node responded.</param>
 internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IReadOnlyList<MemberStatus> Members)
 {
     // Limits the number of nodes that a survey discovers. A limit is needed because stale nodes and nodes of other clusters can
@@ -22,10 +22,16 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
     /// <summary>Gets the default timeout for the status request to one node.</summary>
     public static TimeSpan DefaultTimeout { get; } = TimeSpan.FromSeconds(2);
 
+    /// <summary>Gets the status from which <see cref="Members"/> was taken, or null if no node responded.</summary>
+    public NodeStatus? Newest { get; init; }
+
+    /// <summary>Gets the cells, or null if the cluster has no cluster map or the survey ended early.</summary>
+    public CellOverview? Cells { get; init; }
+
     /// <summary>Gets the statuses of the nodes that responded.</summary>
     public IEnumerable<NodeStatus> Statuses => Nodes.Select(n => n.Status).OfType<NodeStatus>();
 
-    /// <summary>Requests the status of the specified nodes and, concurrently, of every member listed in a response.</summary>
+    /// <summary>Requests the status of the specified nodes and, concurrently, of the members of all cells.</summary>
     /// <param name="client">The client that sends the status requests.</param>
     /// <param name="seeds">The addresses of the nodes to query first.</param>
     /// <param name="timeout">The timeout for the status request to one node.</param>
@@ -34,11 +40,21 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
     /// waiting for the remaining nodes.
     /// </param>
     /// <param name="cancellationToken">A token that cancels the status requests.</param>
+    public static Task<ClusterSurvey> RunAsync(
+        FirecloudClient client,
+        IReadOnlyList<string> seeds,
+        TimeSpan timeout,
+        Func<NodeStatus, bool>? isSufficient,
+        CancellationToken cancellationToken
+    ) => RunAsync(client, seeds, timeout, isSufficient, includesOtherCells: true, cancellationToken);
+
+    /// <summary>Runs a survey that can be limited to the cells of the specified nodes. Other members then count as silent.</summary>
     public static async Task<ClusterSurvey> RunAsync(
         FirecloudClient client,
         IReadOnlyList<string> seeds,
         TimeSpan timeout,
         Func<NodeStatus, bool>? isSufficient,
+        bool includesOtherCells,
         CancellationToken cancellationToken
     )
     {
@@ -64,9 +80,10 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
             results.Add(result with { Node = status.Address });
             if (isSufficient?.Invoke(status) == true)
                 return new ClusterSurvey(results, status.Members);
-            if (requested.Count >= seeds.Count + MaxDiscoveredNodes)
+            string[] listed = includesOtherCells ? [.. CellOverview.GetListedMembers(status)] : [];
+            if (requested.Count >= seeds.Count + listed.Length + MaxDiscoveredNodes)
                 continue;
-            var discovered = status.Members.Select(m => m.Address).Where(requested.Add);
+            var discovered = status.Members.Select(m => m.Address).Concat(listed).Where(requested.Add);
             pending.AddRange(discovered.Select(node => ProbeAsync(client, node, timeout)));
         }
         return FromResults([.. seeds.Select(seed => ownAddresses.GetValueOrDefault(seed, seed))], results);
@@ -80,18 +97,17 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
     /// <param name="results">The results for all addresses that were contacted.</param>
     public static ClusterSurvey FromResults(IReadOnlyList<string> seeds, IReadOnlyList<NodeProbeResult> results)
     {
-        var byAddress = results.ToDictionary(r => r.Node, AddressComparer);
         var cluster = results
             .Where(r => r.Status is not null)
             .OrderBy(r => r.Node, AddressComparer)
             .GroupBy(r => r.Status!.Cluster)
             .MaxBy(g => (g.Key is not null, g.Count(r => seeds.Contains(r.Node, AddressComparer)), g.Count()));
-        var members = cluster?.Select(r => r.Status!).MaxBy(s => (s.Epoch, s.Revision))?.Members ?? [];
-        var addresses = members.Select(m => m.Address).Concat(seeds).Distinct(AddressComparer);
-        return new ClusterSurvey(
-            [.. addresses.Select(a => byAddress.GetValueOrDefault(a) ?? new NodeProbeResult(a, null, 0, 0))],
-            members
-        );
+        var newest = cluster?.Select(r => r.Status!).MaxBy(s => (s.Epoch, s.Revision, s.ScaleOut is not null));
+        var members = newest?.Members ?? [];
+        var cells = newest?.ScaleOut is null ? null : CellOverview.Create(newest, results);
+        var listed = cells?.Cells.SelectMany(cell => cell.Status.Members) ?? [];
+        var addresses = listed.Concat(members.Select(m => m.Address)).Concat(seeds).Distinct(AddressComparer);
+        return new ClusterSurvey([.. addresses.Select(a => NodeProbeResult.Find(results, a))], members) { Newest = newest, Cells = cells };
     }
 
     private static async Task<NodeProbeResult> ProbeAsync(FirecloudClient client, string node, TimeSpan timeout)

@@ -3,6 +3,7 @@ using System.Net;
 using System.Text.Json.Nodes;
 using System.Text.RegularExpressions;
 using Firecloud.Client;
+using Firecloud.Protocol.Messages;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
@@ -138,8 +139,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     [Fact]
     public async Task Metrics_endpoint_exports_exactly_the_documented_metrics()
     {
-        await PutAsync("/api/v1/keys/k", "v");
-        var text = (await GetAsync("/metrics")).Text;
+        var text = await GetAllMetricsAsync();
         var rows = MetricMetadata()
             .Matches(text)
             .Where(m => m.Groups[1].Value.StartsWith("firecloud_", StringComparison.Ordinal))
@@ -155,8 +155,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     [Fact]
     public async Task Monitoring_files_pass_promtool_and_use_only_exported_metrics()
     {
-        await PutAsync("/api/v1/keys/k", "v");
-        var metrics = (await GetAsync("/metrics")).Text;
+        var metrics = await GetAllMetricsAsync();
         var checkedMetrics = await Command.RunAsync(Command.Program("promtool", "check", "metrics"), metrics);
         Assert.True(checkedMetrics is { ExitCode: 0, Errors: "" }, $"{checkedMetrics}");
         var alerts = Path.Combine(Command.Root, "deploy", "prometheus-alerts.yml");
@@ -171,6 +170,20 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
                 .ToList();
             Assert.NotEmpty(names);
             Assert.All(names, name => Assert.Contains($"\n{name}{{", metrics, StringComparison.Ordinal));
+        }
+    }
+
+    // The request metrics appear after the first request, and the metrics of cells appear when the cluster has a map.
+    private async Task<string> GetAllMetricsAsync()
+    {
+        await PutAsync("/api/v1/keys/k", "v");
+        await _cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));
+        for (var start = DateTime.UtcNow; ; await Polling.DelayAsync(DateTime.UtcNow - start))
+        {
+            var text = (await GetAsync("/metrics")).Text;
+            if (text.Contains("\nfirecloud_cell_local{", StringComparison.Ordinal) && text.Contains("\nfirecloud_spares{", StringComparison.Ordinal))
+                return text;
+            Assert.True(DateTime.UtcNow - start < TimeSpan.FromSeconds(30), text);
         }
     }
 

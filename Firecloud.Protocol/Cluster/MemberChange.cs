@@ -24,7 +24,10 @@ internal readonly record struct PlannedChange(ConfigurationRecord? Record, strin
             (_, false) => new AdminReply(
                 false,
                 "A concurrent membership change was committed first, or the quorum was lost; see firecloud member list. Nothing was changed."
-            ),
+            )
+            {
+                IsRetryable = true,
+            },
             _ => new AdminReply(false, "The change may or may not have been committed; see firecloud member list.")
             {
                 IsUnknown = true,
@@ -61,7 +64,7 @@ internal static class MemberChange
         if (request.Command == MembershipCommand.RaiseEpoch)
             return PlanEpochIncrease(record, (uint)request.Number);
         var slots = new MemberSlots(record.Configuration);
-        if (ApplyCommand(slots, request) is { } error)
+        if ((CheckOtherCells(record.Configuration.Placement, slots, request) ?? ApplyCommand(slots, request)) is { } error)
             return Reject(error);
         if (request.Command == MembershipCommand.Move)
             return PlanAddressChange(record, slots, request, activeMembers);
@@ -109,6 +112,20 @@ internal static class MemberChange
                 $"{next.Configuration}: start {request.Address} with the data directory of {request.Member}"
             )
             : Reject(DescribeBlockedChange(record, activeMembers));
+    }
+
+    private static string? CheckOtherCells(Placement? placement, MemberSlots slots, MemberRequest request)
+    {
+        if (slots.IndexOf(request.Member) < 0 && FindOtherCell(request.Member) is { } owner)
+            return $"{request.Member} is a member of cell {owner}. Send the command to a member of that cell.";
+        return FindOtherCell(request.Address) is { } used
+            ? $"{request.Address} is already a member of cell {used}. Use a node that belongs to no cell."
+            : null;
+
+        int? FindOtherCell(string address) =>
+            ParseAddress(address) is { } node && placement?.Map.FindCell(node) is { } cell && cell.Id != placement.Cell
+                ? cell.Id
+                : null;
     }
 
     private static string? ApplyCommand(MemberSlots slots, MemberRequest request)

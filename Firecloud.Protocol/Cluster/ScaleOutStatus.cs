@@ -1,3 +1,4 @@
+using System.Text.Json.Serialization;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Cluster;
@@ -20,7 +21,15 @@ internal sealed record CellStatus(
     int Shards,
     int Importing,
     int Exporting
-);
+)
+{
+    /// <summary>Gets a value indicating whether the members that respond to the reporting node hold a quorum of the votes.</summary>
+    public bool QuorumReachable => 2 * Members.Zip(Votes).Where(m => Responsive.Contains(m.First)).Sum(m => m.Second) > Votes.Sum();
+
+    /// <summary>Gets a value indicating whether the cell may receive shards.</summary>
+    [JsonIgnore]
+    public bool IsActive => State == "active";
+}
 
 /// <summary>A node that has joined the control plane.</summary>
 /// <param name="Address">The address of the node's data port as <c>host:port</c>.</param>

@@ -51,6 +51,12 @@ internal static class HealthEndpoints
         );
     }
 
+    // The node remains ready while another cell is down. Otherwise, a load balancer would also cut off all healthy cells.
+    private static string DescribeServing(NodeStatus status) =>
+        status.ScaleOut?.Cells.Where(cell => cell is { QuorumReachable: false, Shards: > 0 }).ToArray() is { Length: > 0 } cells
+            ? $"serving, but without a reachable quorum in {string.Join(", ", cells.Select(cell => $"cell {cell.Id}"))}"
+            : "serving";
+
     private static async Task RespondAsync(HttpContext context, Task<NodeStatus> statusTask, bool isLivenessProbe)
     {
         var (isHealthy, body) = (false, "The node is not responding.");
@@ -60,7 +66,7 @@ internal static class HealthEndpoints
             isHealthy = isLivenessProbe || status.Serving;
             body =
                 isLivenessProbe ? "ok"
-                : isHealthy ? "serving"
+                : isHealthy ? DescribeServing(status)
                 : $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}). {status.NotVotingReason}".TrimEnd();
         }
         catch (AskTimeoutException)

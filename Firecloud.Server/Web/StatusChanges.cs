@@ -20,6 +20,7 @@ internal static class StatusChanges
             .. before.Serving == after.Serving && before.State == after.State ? [] : DescribeState(after),
             .. DescribeMemberChanges(before, after),
             .. DescribeOtherChanges(before, after),
+            .. after.ScaleOut is { } cells && before.ScaleOut is { } previous ? DescribeCellChanges(previous, cells) : [],
         ];
     }
 
@@ -57,6 +58,30 @@ internal static class StatusChanges
         }
         foreach (var removed in before.Members.Where(m => after.Members.All(n => n.Address != m.Address)))
             yield return ($"{removed.Address} was removed from the cluster.", false);
+    }
+
+    private static IEnumerable<(string, bool)> DescribeCellChanges(ScaleOutStatus before, ScaleOutStatus after)
+    {
+        foreach (var current in after.Cells)
+        {
+            if (before.Cells.FirstOrDefault(cell => cell.Id == current.Id) is not { } previous)
+            {
+                yield return ($"Cell {current.Id} was added.", false);
+                continue;
+            }
+            if (previous.State != current.State)
+                yield return ($"Cell {current.Id} is {current.State}.", false);
+            if (previous.Shards != current.Shards)
+                yield return ($"Cell {current.Id} now serves {current.Shards} shards.", false);
+            if (previous.QuorumReachable != current.QuorumReachable && current.Id != after.Cell)
+                yield return current.QuorumReachable
+                    ? ($"A quorum of cell {current.Id} became reachable.", false)
+                    : ($"No quorum of cell {current.Id} is reachable.", true);
+        }
+        foreach (var removed in before.Cells.ExceptBy(after.Cells.Select(cell => cell.Id), cell => cell.Id))
+            yield return ($"Cell {removed.Id} was removed.", false);
+        if (before.Balancer != after.Balancer)
+            yield return ($"The mode of the balancer changed to '{after.Balancer}'.", false);
     }
 
     private static IEnumerable<(string, bool)> DescribeOtherChanges(NodeStatus before, NodeStatus after)

@@ -19,5 +19,6 @@ public sealed class NodeMetricsTests
         var metrics = await http.GetStringAsync(new Uri($"http://{server.Address}/metrics"));
 
         Assert.Matches(@"\nfirecloud_votes_reachable\{[^}]*\} 7\b", metrics);
+        Assert.DoesNotMatch("firecloud_(cell|balancer|spares)", metrics); // The cluster has no cluster map.
     }
 }

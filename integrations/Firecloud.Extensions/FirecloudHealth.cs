@@ -5,26 +5,46 @@ using Microsoft.Extensions.Diagnostics.HealthChecks;
 namespace Firecloud.Extensions;
 
 /// <summary>
-/// A health check that verifies that a key can be read from a quorum. It also reports stalled watches, both of the client and of
+/// A health check that verifies that a key can be read from a quorum of every cell. It also reports stalled watches, both of the client and of
 /// Firecloud configuration sources.
 /// </summary>
 internal sealed class FirecloudHealth(IFirecloudClient client, IConfiguration? configuration) : IHealthCheck
 {
+    private const string ProbeKey = "health";
     private static readonly TimeSpan ReadTimeout = TimeSpan.FromSeconds(2);
 
     public async Task<HealthCheckResult> CheckHealthAsync(
         HealthCheckContext context,
         CancellationToken cancellationToken = default
-    ) =>
-        await client.WithTimeout(ReadTimeout).GetAsync("health", cancellationToken).AsResult().ConfigureAwait(false) switch
+    )
+    {
+        var keys = client is FirecloudClient own ? CellProbes.FindKeys(own, ProbeKey) : [];
+        if (keys.Count < 2)
         {
-            Done<Entry?> => CheckWatches(),
-            Refused<Entry?> { Reason: RefusalReason.NoQuorum } refused => new HealthCheckResult(
-                context.Registration.FailureStatus,
-                $"{refused.Message} Reachable votes: {refused.VotesReachable} of {refused.VotesNeeded} required."
-            ),
-            Refused<Entry?> refused => new HealthCheckResult(context.Registration.FailureStatus, refused.Message),
-            var unknown => new HealthCheckResult(context.Registration.FailureStatus, ((Unknown<Entry?>)unknown).Message),
+            return await ReadAsync(ProbeKey, cancellationToken).ConfigureAwait(false) is { } error
+                ? new HealthCheckResult(context.Registration.FailureStatus, error)
+                : CheckWatches();
+        }
+        var errors = await Task.WhenAll(keys.Values.Select(key => ReadAsync(key, cancellationToken))).ConfigureAwait(false);
+        var failed = keys.Keys.Zip(errors).Where(cell => cell.Second is not null).ToArray();
+        // The application can still use the keys of the other cells, so the failure of only some cells degrades it.
+        return failed.Length == 0
+            ? CheckWatches()
+            : new HealthCheckResult(
+                failed.Length == keys.Count ? context.Registration.FailureStatus : HealthStatus.Degraded,
+                $"{failed.Length} of {keys.Count} cells are unavailable. Cell {failed[0].First}: {failed[0].Second}"
+            );
+    }
+
+    // Returns the reason why the key could not be read, or null if the read succeeded.
+    private async Task<string?> ReadAsync(string key, CancellationToken cancellationToken) =>
+        await client.WithTimeout(ReadTimeout).GetAsync(key, cancellationToken).AsResult().ConfigureAwait(false) switch
+        {
+            Done<Entry?> => null,
+            Refused<Entry?> { Reason: RefusalReason.NoQuorum } refused =>
+                $"{refused.Message} Reachable votes: {refused.VotesReachable} of {refused.VotesNeeded} required.",
+            Refused<Entry?> refused => refused.Message,
+            var unknown => ((Unknown<Entry?>)unknown).Message,
         };
 
     private HealthCheckResult CheckWatches()

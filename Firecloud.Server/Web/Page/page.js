@@ -120,6 +120,9 @@ function summarize(routes) {
         return { severity: "bad", text: s.votesReachable < s.votesNeeded
             ? `This node has no quorum and is not serving requests (${formatVotes(s)}).`
             : `This node is not serving requests. ${s.notVotingReason ?? ""}`.trim() };
+    const lost = (s?.scaleOut?.cells ?? []).filter(c => !c.quorumReachable && c.shards > 0);
+    if (lost.length)
+        return { severity: "bad", text: `This node cannot reach a quorum of ${formatList(lost.map(c => "cell " + c.id))}.` };
     const unhealthy = nodes.filter(n => !n.status?.serving || n.status.state !== "voting");
     const risk = findCriticalMembers().length > 0 && (nodes.length === 1 ? "A single-node cluster cannot tolerate a failure."
         : `${unhealthy.length ? "Another" : "A single"} member failure could stop the cluster.`);
@@ -132,12 +135,16 @@ function summarize(routes) {
     }
     const full = nodes.filter(n => n.status.store?.full).length, changing = nodes.some(n => n.status.change);
     const relayed = down.every(w => w.relays.length) ? ", so traffic is relayed." : ".";
-    const text = [nodes.length === 1 ? "The node is serving." : `${nodes.length === 2 ? "Both" : "All " + nodes.length} nodes are serving.`,
+    const where = s?.scaleOut?.cells.length > 1 ? ` of cell ${s.scaleOut.cell}` : "";
+    const degraded = (s?.scaleOut?.cells ?? []).filter(c => c.id !== s.scaleOut.cell && c.responsive.length < c.members.length);
+    const text = [nodes.length === 1 ? `The node${where} is serving.`
+            : `${nodes.length === 2 ? "Both" : "All " + nodes.length} nodes${where} are serving.`,
+        degraded.length && `Some members of ${formatList(degraded.map(c => "cell " + c.id))} are not responding.`,
         risk,
         down.length && pluralize(down.length, "link is", "links are") + " down" + relayed,
         full && `${pluralize(full, "disk is", "disks are")} full.`,
         changing && "A membership change is in progress."].filter(Boolean).join(" ");
-    return { severity: risk || down.length || full || changing ? "warn" : "good", text };
+    return { severity: risk || degraded.length || down.length || full || changing ? "warn" : "good", text };
 }
 
 function buildNotes(routes) {
@@ -159,6 +166,27 @@ function buildNotes(routes) {
             w.kind === "via" ? `Traffic is relayed through ${formatList(w.relays.map(n => n.address))}.` : "There is no other route.");
     if (down.length > 4) addNote("warn", `${pluralize(down.length - 4, "more link is", "more links are")} down. See the links table.`);
     return notes;
+}
+
+// ---- Cells ----
+
+function showCells() {
+    const map = localNode?.status?.scaleOut, control = map?.controlPlane;
+    $("cells").closest("section").hidden = !map;
+    if (!map) return;
+    const progress = nodes.map(n => n.status?.scaleOut?.exportProgress).find(p => typeof p === "number");
+    update($("cells").tBodies[0], map.cells.map(c => h("tr", null,
+        h("th", { scope: "row" }, String(c.id), c.id === map.cell && h("span", { class: "soft" }, " · this cell")),
+        h("td", { class: c.quorumReachable ? null : "bad" }, c.state, !c.quorumReachable && ", no reachable quorum"),
+        h("td", null, formatNumber(c.shards), c.importing > 0 && `, importing ${c.importing}`,
+            c.exporting > 0 && `, exporting ${c.exporting}`,
+            c.exporting > 0 && c.id === map.cell && progress !== undefined && ` (${formatNumber(progress * 100)}% copied)`),
+        h("td", null, c.members.map(m => c.responsive.includes(m) ? m : `${m} (not responding)`).join(", ")))));
+    const members = map.cells.flatMap(c => c.members);
+    const spares = (control?.nodes ?? []).filter(n => n.spare && n.reachable && !members.includes(n.address)).map(n => n.address);
+    update($("balancer"), [`Spares: ${spares.length ? formatList(spares) : "none"}.`,
+        control?.balancerNode ? `Balancer: ${map.balancer}, on ${control.balancerNode}.` : "No node runs the balancer.",
+        nodes.map(n => n.status?.scaleOut?.controlPlane?.decision).find(Boolean)].filter(Boolean).join(" "));
 }
 
 // ---- Links table and diagram ----
@@ -329,7 +357,7 @@ function showCluster(cluster) {
     showSummary(summarize(routes));
     update($("here"), localNode?.address ?? "");
     update($("notes"), buildNotes(routes));
-    for (const part of [showLinks, showDiagram, showNodes, showOperations]) part(routes);
+    for (const part of [showCells, showLinks, showDiagram, showNodes, showOperations]) part(routes);
     showEvents(cluster.events ?? []);
     update($("addresses"), nodes.map(n => h("option", { value: n.address })));
 }

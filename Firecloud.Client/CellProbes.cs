@@ -1,0 +1,24 @@
+namespace Firecloud.Client;
+
+/// <summary>Finds keys with which a health check can read from every cell.</summary>
+internal static class CellProbes
+{
+    /// <summary>
+    /// Returns one key for each cell that serves shards, according to the client's map. The result is empty if the cluster has no
+    /// map.
+    /// </summary>
+    /// <param name="client">The client whose map is used.</param>
+    /// <param name="prefix">The prefix of the keys.</param>
+    public static SortedDictionary<int, string> FindKeys(FirecloudClient client, string prefix)
+    {
+        var keys = new SortedDictionary<int, string>();
+        var shards = client.Nodes.Membership.Cells?.Placement.Map.Shards ?? [];
+        var cells = shards.DistinctBy(shard => shard.Cell).Count();
+        for (var i = 0; keys.Count < cells; i++)
+        {
+            var key = $"{prefix}-{i}";
+            keys.TryAdd(shards[StoreKey.FromString(key).CopyToKey().Shard(shards.Count)].Cell, key);
+        }
+        return keys;
+    }
+}

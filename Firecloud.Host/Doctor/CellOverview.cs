@@ -1,0 +1,145 @@
+using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Cluster;
+
+namespace Firecloud.Host.Doctor;
+
+/// <summary>A cell together with the statuses of its members.</summary>
+/// <param name="Status">The cell's entry in the cluster map.</param>
+/// <param name="Nodes">The status result of each member.</param>
+internal sealed record SurveyedCell(CellStatus Status, IReadOnlyList<NodeProbeResult> Nodes)
+{
+    public int Id => Status.Id;
+
+    /// <summary>Gets the statuses of the members that responded.</summary>
+    public IEnumerable<NodeStatus> Statuses => Nodes.Select(n => n.Status).OfType<NodeStatus>();
+
+    public bool IsServing => Statuses.Any(s => s.Serving);
+
+    public bool IsMoving => Status.Importing + Status.Exporting > 0;
+
+    /// <summary>Gets the copied fraction of the shards that the cell exports, or null if no member copies any.</summary>
+    public double? ExportProgress => Statuses.Max(s => s.ScaleOut?.ExportProgress);
+
+    /// <summary>Gets the reason why the cell is not fully healthy as a clause, or null if the cell is healthy.</summary>
+    public string? Fault =>
+        Nodes.Select(DescribeFault).FirstOrDefault(fault => fault is not null)
+        ?? (Statuses.Any(s => s.Change is not null) ? "a membership change is in progress" : null);
+
+    public CellUsage Usage => new(Status, [.. Statuses.Where(s => s.Store is not null).Select(s => (s.Address, s.Store!))]);
+
+    public bool Contains(string address) => Status.Members.Contains(address, StringComparer.OrdinalIgnoreCase);
+
+    private static string? DescribeFault(NodeProbeResult node) =>
+        node.Status switch
+        {
+            null => $"{node.Node} is not responding",
+            { State: not "voting" } => $"{node.Node} is not voting",
+            { Serving: false } => $"{node.Node} is not serving",
+            { Store.Full: true } => $"the disk of {node.Node} is full",
+            _ => null,
+        };
+}
+
+/// <summary>The cells and the control plane of a cluster, combined from the statuses of its nodes.</summary>
+/// <param name="Reference">The status whose map lists the cells. It comes from cell 0 if that cell is serving.</param>
+/// <param name="Cells">The cells that have not been removed, in ascending order of their numbers.</param>
+internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<SurveyedCell> Cells)
+{
+    /// <summary>Gets the mode of the balancer, or null if the cluster has no map.</summary>
+    public string? BalancerMode => Reference.ScaleOut?.Balancer;
+
+    /// <summary>Gets the status of the control plane, preferably from the balancer's node. Null if no node has joined it.</summary>
+    public ControlPlaneStatus? ControlPlane =>
+        Cells
+            .SelectMany(cell => cell.Statuses)
+            .Select(s => (s.Address, Control: s.ScaleOut?.ControlPlane))
+            .Where(node => node.Control is { Joined: true })
+            .OrderByDescending(node => (node.Control!.BalancerNode == node.Address, node.Control.BalancerNode is not null))
+            .FirstOrDefault()
+            .Control;
+
+    public IReadOnlyList<InventoryNode> Inventory => ControlPlane?.Nodes ?? [];
+
+    public IReadOnlyList<InventoryNode> Spares => CellPlanner.FindSpares(Cells.Select(cell => cell.Status), Inventory);
+
+    public bool IsMoving => Cells.Any(cell => cell.IsMoving);
+
+    /// <summary>Gets a value indicating whether no move is unfinished and no further move is needed.</summary>
+    public bool IsBalanced
+    {
+        get
+        {
+            var shares = Cells.Where(cell => cell.Status.IsActive).Select(cell => cell.Status.Shards).ToArray();
+            return !IsMoving && shares.Sum() == Reference.Shards && shares.Max() - shares.Min() <= 1;
+        }
+    }
+
+    /// <summary>Creates the overview of the cluster to which a node belongs. A cluster without a map has only cell 0.</summary>
+    /// <param name="home">The status of a member.</param>
+    /// <param name="results">The results for all contacted addresses, which may include nodes of other clusters.</param>
+    public static CellOverview Create(NodeStatus home, IReadOnlyList<NodeProbeResult> results)
+    {
+        var known = GetListedMembers(home).ToHashSet(StringComparer.OrdinalIgnoreCase);
+        var reference = results
+            .Select(result => result.Status)
+            .OfType<NodeStatus>()
+            .Where(s => known.Overlaps(GetListedMembers(s)))
+            .DefaultIfEmpty(home)
+            .MaxBy(s => (s.Serving, s.ScaleOut?.Cell == 0, s.Epoch, s.Revision))!;
+        return new CellOverview(
+            reference,
+            [
+                .. (reference.ScaleOut?.Cells ?? [DescribeOnlyCell(home)]).Select(cell => new SurveyedCell(
+                    cell,
+                    [.. cell.Members.Select(address => NodeProbeResult.Find(results, address))]
+                )),
+            ]
+        );
+    }
+
+    /// <summary>Returns the addresses of the members of all cells in a node's map, or none if the node has no map.</summary>
+    public static IEnumerable<string> GetListedMembers(NodeStatus status) =>
+        status.ScaleOut?.Cells.SelectMany(cell => cell.Members) ?? [];
+
+    public SurveyedCell? FindCell(int id) => Cells.FirstOrDefault(cell => cell.Id == id);
+
+    /// <summary>
+    /// Groups nodes by cell. A node that is not in the map is grouped with the cell whose cluster ID it reports, or else with
+    /// cell 0.
+    /// </summary>
+    public ILookup<int, NodeProbeResult> GroupByCell(IEnumerable<NodeProbeResult> nodes) =>
+        nodes.ToLookup(node =>
+            (
+                Cells.FirstOrDefault(cell => cell.Contains(node.Node))
+                ?? Cells.FirstOrDefault(cell => node.Status?.Cluster is { } id && cell.Statuses.Any(s => s.Cluster == id))
+                ?? Cells[0]
+            ).Id
+        );
+
+    /// <summary>Describes the unfinished moves and everything that delays a move, in one sentence each.</summary>
+    public IEnumerable<string> DescribeActivity()
+    {
+        foreach (var cell in Cells.Where(cell => cell.Status.Exporting > 0))
+            yield return $"Cell {cell.Id} has copied {100 * (cell.ExportProgress ?? 0):0} % of the shards that it exports.";
+        foreach (var cell in Cells.Where(cell => cell.Fault is not null))
+            yield return $"Cell {cell.Id} is not healthy, because {cell.Fault}.";
+        if (BalancerMode is not (null or "running"))
+            yield return $"The balancer starts no moves in the mode '{BalancerMode}'. Run 'firecloud cell balancer run'.";
+        else if (BalancerMode is not null && ControlPlane?.BalancerNode is null)
+            yield return "No node runs the balancer.";
+        if (ControlPlane?.Decision is { } decision)
+            yield return $"Balancer: {decision}";
+    }
+
+    private static CellStatus DescribeOnlyCell(NodeStatus status) =>
+        new(
+            0,
+            "active",
+            [.. status.Members.Select(m => m.Address)],
+            [.. status.Members.Select(m => m.Votes)],
+            [.. status.Members.Where(m => m is { Reachable: true, Voting: true }).Select(m => m.Address)],
+            status.Shards,
+            0,
+            0
+        );
+}

@@ -1,0 +1,85 @@
+using System.Text.Json.Nodes;
+using Firecloud.Extensions;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>Runs the operator's tools against two cells. The balancer is paused, so the tests decide when shards move.</summary>
+public sealed class CellCommandTests(ITestOutputHelper output) : IAsyncLifetime
+{
+    private InProcessCluster _cluster = null!;
+
+    public async Task InitializeAsync()
+    {
+        _cluster = await InProcessCluster.StartAsync(settings: $"{TestCells.FastMoves}\nfirecloud.http.listen = \"127.0.0.1:0\"", spares: 4);
+        await _cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.SetBalancer) { Mode = BalancerMode.Paused });
+        await _cluster.AddCellAsync(1);
+        await _cluster.BalanceAsync();
+    }
+
+    public async Task DisposeAsync() => await _cluster.DisposeAsync();
+
+    [Fact]
+    public async Task Commands_find_the_right_cell_through_a_node_of_another_cell()
+    {
+        var (first, second) = (_cluster.GetEndpoint(1), _cluster.GetEndpoint(5));
+        await Task.WhenAll(
+            ExpectAsync(0, $"(?s)cell 0: active, serving, 128 shards.*{first}.*cell 1: active.*{second}", 6, "status"),
+            ExpectAsync(0, $"{second}=2", 0, "master", "move", second, "--dry-run"),
+            ExpectAsync(3, "Select one of them with --cell", 0, "member", "add", "127.0.0.1:1"),
+            ExpectAsync(3, $"{first} is already a member of cell 0", 0, "member", "add", first, "--cell", "1"),
+            ExpectAsync(3, "needs 4 reachable spares, but the cluster has 0", 6, "cell", "add"),
+            ExpectAsync(3, "Cell 0 cannot be removed", 6, "cell", "remove", "0"),
+            ExpectAsync(0, "dry run, so nothing was changed", 6, "cell", "remove", "1", "--dry-run")
+        );
+        await ExpectAsync(0, "only reports", 6, "cell", "balancer", "dry-run");
+        Assert.Equal((BalancerMode.DryRun, CellState.Active), (_cluster.GetMap().Balancer.Mode, _cluster.GetMap().Cells[1].State));
+
+        var removal = ExpectAsync(0, "\"balanced\":true", 6, "cell", "remove", "1", "--json");
+        await _cluster.UntilAsync(0, status => !status.ScaleOut!.Cells[1].IsActive);
+        await _cluster.BalanceAsync();
+
+        var cell = Assert.Single(JsonNode.Parse(await removal)!["cells"]!.AsArray())!;
+        Assert.Equal(256, (int)cell["shards"]!);
+    }
+
+    [Fact]
+    public async Task Health_checks_and_metrics_report_the_failure_of_another_cell()
+    {
+        using var http = new HttpClient { BaseAddress = new Uri($"http://{(await _cluster.StartWebServerAsync(0)).Address}") };
+        var services = new ServiceCollection().AddLogging().AddFirecloud(o => o.Nodes.Add(_cluster.GetEndpoint(0)));
+        services.AddHealthChecks().AddFirecloud();
+        await using var provider = services.BuildServiceProvider();
+        var health = provider.GetRequiredService<HealthCheckService>();
+        Assert.Equal(HealthStatus.Healthy, (await health.CheckHealthAsync()).Status);
+
+        await Task.WhenAll(TestCells.GetNodes(1).Select(_cluster.CrashAsync));
+        await _cluster.UntilAsync(0, status => !status.ScaleOut!.Cells[1].QuorumReachable);
+
+        var doctor = ExpectAsync(1, "No member of cell 1 is serving requests, so its 128 shards", 0, "doctor");
+        var report = (await health.CheckHealthAsync()).Entries["firecloud"];
+        Assert.Equal(HealthStatus.Degraded, report.Status);
+        Assert.StartsWith("1 of 2 cells are unavailable. Cell 1:", report.Description, StringComparison.Ordinal);
+        Assert.Equal("serving, but without a reachable quorum in cell 1\n", await http.GetStringAsync("/readyz"));
+        var metrics = await http.GetStringAsync("/metrics");
+        Assert.Matches(@"\nfirecloud_cell_quorum_reachable\{[^}]*firecloud_cell=""0""[^}]*\} 1\b", metrics);
+        Assert.Matches(@"\nfirecloud_cell_quorum_reachable\{[^}]*firecloud_cell=""1""[^}]*\} 0\b", metrics);
+        await doctor;
+    }
+
+    private async Task<string> ExpectAsync(int exitCode, string pattern, int node, params string[] arguments)
+    {
+        var result = await Command.RunAsync(Command.Host([.. arguments, "--node", _cluster.GetEndpoint(node)]));
+        output.WriteLine($"{string.Join(' ', arguments)}: {result}");
+        Assert.Matches(pattern, result.Output + result.Errors);
+        Assert.Equal(exitCode, result.ExitCode);
+        return result.Output;
+    }
+}
