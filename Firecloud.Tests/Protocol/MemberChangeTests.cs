@@ -43,6 +43,28 @@ public class MemberChangeTests
         }
     }
 
+    [Theory]
+    [InlineData("d:1", "x:1", "x:1 is already a member of cell 1.")]
+    [InlineData("x:1", "e:1", "x:1 is a member of cell 1. Send the command to a member of that cell.")]
+    public void Plan_rejects_an_address_of_another_cell(string old, string replacement, string reason)
+    {
+        var other = new Cell(1, CellState.Active, new Configuration([new Member("x", 1)], new Votes([1]), 8));
+        var record = MapChange.Apply(FourMembers, ClusterMap.Create(7, 0, FourMembers.Configuration).With(other));
+
+        var plan = MemberChange.Plan(record, new MemberRequest(MembershipCommand.Replace, old, replacement), [0, 1, 2, 3]);
+
+        Assert.Null(plan.Record);
+        Assert.StartsWith(reason, plan.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Reply_is_retryable_only_when_a_valid_change_lost_against_another_update()
+    {
+        Assert.True(new PlannedChange(FourMembers, "").ToReply(isDryRun: false, isCommitted: false).IsRetryable);
+        Assert.False(new PlannedChange(FourMembers, "").ToReply(isDryRun: false, isCommitted: null).IsRetryable);
+        Assert.False(new PlannedChange(null, "").ToReply(isDryRun: false, isCommitted: false).IsRetryable);
+    }
+
     [Fact]
     public void Old_and_new_master_together_form_a_quorum_at_every_step_of_moving_the_master_role()
     {

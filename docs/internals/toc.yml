@@ -1,5 +1,7 @@
 - name: Protocol
   href: protocol.md
+- name: Cells
+  href: cells.md
 - name: Transactions
   href: transactions.md
 - name: Backups and transactions

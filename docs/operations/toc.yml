@@ -1,5 +1,7 @@
 - name: Deployment
   href: deployment.md
+- name: Scaling out
+  href: scale-out.md
 - name: Runbook
   href: runbook.md
 - name: Threat model
