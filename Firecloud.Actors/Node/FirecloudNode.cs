@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Event;
+using Firecloud.Actors.Control;
 using Firecloud.Actors.Master;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
@@ -28,10 +29,20 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 
     private readonly IActorRef _supervisor;
     private readonly IActorRef _coordinator;
+    private readonly MemberControlPlane _control;
     private volatile NodeContext _context;
 
-    private FirecloudNode(ExtendedActorSystem system, NodeSettings settings, INodeTestHooks? hooks)
+    private FirecloudNode(
+        ExtendedActorSystem system,
+        NodeSettings settings,
+        INodeTestHooks? hooks,
+        Func<ClusterMap, bool>? tryRelease
+    )
     {
+        if (settings.Join is not null)
+            throw new ConfigurationException(
+                "firecloud.join.address is set, but only 'firecloud serve' can run a spare node. Set firecloud.members instead."
+            );
         var boot = RandomId.Next();
         var store = hooks?.OpenStore(() => OpenStore(settings, boot)) ?? OpenStore(settings, boot);
         if (ValidateMembership(settings, store.Configuration, store.Identity) is { } error)
@@ -43,10 +54,12 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         var log = Logging.GetLogger(system, typeof(FirecloudNode));
         _context = new NodeContext(settings, store.Configuration, boot, log, system.Time()) { TestHooks = hooks };
         var (context, reopenStore) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
-        var onContextChanged = (Action<NodeContext>)(next => _context = next);
+        _control = new MemberControlPlane(system);
+        _control.OnConfigurationInstalled(context);
+        var onContextChanged = (Action<NodeContext>)(next => _control.OnConfigurationInstalled(_context = next));
         var coordinatorCreated = new TaskCompletionSource<IActorRef>(TaskCreationOptions.RunContinuationsAsynchronously);
         _supervisor = system.ActorOf(
-            Props.Create(() => new NodeActor(context, store, reopenStore, onContextChanged, coordinatorCreated)),
+            Props.Create(() => new NodeActor(context, store, reopenStore, onContextChanged, coordinatorCreated, tryRelease)),
             ActorNames.Node
         );
         // Wait until the coordinator exists, so that all requests go directly to its mailbox and keep their order. The actor
@@ -67,6 +80,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 
     /// <inheritdoc cref="ILocalGateway.Cells"/>
     internal CellView? Cells => _context.OtherCells;
+
+    /// <summary>Gets the control plane, or null if the node does not run it.</summary>
+    internal ControlPlane? ControlPlane => _control.Running;
 
     /// <summary>Gets the address of the node's UDP socket.</summary>
     internal Member Address => Settings.Address;
@@ -113,6 +129,14 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <summary>Starts a node of a test cluster.</summary>
     internal static FirecloudNode StartWithHooks(ActorSystem system, INodeTestHooks hooks) =>
         (FirecloudNode)system.RegisterExtension(new Provider { Hooks = hooks });
+
+    /// <summary>Starts the data node of a spare that a cell has taken.</summary>
+    /// <param name="system">The actor system.</param>
+    /// <param name="tryRelease">
+    /// A function that receives the map if the node is removed from its cell. If it returns true, the caller stops the node.
+    /// </param>
+    internal static FirecloudNode StartAssigned(ActorSystem system, Func<ClusterMap, bool> tryRelease) =>
+        (FirecloudNode)system.RegisterExtension(new Provider { TryRelease = tryRelease });
 
     /// <summary>Returns the node that runs in an actor system, or null if no node was started there.</summary>
     /// <param name="system">The actor system to search.</param>
@@ -336,7 +360,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     {
         public INodeTestHooks? Hooks { get; init; }
 
+        public Func<ClusterMap, bool>? TryRelease { get; init; }
+
         public override FirecloudNode CreateExtension(ExtendedActorSystem system) =>
-            new(system, NodeSettings.From(system.Settings.Config), Hooks);
+            new(system, NodeSettings.From(system.Settings.Config), Hooks, TryRelease);
     }
 }

@@ -30,6 +30,7 @@ internal sealed class NodeActor : UntypedActor
     private readonly TaskCompletionSource<IActorRef> _coordinatorCreated;
     private readonly Func<IOpenStore> _openStore;
     private readonly StoreOpened _initialStore;
+    private readonly Func<ClusterMap, bool>? _tryRelease;
     private NodeContext _node;
     private IActorRef _master = ActorRefs.Nobody;
     private IActorRef _scans = ActorRefs.Nobody;
@@ -48,14 +49,19 @@ internal sealed class NodeActor : UntypedActor
     /// A callback that receives the new node context whenever a cluster configuration is installed.
     /// </param>
     /// <param name="coordinatorCreated">The source that this actor completes with the coordinator's reference.</param>
+    /// <param name="tryRelease">
+    /// See <see cref="FirecloudNode.StartAssigned"/>. Null unless the node was started as a spare.
+    /// </param>
     public NodeActor(
         NodeContext node,
         IOpenStore store,
         Func<IOpenStore> reopenStore,
         Action<NodeContext> onContextChanged,
-        TaskCompletionSource<IActorRef> coordinatorCreated
+        TaskCompletionSource<IActorRef> coordinatorCreated,
+        Func<ClusterMap, bool>? tryRelease
     )
     {
+        _tryRelease = tryRelease;
         (_node, _onContextChanged, _coordinatorCreated) = (node, onContextChanged, coordinatorCreated);
         IOpenStore? initialStore = store;
         _openStore = () => Interlocked.Exchange(ref initialStore, null) ?? reopenStore();
@@ -241,6 +247,8 @@ internal sealed class NodeActor : UntypedActor
         if (_isLeaving)
             return;
         _isLeaving = true;
+        if (record.Configuration.Placement is { } placement && _tryRelease?.Invoke(placement.Map) == true)
+            return;
         Context
             .GetLogger()
             .Error(

@@ -16,9 +16,10 @@ internal sealed class NodeSettings
 {
     private NodeSettings(ConfigReader reader, bool hasSecret)
     {
-        Configuration = ReadConfiguration(reader);
+        (Join, Control) = (JoinSettings.Read(reader), new ControlSettings(reader));
+        Configuration = Join is null ? ReadConfiguration(reader) : new Configuration([Join.Address], new Votes([1]), shards: 1);
         var members = Configuration.Members.Count;
-        Self = reader.ReadInt("node", -1, Votes.MaxMembers - 1);
+        Self = Join is null ? reader.ReadInt("node", -1, Votes.MaxMembers - 1) : 0;
         if (Self < 0)
             throw reader.InvalidSetting(
                 "node",
@@ -31,7 +32,7 @@ internal sealed class NodeSettings
                 $"{Self}",
                 $"out of range. There are {members} members, so the allowed range is 0 to {members - 1}."
             );
-        Storage = new StorageSettings(reader.GetSection("storage"), Self, Address);
+        Storage = new StorageSettings(reader.GetSection("storage"), Join is null ? Self : null, Address);
         Limits = new SizeLimits(reader.ReadBytes("limits.key", 1, 65536), reader.ReadBytes("limits.value", 1, 8 << 20));
         RequestTimeoutMs = reader.ReadMilliseconds("request-timeout", 10, 600_000);
         Gateway = ReadGatewayLimits(reader);
@@ -96,6 +97,15 @@ internal sealed class NodeSettings
 
     /// <summary>Gets the index of this node in the member list.</summary>
     public int Self { get; }
+
+    /// <summary>
+    /// Gets the settings of a spare, or null if the node is a member. The <see cref="Configuration"/> of a spare is a placeholder
+    /// that contains only its own address.
+    /// </summary>
+    public JoinSettings? Join { get; }
+
+    /// <summary>Gets the settings of the control plane.</summary>
+    public ControlSettings Control { get; }
 
     /// <summary>Gets the storage settings.</summary>
     public StorageSettings Storage { get; }

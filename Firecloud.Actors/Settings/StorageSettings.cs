@@ -10,7 +10,8 @@ internal sealed class StorageSettings
     private const long MiB = 1 << 20;
     private const long TiB = 1L << 40;
 
-    internal StorageSettings(ConfigReader reader, int self, Member address)
+    // A spare has no index, and uses its address instead.
+    internal StorageSettings(ConfigReader reader, int? self, Member address)
     {
         IsOnDisk = reader.ReadString("kind") switch
         {
@@ -24,7 +25,7 @@ internal sealed class StorageSettings
         };
         var directory = reader
             .ReadString("data-dir")
-            .Replace("{node}", self.ToString(CultureInfo.InvariantCulture), StringComparison.Ordinal)
+            .Replace("{node}", self?.ToString(CultureInfo.InvariantCulture) ?? "{address}", StringComparison.Ordinal)
             .Replace("{address}", address.ToFileName(), StringComparison.Ordinal);
         if (string.IsNullOrWhiteSpace(directory))
             throw reader.InvalidSetting(

@@ -31,6 +31,7 @@ internal static class NodeOptions
         command.Options.Add(ConfigFile);
         SecretOptions.AddTo(command, isNodeCommand: true);
         StorageOptions.AddTo(command);
+        JoinOptions.AddTo(command);
         command.Arguments.Add(LegacyArgumentList);
     }
 
@@ -59,7 +60,10 @@ internal static class NodeOptions
     public static IReadOnlyList<SettingsLayer> Read(ParseResult parseResult, string? file, string[] legacyArguments)
     {
         var variables = ReadEnvironment();
-        if (file is null == (legacyArguments.Length == 0) && (file is not null || variables.Count == 0))
+        if (
+            file is null == (legacyArguments.Length == 0)
+            && (file is not null || (variables.Count == 0 && !JoinOptions.IsSpare(parseResult)))
+        )
         {
             throw new ConfigurationException(
                 "Specify the node configuration with either --config FILE or INDEX followed by the addresses of all members, or use environment variables "
@@ -69,6 +73,7 @@ internal static class NodeOptions
         List<SettingsLayer> layers =
         [
             .. StorageOptions.Read(parseResult),
+            .. JoinOptions.Read(parseResult),
             .. legacyArguments.Length > 0
                 ? [new SettingsLayer("command-line arguments", LegacyArguments.Read(legacyArguments))]
                 : (SettingsLayer[])[],

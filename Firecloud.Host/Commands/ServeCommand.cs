@@ -50,9 +50,10 @@ internal static class ServeCommand
 
     private static async Task<int> RunAsync(Config config, NodeSettings settings)
     {
+        var name = settings.Join is null ? $"Node {settings.Self}" : $"The spare {settings.Address}";
         if (MinimumMemoryCheck.Validate(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } error)
         {
-            Printer.PrintError($"Node {settings.Self} failed to start: {error}");
+            Printer.PrintError($"{name} failed to start: {error}");
             return ExitCodes.CannotStart;
         }
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
@@ -73,7 +74,7 @@ internal static class ServeCommand
         }
         catch (Exception e)
         {
-            Printer.PrintError($"Node {settings.Self} failed to start: {StartupErrors.GetRootCause(e).Message}");
+            Printer.PrintError($"{name} failed to start: {StartupErrors.GetRootCause(e).Message}");
             return ExitCodes.CannotStart;
         }
     }

@@ -19,6 +19,7 @@ internal static class KnownSettings
         "akka.actor.serializers",
         "akka.actor.serialization-bindings",
         "akka.actor.serialization-identifiers",
+        "akka.discovery",
     ];
 
     private static readonly Lazy<Config> AkkaDefaults = new(() =>

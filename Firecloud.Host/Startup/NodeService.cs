@@ -3,6 +3,7 @@ using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Actors.Spare;
 using Firecloud.Server;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Transport;
@@ -18,27 +19,33 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
 {
     private readonly ILogger _log = loggers.CreateLogger("node");
     private ActorSystem? _system;
-    private FirecloudServers? _servers;
+    private FirecloudNode? _node;
+    private IAsyncDisposable? _servers;
+    private SpareNode? _spare;
 
-    /// <summary>Gets the running node, or null if the node has not started yet.</summary>
-    public FirecloudNode? Node { get; private set; }
+    /// <summary>Gets the running node, or null if the node has not started yet or is a spare.</summary>
+    public FirecloudNode? Node => _node ?? _spare?.Node;
 
     public async Task StartAsync(CancellationToken cancellationToken)
     {
         await HostNameResolution.WaitUntilResolvableAsync(settings.Address.Host, _log, cancellationToken);
         cancellationToken.ThrowIfCancellationRequested();
-        _system = AkkaOverUdp.CreateSystem("firecloud", config);
-        Node = FirecloudNode.Start(_system);
-        _ = _system.WhenTerminated.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default);
-        _servers = await FirecloudServers.StartAsync(_system, Node);
-        if (_system.WhenTerminated.IsCompleted)
+        if (settings.Join is not null)
+        {
+            _spare = new SpareNode(config, StartServersAsync);
+            _ = _spare.Completion.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default);
             return;
-        LogStartup(_servers.Resp, _servers.HttpEndPoint);
-        _ = WarmUp.RunAsync(Node);
+        }
+        _system = AkkaOverUdp.CreateSystem("firecloud", config);
+        _node = FirecloudNode.Start(_system);
+        _ = _system.WhenTerminated.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default);
+        _servers = await StartServersAsync(_system, _node);
     }
 
     public async Task StopAsync(CancellationToken cancellationToken)
     {
+        if (_spare is { Completion.IsFaulted: true })
+            await _spare.Completion; // Reports why the data node could not start.
         // A coordinated shutdown notifies the other members immediately. Requests in flight are not drained, because the
         // .NET client or the node that forwarded a request retries it on another node.
         if (_system is { WhenTerminated.IsCompleted: false })
@@ -48,13 +55,26 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
     /// <summary>Stops all components that were started, even if the startup failed or was canceled.</summary>
     public async ValueTask DisposeAsync()
     {
+        // The container disposes this service twice, because it is registered under two types.
+        if (Interlocked.Exchange(ref _spare, null) is { } spare)
+            await spare.DisposeAsync();
         if (_servers is not null)
             await _servers.DisposeAsync();
         if (_system is not null)
             await _system.Terminate();
     }
 
-    private void LogStartup(RespServer? resp, IPEndPoint? http)
+    private async Task<IAsyncDisposable?> StartServersAsync(ActorSystem system, FirecloudNode node)
+    {
+        var servers = await FirecloudServers.StartAsync(system, node);
+        if (system.WhenTerminated.IsCompleted)
+            return servers;
+        LogStartup(node.Settings, servers.Resp, servers.HttpEndPoint);
+        _ = WarmUp.RunAsync(node);
+        return servers;
+    }
+
+    private void LogStartup(NodeSettings settings, RespServer? resp, IPEndPoint? http)
     {
         _log.LogInformation(
             321,

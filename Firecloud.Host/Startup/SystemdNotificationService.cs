@@ -35,7 +35,8 @@ internal sealed class SystemdNotificationService(NodeService node) : BackgroundS
         {
             try
             {
-                await node.Node!.StatusAsync(interval);
+                if (node.Node is { } running) // A spare has no data node to check.
+                    await running.StatusAsync(interval);
                 TryNotify(systemd, WatchdogKeepAlive);
             }
             catch (AskTimeoutException)

@@ -63,6 +63,8 @@ internal static class MemberChange
         var slots = new MemberSlots(record.Configuration);
         if (ApplyCommand(slots, request) is { } error)
             return Reject(error);
+        if (ParseAddress(request.Address) is { } joining && record.Configuration.Placement?.Map.FindCell(joining) is { } cell)
+            return Reject($"{joining} is already a member of cell {cell.Id}. Use a spare node.");
         if (request.Command == MembershipCommand.Move)
             return PlanAddressChange(record, slots, request, activeMembers);
         if (slots.Votes.Sum() == 0)

@@ -38,6 +38,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
             firecloud {
               members = [{{string.Join(", ", Ports.Take(Count).Select(p => $"\"{host}:{p}\""))}}]
               votes = [{{string.Join(", ", votes)}}]
+              control.enabled = off
               storage {
                 kind = {{(onDisk ? "disk" : "memory")}}
                 data-dir = "{{_directory}}/node-{node}/store"

@@ -1,0 +1,206 @@
+// Keeps a node in the Akka cluster of the control plane (see "Control plane" in docs/internals/cells.md). Every failure ends in a
+// restart of the control system, and none reaches the data node.
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Actors.Control;
+
+/// <summary>
+/// Runs the control system of a member or a spare, and restarts it when it is downed. This type is thread-safe.
+/// </summary>
+internal sealed class ControlPlane
+{
+    // The following durations are in multiples of firecloud.control.interval.
+    private const int FoundingDelay = 10;
+    private const int JoinTimeout = 20;
+    private const int RetryDelay = 5;
+    private const int SplitConfirmations = 3;
+
+    private const int OtherContacts = 4;
+
+    private readonly ActorSystem _owner;
+    private readonly NodeSettings _settings;
+    private readonly NodeQueries _queries;
+    private readonly Func<ClusterMap> _getMap;
+    private readonly long? _freeBytes;
+    private readonly ILoggingAdapter _log;
+    private readonly TaskCompletionSource<bool> _stop = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly Task _running;
+    private volatile ControlPlaneStatus? _status;
+    private volatile string? _decision;
+
+    /// <summary>Starts the control plane in the background.</summary>
+    /// <param name="owner">The actor system of the member or spare, which provides the configuration and the log.</param>
+    /// <param name="settings">The settings of the node.</param>
+    /// <param name="queries">The means of contacting data nodes.</param>
+    /// <param name="getMap">A thread-safe function that returns the newest map that the node knows.</param>
+    /// <param name="freeBytes">The free disk space that a spare advertises, or null.</param>
+    public ControlPlane(
+        ActorSystem owner,
+        NodeSettings settings,
+        NodeQueries queries,
+        Func<ClusterMap> getMap,
+        long? freeBytes = null
+    )
+    {
+        (_owner, _settings, _queries, _getMap, _freeBytes) = (owner, settings, queries, getMap, freeBytes);
+        _log = Logging.GetLogger(owner, "control");
+        _running = Task.Run(RunAsync);
+    }
+
+    /// <summary>Gets the latest status, or null while the control system is not running. The getter never blocks.</summary>
+    public ControlPlaneStatus? Status => _status is { } status ? status with { Decision = _decision } : null;
+
+    private TimeSpan Interval => _settings.Control.Interval;
+
+    /// <summary>Stops the control plane. The task never fails.</summary>
+    /// <param name="notifiesPeers">False to stop like a crashed process.</param>
+    public Task StopAsync(bool notifiesPeers = true)
+    {
+        _stop.TrySetResult(notifiesPeers);
+        return _running;
+    }
+
+    private async Task RunAsync()
+    {
+        using var stopping = new CancellationTokenSource();
+        var canceled = _stop.Task.ContinueWith(_ => stopping.Cancel(), TaskScheduler.Default);
+        for (string? lastError = null; !_stop.Task.IsCompleted; )
+        {
+            try
+            {
+                await RunSystemAsync(stopping.Token).ConfigureAwait(false);
+                lastError = null;
+            }
+            catch (Exception e)
+            {
+                var error = e.GetBaseException().Message;
+                if (!_stop.Task.IsCompleted && error != lastError)
+                    _log.Warning(
+                        "F262 The control plane (firecloud.control.port = {Port}) has failed and is retried. Requests are not affected. Cause: {Error}",
+                        _settings.Control.Port,
+                        error
+                    );
+                lastError = error;
+                await Task.Delay(RetryDelay * Interval, stopping.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+        }
+        await canceled.ConfigureAwait(false);
+    }
+
+    private async Task RunSystemAsync(CancellationToken cancellationToken)
+    {
+        // Starting an actor system blocks, so it must not occupy a thread of the pool that serves requests.
+        var system = await Task
+            .Factory.StartNew(
+                () => new ControlSystem(_owner.Settings.Config, _settings, _freeBytes),
+                cancellationToken,
+                TaskCreationOptions.LongRunning,
+                TaskScheduler.Default
+            )
+            .ConfigureAwait(false);
+        try
+        {
+            Publish(system);
+            // A system joins only once. If it tried a second Akka cluster, the first might keep it as a member that never
+            // responds.
+            system.Join(await FindContactAsync(system, cancellationToken).ConfigureAwait(false));
+            if (_settings.Join is null)
+                system.OfferSingleton(Props.Create(() => new BalancerActor(RunBalancerAsync)));
+            var reason = await WatchAsync(system, cancellationToken).ConfigureAwait(false);
+            _log.Info("F261 This node rejoins the control plane, because {Reason}. Requests are not affected.", reason);
+        }
+        finally
+        {
+            _status = null;
+            await system
+                .StopAsync(notifiesPeers: !_stop.Task.IsCompleted || await _stop.Task.ConfigureAwait(false))
+                .ConfigureAwait(false);
+        }
+    }
+
+    private Task RunBalancerAsync(CancellationToken cancellationToken) =>
+        new BalancerRunner(_settings.Control, _queries, _log, decision => _decision = decision).RunAsync(
+            _getMap,
+            () => _status?.Nodes ?? [],
+            cancellationToken
+        );
+
+    // Returns the control address of a node that has joined, or the system's own address if this node must found the Akka
+    // cluster.
+    private async Task<string> FindContactAsync(ControlSystem system, CancellationToken cancellationToken)
+    {
+        for (var round = 0; ; round++)
+        {
+            var map = _getMap();
+            var others = map.LiveCells.Skip(1).SelectMany(cell => cell.Members).Shuffle().Take(OtherContacts);
+            var statuses = await _queries
+                .GetStatusesAsync(map, map.Cells[0].Members.Concat(others), cancellationToken)
+                .ConfigureAwait(false);
+            if (
+                statuses.Select(status => status.ScaleOut!.ControlPlane).FirstOrDefault(other => other is { Joined: true }) is
+                { } joined
+            )
+                return joined.Address;
+            // Only a member of cell 0 that reaches a quorum may found, so an isolated node never does. Lower slots go first.
+            var rank = Array.FindIndex(statuses, status =>
+                status is { Serving: true, ScaleOut.Cell: 0 } && status.Address == $"{_settings.Address}"
+            );
+            if (rank >= 0 && round >= rank * FoundingDelay)
+                return system.Address;
+            await Task.Delay(Interval, cancellationToken).ConfigureAwait(false);
+        }
+    }
+
+    // Publishes the status until the system must restart, and returns the reason.
+    private async Task<string> WatchAsync(ControlSystem system, CancellationToken cancellationToken)
+    {
+        for (var round = 0; !system.IsJoined; round++)
+        {
+            if (round == JoinTimeout)
+                return "the other nodes did not accept it in time. Check that they can reach each other's firecloud.control.port";
+            await Task.Delay(Interval, cancellationToken).ConfigureAwait(false);
+        }
+        _log.Info("F260 This node has joined the control plane at {Address}.", system.Address);
+        for (var splitRounds = 0; system.IsJoined; await Task.Delay(Interval, cancellationToken).ConfigureAwait(false))
+        {
+            splitRounds = await IsSplitAsync(system, Publish(system), cancellationToken).ConfigureAwait(false)
+                ? splitRounds + 1
+                : 0;
+            if (splitRounds == SplitConfirmations)
+                return "a member of cell 0 belongs to a separately founded control plane";
+        }
+        return "it lost contact with the majority of the members";
+    }
+
+    // Of several Akka clusters, the one with the lowest slot of cell 0 remains. Nothing is sent while slot 0 is in this cluster.
+    private async Task<bool> IsSplitAsync(ControlSystem system, ControlPlaneStatus own, CancellationToken cancellationToken)
+    {
+        var map = _getMap();
+        var preferred = map.Cells[0]
+            .Members.TakeWhile(member => !own.Nodes.Any(node => node.Reachable && node.Address == $"{member}"));
+        var statuses = await _queries.GetStatusesAsync(map, preferred, cancellationToken).ConfigureAwait(false);
+        return statuses.Any(status =>
+            status.ScaleOut!.ControlPlane is { Joined: true } other
+            && !system.Contains(other.Address)
+            && !other.Nodes.Any(node => node.Reachable && node.Address == $"{_settings.Address}")
+        );
+    }
+
+    // A spare that a cell has taken keeps its role until it notices that.
+    private ControlPlaneStatus Publish(ControlSystem system)
+    {
+        var status = system.GetStatus();
+        var members = _getMap()
+            .LiveCells.SelectMany(cell => cell.Members)
+            .Select(member => $"{member}")
+            .ToHashSet(StringComparer.Ordinal);
+        return _status = status with
+        {
+            Nodes = [.. status.Nodes.Select(node => node with { Spare = node.Spare && !members.Contains(node.Address) })],
+        };
+    }
+}

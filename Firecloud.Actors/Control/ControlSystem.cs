@@ -1,0 +1,169 @@
+using System.Globalization;
+using Akka.Actor;
+using Akka.Cluster;
+using Akka.Cluster.Tools.Singleton;
+using Akka.Configuration;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Transport;
+using Firecloud.Transport.Settings;
+using AkkaMember = Akka.Cluster.Member;
+using MemberStatus = Akka.Cluster.MemberStatus;
+
+namespace Firecloud.Actors.Control;
+
+/// <summary>
+/// One incarnation of the actor system in which a node takes part in Akka.Cluster. The system is separate from the data node's,
+/// because Akka.Cluster must down and quarantine unreachable nodes before the singleton can move.
+/// </summary>
+internal sealed class ControlSystem
+{
+    private const string Name = "firecloud-control";
+    private const string BalancerName = "balancer";
+    private const string MemberRole = "member";
+    private const string SpareRole = "spare";
+    private const string AddressRole = "address=";
+    private const string ZoneRole = "zone=";
+    private const string FreeBytesRole = "free-bytes=";
+
+    private readonly ActorSystem _system;
+    private readonly Cluster _cluster;
+
+    /// <summary>Starts the actor system without joining a cluster. The constructor blocks for a fraction of a second.</summary>
+    /// <param name="nodeConfig">
+    /// The configuration of the node, from which only the secrets and a few other settings are taken.
+    /// </param>
+    /// <param name="settings">The settings of the node.</param>
+    /// <param name="freeBytes">The free disk space that a spare advertises, or null.</param>
+    public ControlSystem(Config nodeConfig, NodeSettings settings, long? freeBytes)
+    {
+        _system = AkkaOverUdp.CreateSystem(Name, CreateConfig(nodeConfig, settings, freeBytes));
+        _cluster = Cluster.Get(_system);
+    }
+
+    /// <summary>Gets the address of the control port as <c>host:port</c>.</summary>
+    public string Address => Format(_cluster.SelfAddress);
+
+    /// <summary>Gets a value indicating whether an Akka cluster has accepted this system and has not downed it.</summary>
+    public bool IsJoined =>
+        !_cluster.IsTerminated && LiveMembers.Any(member => member.UniqueAddress == _cluster.SelfUniqueAddress);
+
+    private IEnumerable<AkkaMember> LiveMembers =>
+        _cluster.State.Members.Where(member => member.Status is MemberStatus.Joining or MemberStatus.WeaklyUp or MemberStatus.Up);
+
+    /// <summary>Joins the Akka cluster of the given control address, or founds one if the address is this system's.</summary>
+    public void Join(string address) => _cluster.Join(Akka.Actor.Address.Parse($"akka.udp://{Name}@{address}"));
+
+    /// <summary>Makes this system a candidate for running the given actor as the cluster singleton.</summary>
+    public void OfferSingleton(Props singleton) =>
+        _system.ActorOf(
+            ClusterSingletonManager.Props(
+                singleton,
+                PoisonPill.Instance,
+                ClusterSingletonManagerSettings.Create(_system).WithRole(MemberRole)
+            ),
+            BalancerName
+        );
+
+    /// <summary>Returns true if this system's Akka cluster has a member with the given control address.</summary>
+    public bool Contains(string address) => LiveMembers.Any(member => Format(member.Address) == address);
+
+    /// <summary>Returns the current status, without a decision of the balancer.</summary>
+    public ControlPlaneStatus GetStatus()
+    {
+        var (members, unreachable) = (LiveMembers.ToArray(), _cluster.State.Unreachable);
+        // After a restart, the previous incarnation of a node remains a member until it is downed.
+        var nodes = members
+            .OrderBy(unreachable.Contains)
+            .ThenBy(member => member.HasRole(SpareRole))
+            .Select(member => new InventoryNode(
+                FindRole(member, AddressRole) ?? "",
+                FindRole(member, ZoneRole),
+                member.HasRole(SpareRole),
+                !unreachable.Contains(member),
+                long.TryParse(FindRole(member, FreeBytesRole), CultureInfo.InvariantCulture, out var bytes) ? bytes : null
+            ))
+            .DistinctBy(node => node.Address)
+            .OrderBy(node => node.Address, StringComparer.Ordinal);
+        var candidates = Array.FindAll(members, member => member.Status == MemberStatus.Up && member.HasRole(MemberRole));
+        var oldest =
+            candidates.Length == 0 ? null : candidates.Aggregate((left, right) => left.IsOlderThan(right) ? left : right);
+        return new ControlPlaneStatus(Address, IsJoined, [.. nodes], oldest is null ? null : FindRole(oldest, AddressRole), null);
+    }
+
+    /// <summary>Terminates the actor system.</summary>
+    /// <param name="notifiesPeers">True to tell the other nodes, so that they do not count this node as unreachable.</param>
+    public async Task StopAsync(bool notifiesPeers)
+    {
+        if (notifiesPeers && IsJoined)
+        {
+            // Leaving would need the agreement of all nodes, whereas a node that downs itself only sends its gossip.
+            _cluster.Down(_cluster.SelfAddress);
+            await Task.Delay(200).ConfigureAwait(false);
+        }
+        await _system.Terminate().ConfigureAwait(false);
+    }
+
+    private static string Format(Address address) => $"{address.Host}:{address.Port}";
+
+    private static string? FindRole(AkkaMember member, string prefix) =>
+        member.Roles.FirstOrDefault(role => role.StartsWith(prefix, StringComparison.Ordinal))?[prefix.Length..];
+
+    private static Config CreateConfig(Config node, NodeSettings settings, long? freeBytes)
+    {
+        const string Transport = UdpSettings.Section;
+        var (defaults, ms) = (AkkaOverUdp.Config, (long)settings.Control.Interval.TotalMilliseconds);
+        var level = node.GetString("akka.loglevel").Equals("DEBUG", StringComparison.OrdinalIgnoreCase) ? "INFO" : "OFF";
+        string?[] roles =
+        [
+            settings.Join is null ? MemberRole : SpareRole,
+            $"{AddressRole}{settings.Address}",
+            settings.Control.Zone is { } zone ? ZoneRole + zone : null,
+            freeBytes is null ? null : $"{FreeBytesRole}{freeBytes}",
+        ];
+        // The singleton's hand-over needs serializer 14 with the manifests A to D, and an actor selection of its manager. Client
+        // secrets are not accepted at all.
+        var text = $$"""
+            akka {
+              loglevel = {{level}}
+              stdout-loglevel = {{level}}
+              actor.provider = cluster
+              coordinated-shutdown { run-by-clr-shutdown-hook = off, run-by-actor-system-terminate = off }
+              remote.trusted-selection-paths = {{Extend("akka.remote.trusted-selection-paths", $"/user/{BalancerName}")}}
+              remote.firecloud-udp {
+                hostname = {{Hocon.Quote(settings.Address.Host)}}
+                port = {{settings.Control.Port}}
+                secrets = {{Hocon.List(SettingTypes.GetStrings(node, $"{Transport}.secrets"))}}
+                allow-insecure = {{Hocon.Quote(node.GetString($"{Transport}.allow-insecure"))}}
+                member-serializers = {{Extend($"{Transport}.member-serializers", "14")}}
+                member-manifests = {{Extend($"{Transport}.member-manifests", "A", "B", "C", "D")}}
+                keepalive-interval = 2 s
+                unreachable-after = 6 s
+                max-probe-timeout = 1 s
+                idle-session-reap = 1 m
+                receive-buffer = 208 KiB
+                send-buffer = 208 KiB
+                datagrams-per-call = 2
+                fast-path = off
+              }
+              cluster {
+                roles = {{Hocon.List(roles.OfType<string>())}}
+                log-info = on
+                downing-provider-class = "Akka.Cluster.SBR.SplitBrainResolverProvider, Akka.Cluster"
+                split-brain-resolver { active-strategy = keep-majority, keep-majority.role = {{MemberRole}}, stable-after = {{10
+                * ms}} ms }
+                down-removal-margin = {{2 * ms}} ms
+                prune-gossip-tombstones-after = 1 h
+                periodic-tasks-initial-delay = {{ms}} ms
+                gossip-interval = {{ms}} ms
+                leader-actions-interval = {{ms}} ms
+                unreachable-nodes-reaper-interval = {{ms}} ms
+                failure-detector { heartbeat-interval = {{ms}} ms, acceptable-heartbeat-pause = {{5 * ms}} ms }
+              }
+            }
+            """;
+        return ConfigurationFactory.ParseString(text).WithFallback(defaults).WithFallback(ClusterSingleton.DefaultConfig());
+
+        string Extend(string path, params string[] items) => Hocon.List(SettingTypes.GetStrings(defaults, path).Concat(items));
+    }
+}

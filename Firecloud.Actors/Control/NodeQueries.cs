@@ -1,0 +1,85 @@
+using System.Text.Json;
+using Akka.Actor;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport.Remoting;
+
+namespace Firecloud.Actors.Control;
+
+/// <summary>Sends requests to the data ports of nodes, including the local node. This type is thread-safe.</summary>
+/// <param name="system">The actor system that sends the requests. It must use the members' secret.</param>
+/// <param name="nodeSystemName">The name of the nodes' actor systems.</param>
+internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
+{
+    private static readonly TimeSpan QueryTimeout = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(10);
+
+    /// <summary>Gets a codec that accepts the messages of any cell of any cluster.</summary>
+    public static Codec Codec { get; } = new(Votes.MaxMembers, 65536);
+
+    /// <summary>Returns the configuration of a node, or null if the node does not respond.</summary>
+    public async Task<ConfigurationReply?> GetConfigurationAsync(string node, CancellationToken cancellationToken) =>
+        await AskAsync(node, new ConfigurationRequest(), QueryTimeout, cancellationToken).ConfigureAwait(false)
+        as ConfigurationReply;
+
+    /// <summary>
+    /// Sends an admin command to a node. Returns null if the node does not respond, so that the outcome is unknown.
+    /// </summary>
+    public async Task<AdminReply?> ExecuteAsync(string node, object command, CancellationToken cancellationToken) =>
+        await AskAsync(node, command, CommandTimeout, cancellationToken).ConfigureAwait(false) as AdminReply;
+
+    /// <summary>Returns the statuses of those of the given members that respond, in the same order.</summary>
+    public async Task<NodeStatus[]> GetStatusesAsync(
+        ClusterMap map,
+        IEnumerable<Member> members,
+        CancellationToken cancellationToken
+    )
+    {
+        var requests = members
+            .Select(member => $"{member}")
+            .Distinct()
+            .Select(node => AskAsync(node, new StatusRequest(), QueryTimeout, cancellationToken));
+        var replies = await Task.WhenAll(requests).ConfigureAwait(false);
+        return [.. replies.OfType<StatusReply>().Select(Parse).OfType<NodeStatus>().Where(status => IsOfCluster(status, map))];
+    }
+
+    private static NodeStatus? Parse(StatusReply reply)
+    {
+        try
+        {
+            return NodeStatus.FromJson(reply.Json);
+        }
+        catch (JsonException)
+        {
+            return null;
+        }
+    }
+
+    // The address of a failed member may have been given to a node of another cluster. Only cell 0 has the ID of the cluster.
+    private static bool IsOfCluster(NodeStatus status, ClusterMap map) =>
+        status.ScaleOut is { Cells: [var first, ..] } scaleOut
+        && (
+            scaleOut.Cell == 0
+                ? status.Cluster == $"{map.ClusterId:x}"
+                : map.Cells[0].Members.Any(member => first.Members.Contains($"{member}"))
+        );
+
+    private async Task<object?> AskAsync(string node, object request, TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        var path = $"akka.udp://{nodeSystemName}@{node}/user/{ActorNames.Node}/{ActorNames.Master}";
+        var master = ((ExtendedActorSystem)system).Provider.ResolveActorRef(path);
+        try
+        {
+            var response = await master
+                .Ask<Frame>(new Frame(Codec.Encode(request)), timeout, cancellationToken)
+                .ConfigureAwait(false);
+            return Codec.Decode(response.Bytes.Span);
+        }
+        catch (Exception e) when (e is AskTimeoutException or MalformedBytesException)
+        {
+            return null;
+        }
+    }
+}

@@ -1,0 +1,42 @@
+namespace Firecloud.Actors.Settings;
+
+/// <summary>Contains the settings of the control plane, from <c>firecloud.control</c> and <c>firecloud.zone</c>.</summary>
+internal sealed class ControlSettings
+{
+    private const int DayMs = 86_400_000;
+
+    internal ControlSettings(ConfigReader reader)
+    {
+        IsEnabled = reader.ReadBoolean("control.enabled");
+        Port = reader.ReadInt("control.port", 0, 65_535);
+        ReplaceAfterMs = reader.ReadMilliseconds("control.replace-after", 1000, 20 * DayMs);
+        MoveIntervalMs = reader.ReadMilliseconds("control.move-interval", 0, DayMs);
+        Interval = TimeSpan.FromMilliseconds(reader.ReadMilliseconds("control.interval", 50, 60_000));
+        var zone = reader.ReadString("zone");
+        if (zone.Length > 63 || !zone.All(c => char.IsAsciiLetterOrDigit(c) || c is '-' or '_' or '.'))
+            throw reader.InvalidSetting(
+                "zone",
+                zone,
+                "not a valid name. Use at most 63 letters, digits, hyphens, underscores and dots."
+            );
+        Zone = zone.Length == 0 ? null : zone;
+    }
+
+    /// <summary>Gets a value indicating whether a member runs the control plane once the cluster has a map.</summary>
+    public bool IsEnabled { get; }
+
+    /// <summary>Gets the UDP port of the control plane, or 0 for any free port.</summary>
+    public int Port { get; }
+
+    /// <summary>Gets the time for which a member must be missing before it is replaced, in milliseconds.</summary>
+    public int ReplaceAfterMs { get; }
+
+    /// <summary>Gets the pause between two moves of a cell, in milliseconds.</summary>
+    public int MoveIntervalMs { get; }
+
+    /// <summary>Gets the interval of heartbeats and polls. The timeouts of the control plane are multiples of it.</summary>
+    public TimeSpan Interval { get; }
+
+    /// <summary>Gets the failure zone of the node, or null if none is configured.</summary>
+    public string? Zone { get; }
+}

@@ -1,0 +1,73 @@
+using Akka.Configuration;
+using Firecloud.Actors.Control;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Actors.Spare;
+
+/// <summary>The place in a cell that a spare has taken.</summary>
+/// <param name="Placement">The cell, and the map in which the spare first found its address.</param>
+/// <param name="Slot">The index of the spare in the cell's member list.</param>
+internal sealed record Assignment(Placement Placement, int Slot)
+{
+    private Configuration Configuration => Placement.Map.FindCell(Placement.Cell)!.Configuration;
+
+    /// <summary>Returns the place that a map gives to an address, or null if it gives none.</summary>
+    public static Assignment? Find(ClusterMap map, Member address) =>
+        map.FindCell(address) is { } cell
+            ? new Assignment(new Placement(cell.Id, map), cell.Configuration.Members.ToList().FindIndex(address.HasSameAddress))
+            : null;
+
+    /// <summary>Decodes the result of <see cref="Encode"/>.</summary>
+    /// <exception cref="MalformedBytesException">The bytes are not an assignment.</exception>
+    public static Assignment Decode(byte[] bytes) =>
+        bytes is [var slot, .. var frame]
+        && NodeQueries.Codec.Decode(frame) is MapUpdate { Sender: var placement }
+        && slot < placement.Map.FindCell(placement.Cell)?.Configuration.Members.Count
+            ? new Assignment(placement, slot)
+            : throw new MalformedBytesException("The bytes do not describe a member of a cell.");
+
+    /// <summary>Returns the slot as one byte, followed by the placement as a <see cref="MapUpdate"/> frame.</summary>
+    public byte[] Encode() => [(byte)Slot, .. NodeQueries.Codec.Encode(new MapUpdate(Placement, IsResponse: true))];
+
+    /// <summary>
+    /// Returns true if a map shows that the cell has been removed or no longer uses this node's store. An older map, a map of
+    /// another cluster and a change of the member's address revoke nothing.
+    /// </summary>
+    public bool IsRevokedBy(ClusterMap map)
+    {
+        if (!map.IsOfSameCluster(Placement.Map))
+            return false;
+        var cell = Placement.Map.Merge(map).FindCell(Placement.Cell)!;
+        return cell.State == CellState.Removed
+            || cell.Configuration.Members.ElementAtOrDefault(Slot)?.HasSameStore(Configuration.Members[Slot]) != true;
+    }
+
+    /// <summary>Returns the settings that turn the configuration of a spare into that of the member.</summary>
+    public Config ToConfig(NodeSettings spare)
+    {
+        var members = Hocon.List(
+            Configuration.Members.Select(
+                (member, slot) =>
+                    slot == Slot ? $"{spare.Address}"
+                    : member == Member.Vacant ? ConfigurationReply.GetVacantSlotAddress(slot)
+                    : $"{member}"
+            )
+        );
+        return ConfigurationFactory.ParseString(
+            $$"""
+            akka.remote.firecloud-udp.members = {{members}}
+            firecloud {
+              join { address = "", seeds = [], discovery = "" }
+              cell = {{Placement.Cell}}
+              node = {{Slot}}
+              members = {{members}}
+              votes = {{Hocon.List(Configuration.Votes.ToArray())}}
+              shards = {{Placement.Map.Shards.Count}}
+              storage.data-dir = {{Hocon.Quote(spare.Storage.DataDirectory)}}
+            }
+            """
+        );
+    }
+}

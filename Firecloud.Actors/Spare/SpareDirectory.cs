@@ -1,0 +1,82 @@
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Model;
+using Firecloud.Storage;
+
+namespace Firecloud.Actors.Spare;
+
+/// <summary>
+/// Keeps the assignment of a spare in a file next to its data directory. The file is written before the store is created and
+/// deleted after the store, so a store never exists without it. A node that stores its data in memory keeps no file.
+/// </summary>
+/// <param name="storage">The storage settings of the spare.</param>
+internal sealed class SpareDirectory(StorageSettings storage)
+{
+    private string FilePath => storage.DataDirectory + ".assignment";
+
+    private string Parent => Path.GetDirectoryName(storage.DataDirectory)!;
+
+    /// <summary>Returns the stored assignment, or null if there is none.</summary>
+    /// <exception cref="StoreRefusedException">
+    /// The directory cannot be used. The message gives the reason and the remedy.
+    /// </exception>
+    public Assignment? Load()
+    {
+        if (!storage.IsOnDisk)
+            return null;
+        try
+        {
+            if (File.Exists(FilePath))
+                return Assignment.Decode(File.ReadAllBytes(FilePath));
+            // Fail now, and not when a cell needs this node.
+            Directory.CreateDirectory(Parent);
+            File.WriteAllBytes(FilePath + ".new", []);
+            File.Delete(FilePath + ".new");
+            return Directory.Exists(storage.DataDirectory) && Directory.EnumerateFileSystemEntries(storage.DataDirectory).Any()
+                ? throw new StoreRefusedException(
+                    $"The data directory {storage.DataDirectory} is not empty, and {FilePath} does not exist. Start a spare with an empty data directory."
+                )
+                : null;
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException or MalformedBytesException)
+        {
+            throw new StoreRefusedException(
+                $"{FilePath} cannot be used: {e.Message} Make its directory writable. If the file is corrupt, delete it and the data directory.",
+                e
+            );
+        }
+    }
+
+    /// <summary>Stores an assignment durably.</summary>
+    public void Save(Assignment assignment)
+    {
+        if (!storage.IsOnDisk)
+            return;
+        using (var file = File.Create(FilePath + ".new"))
+        {
+            file.Write(assignment.Encode());
+            file.Flush(flushToDisk: true);
+        }
+        File.Move(FilePath + ".new", FilePath, overwrite: true);
+        StoreDirectory.SyncDirectory(Parent);
+    }
+
+    /// <summary>Deletes the closed store, the stores that it has replaced, and the assignment.</summary>
+    public void Clear()
+    {
+        if (!storage.IsOnDisk)
+            return;
+        // The store is renamed first, so that a crash cannot leave a partial store.
+        StoreDirectory.DeleteIncomplete(storage.DataDirectory);
+        if (Directory.Exists(storage.DataDirectory))
+            StoreDirectory.MoveIncompleteAside(storage.DataDirectory);
+        // A previous store would make the next cell assume that this member has lost its state.
+        foreach (var directory in StoreDirectory.GetPreviousStores(storage.DataDirectory))
+            Directory.Delete(directory, recursive: true);
+        StoreDirectory.SyncDirectory(Parent);
+        File.Delete(FilePath);
+        StoreDirectory.SyncDirectory(Parent);
+    }
+
+    /// <summary>Returns the free space for the data directory in bytes, or null if the node stores its data in memory.</summary>
+    public long? GetFreeBytes() => storage.IsOnDisk ? new DriveInfo(Parent).AvailableFreeSpace : null;
+}

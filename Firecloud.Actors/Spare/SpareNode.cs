@@ -1,0 +1,189 @@
+// A spare alternates between two states (see "Spare nodes" in docs/internals/cells.md). While it waits, it takes part in the
+// control plane and polls the cluster map. While a cell lists its address, it runs an ordinary data node.
+using Akka.Actor;
+using Akka.Configuration;
+using Akka.Event;
+using Firecloud.Actors.Control;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Model;
+using Firecloud.Storage;
+using Firecloud.Transport;
+
+namespace Firecloud.Actors.Spare;
+
+/// <summary>Runs a node that receives its cell and its members from the cluster.</summary>
+internal sealed class SpareNode : IAsyncDisposable
+{
+    private const string NodeSystemName = "firecloud";
+    private const int RevocationPolls = 5;
+
+    // The settings of the actor system that logs and polls. It uses a port of its own, so that the data port stays closed.
+    private static readonly Config PollingConfig = ConfigurationFactory.ParseString(
+        $$"""
+        akka {
+          actor.provider = remote
+          coordinated-shutdown { run-by-clr-shutdown-hook = off, run-by-actor-system-terminate = off }
+          remote.log-remote-lifecycle-events = DEBUG
+          remote.firecloud-udp { port = 0, members = [], receive-buffer = 208 KiB, send-buffer = 208 KiB, datagrams-per-call = 2 }
+          discovery.dns.class = "{{typeof(DnsDiscovery).FullName}}, {{typeof(DnsDiscovery).Assembly.GetName().Name}}"
+        }
+        """
+    );
+
+    private readonly Config _config;
+    private readonly NodeSettings _settings;
+    private readonly Func<ActorSystem, FirecloudNode, Task<IAsyncDisposable?>> _startServers;
+    private readonly SpareDirectory _directory;
+    private readonly ActorSystem _system;
+    private readonly ILoggingAdapter _log;
+    private readonly NodeQueries _queries;
+    private readonly MapPoller _poller;
+    private readonly CancellationTokenSource _stopping = new();
+    private volatile FirecloudNode? _node;
+
+    /// <summary>Starts a spare, or resumes its stored assignment.</summary>
+    /// <param name="config">The result of <see cref="FirecloudNode.SystemConfig"/> for settings with a join address.</param>
+    /// <param name="startServers">
+    /// A function that starts the servers of a data node. The result is disposed when the node stops.
+    /// </param>
+    /// <exception cref="ConfigurationException">A setting is invalid.</exception>
+    /// <exception cref="StoreRefusedException">The data directory cannot be used.</exception>
+    public SpareNode(Config config, Func<ActorSystem, FirecloudNode, Task<IAsyncDisposable?>> startServers)
+    {
+        (_config, _settings, _startServers) = (config, NodeSettings.From(config), startServers);
+        _directory = new SpareDirectory(_settings.Storage);
+        var assignment = _directory.Load();
+        _system = AkkaOverUdp.CreateSystem("firecloud-spare", PollingConfig.WithFallback(config));
+        (_log, _queries) = (Logging.GetLogger(_system, "spare"), new NodeQueries(_system, NodeSystemName));
+        try
+        {
+            _poller = new MapPoller(_system, _settings.Join!, _queries, _log);
+        }
+        catch (ConfigurationException)
+        {
+            _ = _system.Terminate();
+            throw;
+        }
+        Completion = Task.Run(() => RunAsync(assignment, _stopping.Token));
+    }
+
+    /// <summary>Gets the running data node, or null while the node is a spare.</summary>
+    public FirecloudNode? Node => _node;
+
+    /// <summary>
+    /// Gets a task that completes when the node has stopped. The data node stops by itself after a fatal error. The task fails if
+    /// the data node or its servers cannot start.
+    /// </summary>
+    public Task Completion { get; }
+
+    /// <summary>Stops the node and keeps its assignment.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        await _stopping.CancelAsync().ConfigureAwait(false);
+        await Completion.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await _system.Terminate().ConfigureAwait(false);
+        _stopping.Dispose();
+    }
+
+    private async Task RunAsync(Assignment? assignment, CancellationToken cancellationToken)
+    {
+        for (; ; assignment = null)
+        {
+            assignment ??= await WaitForAssignmentAsync(cancellationToken).ConfigureAwait(false);
+            _log.Info("F267 This node starts as member {Slot} of cell {Cell}.", assignment.Slot, assignment.Placement.Cell);
+            if (!await ServeAsync(assignment, cancellationToken).ConfigureAwait(false))
+                return;
+            _log.Info(
+                "F268 Cell {Cell} has been removed or has replaced this node. The node deletes its data and becomes a spare again.",
+                assignment.Placement.Cell
+            );
+            _directory.Clear();
+        }
+    }
+
+    private async Task<Assignment> WaitForAssignmentAsync(CancellationToken cancellationToken)
+    {
+        _log.Info(
+            "F265 This node is a spare with the address {Address}. It serves no clients until a cell needs it.",
+            _settings.Address
+        );
+        ControlPlane? control = null;
+        (ulong ClusterId, long? FreeBytes) advertised = default;
+        try
+        {
+            for (; ; await Task.Delay(_settings.Control.Interval, cancellationToken).ConfigureAwait(false))
+            {
+                await _poller.PollAsync(mayChangeCluster: true, cancellationToken).ConfigureAwait(false);
+                if (_poller.Map is not { } map)
+                    continue;
+                if (Assignment.Find(map, _settings.Address) is { } assignment)
+                {
+                    _directory.Save(assignment);
+                    return assignment;
+                }
+                // The free space is a role in Akka.Cluster, so the spare must join again to advertise a significant change.
+                var freeBytes = _directory.GetFreeBytes();
+                var hasChanged = freeBytes < 0.75 * advertised.FreeBytes || 0.75 * freeBytes > advertised.FreeBytes;
+                if (map.ClusterId == advertised.ClusterId && !hasChanged)
+                    continue;
+                await (control?.StopAsync() ?? Task.CompletedTask).ConfigureAwait(false);
+                advertised = (map.ClusterId, freeBytes);
+                control = new ControlPlane(_system, _settings, _queries, () => _poller.Map!, freeBytes);
+            }
+        }
+        finally
+        {
+            await (control?.StopAsync() ?? Task.CompletedTask).ConfigureAwait(false);
+        }
+    }
+
+    // Runs the data node. Returns true if the assignment was revoked, and false if the node has stopped by itself.
+    private async Task<bool> ServeAsync(Assignment assignment, CancellationToken cancellationToken)
+    {
+        _poller.Merge(assignment.Placement.Map);
+        var revocation = new TaskCompletionSource<ClusterMap>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var system = AkkaOverUdp.CreateSystem(NodeSystemName, assignment.ToConfig(_settings).WithFallback(_config));
+        IAsyncDisposable? servers = null;
+        try
+        {
+            var node = FirecloudNode.StartAssigned(system, TryRevoke);
+            servers = await _startServers(system, node).ConfigureAwait(false);
+            _node = node;
+            while (!revocation.Task.IsCompleted && !system.WhenTerminated.IsCompleted)
+            {
+                // The data node learns of the removal of its cell from the other cells, provided that it has received a map.
+                if (!_poller.Merge(node.Cells?.Placement.Map))
+                    await _poller.PollAsync(mayChangeCluster: false, cancellationToken).ConfigureAwait(false);
+                if (!TryRevoke(_poller.Map!))
+                    await Task.Delay(_settings.Control.Interval, cancellationToken).ConfigureAwait(false);
+            }
+            return revocation.Task.IsCompleted && _poller.Merge(await revocation.Task.ConfigureAwait(false));
+        }
+        catch (StoreRefusedException)
+        {
+            // The process may have crashed after the store had recorded the node's removal.
+            for (var attempt = 0; attempt < RevocationPolls && !TryRevoke(_poller.Map!); attempt++)
+                await _poller.PollAsync(mayChangeCluster: false, cancellationToken).ConfigureAwait(false);
+            if (TryRevoke(_poller.Map!))
+                return true;
+            throw;
+        }
+        finally
+        {
+            _node = null;
+            if (!system.WhenTerminated.IsCompleted)
+                await CoordinatedShutdown.Get(system).Run(CoordinatedShutdown.ClrExitReason.Instance).ConfigureAwait(false);
+            if (servers is not null)
+                await servers.DisposeAsync().ConfigureAwait(false);
+            await system.Terminate().ConfigureAwait(false);
+        }
+
+        bool TryRevoke(ClusterMap map)
+        {
+            if (assignment.IsRevokedBy(map))
+                revocation.TrySetResult(map);
+            return revocation.Task.IsCompleted;
+        }
+    }
+}

@@ -1,0 +1,147 @@
+using System.Text;
+using Firecloud.Actors.Control;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Xunit;
+
+namespace Firecloud.Tests.Cells;
+
+/// <summary>Runs the control plane and spare nodes in the test process, over the real transport.</summary>
+public sealed class ControlPlaneTests
+{
+    [Fact]
+    public async Task Balancer_replaces_its_own_failed_node_with_a_spare_that_later_restarts_without_a_seed()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(settings: TestSpares.Settings, onDisk: true, spares: 2);
+        await using var spares = new TestSpares(cluster);
+        await cluster.PutAsync(0, "key", "value", 30_000);
+        Assert.Null(cluster.Node(0).ControlPlane);
+        spares.Start(
+            4,
+            $$"""
+            firecloud { zone = east, join { seeds = [], discovery = config } }
+            akka.discovery.config.services.firecloud.endpoints = ["{{cluster.GetEndpoint(2)}}"]
+            """
+        );
+        await UntilAsync(cluster, 1, control => control is { Nodes.Count: 5, BalancerNode: not null });
+        var status = cluster.Node(1).ControlPlane!.Status!;
+        Assert.Single(status.Nodes, node => node is { Spare: true, Zone: "east", FreeDiskBytes: > 0 });
+        var failed = Enumerable.Range(0, 4).Single(node => cluster.GetEndpoint(node) == status.BalancerNode);
+        var survivor = failed == 1 ? 2 : 1;
+
+        await cluster.CrashAsync(failed);
+        await UntilMemberAsync();
+        await spares.StopAsync(4);
+        await cluster.UntilAsync(survivor, s => !s.Members[failed].Reachable);
+        spares.Start(4, $"firecloud.join.seeds = [\"{cluster.GetEndpoint(5)}\"]");
+        await UntilMemberAsync();
+
+        Assert.Equal("value", Encoding.UTF8.GetString((await cluster.GetAsync(survivor, "key", 30_000)).Value!));
+        var replace = new MemberRequest(
+            MembershipCommand.Replace,
+            cluster.GetEndpoint(4),
+            cluster.GetEndpoint(5),
+            IsForced: true
+        );
+        await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.SetBalancer) { Mode = BalancerMode.Paused });
+        await cluster.BeginMemberChangeAsync(survivor, replace);
+        await UntilAsync(cluster, survivor, control => control.Nodes.Any(node => node is { Spare: true, Reachable: true }));
+        Assert.Empty(Directory.GetFileSystemEntries(Path.GetDirectoryName(cluster.GetDataDirectory(4))!));
+
+        Task UntilMemberAsync() =>
+            cluster.UntilAsync(survivor, s =>
+                s.Members[failed] is { Reachable: true, Voting: true } member && member.Address == cluster.GetEndpoint(4)
+            );
+    }
+
+    [Fact]
+    public async Task Spares_become_a_cell_and_spares_again_and_the_control_plane_stops_without_a_client_error()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(settings: TestSpares.Settings, spares: 4);
+        await using var spares = new TestSpares(cluster);
+        var nodes = TestCells.GetNodes(1);
+        foreach (var node in nodes)
+            spares.Start(node, node == 4 ? "firecloud.join { discovery = dns, service = localhost }" : "");
+        await UntilFourSparesAsync();
+        var load = new CheckedLoad([cluster.GetEndpoint(0)], keys: 60, Random.Shared.Next(), clients: 2, prefix: "load ")
+        {
+            ThinkTime = TimeSpan.FromMilliseconds(10),
+        };
+
+        var result = await load.RunAsync(async () =>
+        {
+            Member[] members = [.. nodes.Select(node => new Member("127.0.0.1", cluster.Ports[node]))];
+            await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Add) { Members = members });
+            await cluster.UntilAsync(0, status => status.ScaleOut!.Cells is [_, { Shards: 128, Importing: 0 }]);
+            await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Drain) { Cell = 1 });
+            await cluster.UntilAsync(0, status => status.ScaleOut!.Cells is [{ Shards: 256 }]);
+            await UntilFourSparesAsync();
+            await Task.WhenAll(
+                cluster.RunningNodes.Select(node => cluster.Node(node).ControlPlane!.StopAsync(notifiesPeers: false))
+            );
+            Assert.Equal(ResultKind.Done, (await cluster.PutAsync(2, "key", "value", 30_000)).Kind);
+        });
+
+        Assert.Equal(0, result.Refused);
+        Assert.All(nodes, node => Assert.Null(spares[node].Node));
+
+        Task UntilFourSparesAsync() =>
+            UntilAsync(cluster, 0, control => control.Nodes.Count(node => node is { Spare: true, Reachable: true }) == 4);
+    }
+
+    [Fact]
+    public async Task Separately_founded_control_planes_converge()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(votes: [2, 1], settings: TestSpares.Settings);
+        await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));
+        await UntilAsync(cluster, 1, control => control.Nodes.Count == 2);
+        await cluster.Node(1).ControlPlane!.StopAsync();
+        var (system, realMap) = (cluster.System(1), cluster.GetMap());
+        var alone = new Configuration([cluster.Node(1).Address], new Votes([1]), realMap.Shards.Count);
+        var map = ClusterMap.Create(realMap.ClusterId, 0, alone);
+        await UntilAsync(cluster, 0, control => control.Nodes.Count == 1);
+        var second = new ControlPlane(system, cluster.Node(1).Settings, new NodeQueries(system, system.Name), () =>
+            Volatile.Read(ref map)
+        );
+        try
+        {
+            await cluster.UntilAsync(1, _ => second.Status is { Nodes.Count: 1, BalancerNode: not null });
+
+            Volatile.Write(ref map, realMap);
+
+            await cluster.UntilAsync(1, _ =>
+                second.Status is { Nodes.Count: 2 } status && status.BalancerNode == cluster.GetEndpoint(0)
+            );
+        }
+        finally
+        {
+            await second.StopAsync(notifiesPeers: false);
+        }
+    }
+
+    [Fact]
+    public async Task Downed_control_system_restarts_and_founds_again_when_half_of_the_members_fail()
+    {
+        // The resolver keeps the half with the lowest control address, so the survivor downs itself.
+        var ports = FreePorts.Udp(2).Order().ToArray();
+        await using var cluster = await InProcessCluster.StartAsync(votes: [2, 1], settings: TestSpares.Settings, onDisk: true);
+        for (var node = 0; node < 2; node++)
+        {
+            await cluster.CrashAsync(node);
+            cluster.StartNode(node, $"firecloud.control.port = {ports[1 - node]}");
+        }
+        await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));
+        await UntilAsync(cluster, 0, control => control is { Nodes.Count: 2, BalancerNode: not null });
+
+        await cluster.CrashAsync(1);
+
+        await UntilAsync(cluster, 0, control => control is { Joined: true, Nodes.Count: 1, BalancerNode: not null });
+        Assert.Equal(ResultKind.Done, (await cluster.PutAsync(0, "key", "value", 30_000)).Kind);
+    }
+
+    private static Task UntilAsync(InProcessCluster cluster, int node, Func<ControlPlaneStatus, bool> condition) =>
+        cluster.UntilAsync(node, status => status.ScaleOut?.ControlPlane is { } control && condition(control));
+}

@@ -1,0 +1,80 @@
+using Akka.Configuration;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Spare;
+using Firecloud.Protocol.Model;
+using Firecloud.Storage;
+using Xunit;
+
+namespace Firecloud.Tests.Cells;
+
+/// <summary>Tests the settings, the assignment and the files of a spare node.</summary>
+public sealed class SpareTests
+{
+    private const string Join = "firecloud.join { address = \"s:1\", seeds = [\"a:1\"] }\n";
+    private static readonly Member Address = new("s", 1) { JoinedInEpoch = 5 };
+    private static readonly ClusterMap Map = CreateMap(Address, epoch: 5);
+
+    [Theory]
+    [InlineData("firecloud.join.address = \"\"", "firecloud.join.address")]
+    [InlineData("firecloud.join.seeds = []", "firecloud.join.seeds")]
+    [InlineData("firecloud.join.seeds = [\"a\"]", "host:port")]
+    [InlineData("firecloud.members = [\"a:1\"]", "cannot be combined")]
+    [InlineData("firecloud.control.enabled = off", "must be on")]
+    [InlineData("firecloud.zone = \"a b\"", "firecloud.zone")]
+    public void Invalid_setting_is_refused_with_the_remedy(string setting, string message) =>
+        Assert.Contains(message, Assert.Throws<ConfigurationException>(() => NodeSettings.From(Join + setting)).Message);
+
+    [Fact]
+    public void Assignment_yields_the_settings_of_the_member_and_keeps_the_data_directory()
+    {
+        Config config = Join + "firecloud.storage.data-dir = \"/data/é \\\"{node}\"";
+        var spare = NodeSettings.From(config);
+
+        var member = NodeSettings.From(
+            Assignment.Decode(Assignment.Find(Map, spare.Address)!.Encode()).ToConfig(spare).WithFallback(config)
+        );
+
+        Assert.Equal((1, 2, 16), (member.Configuration.Placement!.Cell, member.Self, member.Configuration.Shards));
+        Assert.Equal([2, 0, 1], member.Configuration.Votes.ToArray());
+        Assert.EndsWith("é \"s-1", member.Storage.DataDirectory);
+        Assert.Null(member.Join);
+    }
+
+    [Fact]
+    public void Assignment_is_revoked_only_by_a_later_replacement_or_the_removal_of_the_cell()
+    {
+        var assignment = Assignment.Find(Map, Address)!;
+        var replaced = CreateMap(new Member("t", 1) { JoinedInEpoch = 6 }, epoch: 6);
+
+        Assert.True(assignment.IsRevokedBy(replaced));
+        Assert.True(assignment.IsRevokedBy(CreateMap(Address with { JoinedInEpoch = 7 }, epoch: 7)));
+        Assert.True(assignment.IsRevokedBy(Map.With(Map.Cells[0] with { State = CellState.Removed })));
+        Assert.False(assignment.IsRevokedBy(Map.With(Map.Cells[0] with { State = CellState.Draining })));
+        Assert.False(assignment.IsRevokedBy(CreateMap(new Member("old", 1), epoch: 4)));
+        Assert.False(assignment.IsRevokedBy(CreateMap(Address with { Host = "moved" }, epoch: 6)));
+        Assert.False(assignment.IsRevokedBy(replaced with { ClusterId = 2 }));
+    }
+
+    [Theory]
+    [InlineData("store/CURRENT", "is not empty")]
+    [InlineData("store.assignment", "corrupt")]
+    public void Spare_refuses_files_that_it_has_not_written(string file, string message)
+    {
+        var parent = Directory.CreateTempSubdirectory("firecloud-");
+        try
+        {
+            var store = parent.CreateSubdirectory("store");
+            File.WriteAllText(Path.Combine(parent.FullName, file), "other");
+            var directory = new SpareDirectory(NodeSettings.From(Join + $"firecloud.storage.data-dir = \"{store}\"").Storage);
+
+            Assert.Contains(message, Assert.Throws<StoreRefusedException>(directory.Load).Message);
+        }
+        finally
+        {
+            parent.Delete(recursive: true);
+        }
+    }
+
+    private static ClusterMap CreateMap(Member third, uint epoch) =>
+        ClusterMap.Create(1, cell: 1, Configuration.Create([new Member("a", 1), Member.Vacant, third], [2, 0, 1], 16, epoch));
+}

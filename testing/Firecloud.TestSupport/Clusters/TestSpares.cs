@@ -1,0 +1,49 @@
+using Akka.Configuration;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Spare;
+
+namespace Firecloud.TestSupport.Clusters;
+
+/// <summary>Runs spare nodes that join an in-process cluster through the control plane.</summary>
+/// <param name="cluster">A cluster that was started with <see cref="Settings"/> and has a spare port for each node.</param>
+internal sealed class TestSpares(InProcessCluster cluster) : IAsyncDisposable
+{
+    /// <summary>The settings that enable the control plane and make it react within seconds.</summary>
+    public const string Settings = $$"""
+        firecloud.control { enabled = on, interval = 100 ms, replace-after = 1 s, move-interval = 0 s }
+        {{TestCells.FastMoves}}
+        """;
+
+    private readonly Dictionary<int, SpareNode> _spares = [];
+
+    /// <summary>Gets a running spare by its index in the cluster's ports.</summary>
+    public SpareNode this[int node] => _spares[node];
+
+    /// <summary>Starts a spare whose seed is node 1.</summary>
+    /// <param name="node">The index of the spare in the cluster's ports.</param>
+    /// <param name="overrides">HOCON settings that override the defaults.</param>
+    public void Start(int node, string overrides = "")
+    {
+        var storage = cluster.IsOnDisk ? $"data-dir = \"{cluster.GetDataDirectory(node)}\"" : "kind = memory";
+        var config = ConfigurationFactory.ParseString(
+            $$"""
+            {{Settings}}
+            firecloud.join { address = "{{cluster.GetEndpoint(node)}}", seeds = ["{{cluster.GetEndpoint(1)}}"] }
+            firecloud.storage { {{storage}}, block-cache = 4 MiB, write-buffer = 4 MiB }
+            akka.loglevel = ERROR
+            akka.coordinated-shutdown { run-by-clr-shutdown-hook = off, phases.cluster-leave.enabled = off, phases.cluster-exiting.enabled = off }
+            {{overrides}}
+            """
+        );
+        _spares.Add(node, new SpareNode(FirecloudNode.SystemConfig(config), (_, _) => Task.FromResult<IAsyncDisposable?>(null)));
+    }
+
+    /// <summary>Stops a spare, which keeps its files.</summary>
+    public async Task StopAsync(int node)
+    {
+        _spares.Remove(node, out var spare);
+        await spare!.DisposeAsync();
+    }
+
+    public async ValueTask DisposeAsync() => await Task.WhenAll(_spares.Keys.ToArray().Select(StopAsync));
+}
