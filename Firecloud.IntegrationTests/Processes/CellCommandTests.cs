@@ -11,25 +11,32 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Runs the operator's tools against two cells. The balancer is paused, so the tests decide when shards move.</summary>
+/// <summary>Runs the operator's tools against a cluster of two cells.</summary>
 public sealed class CellCommandTests(ITestOutputHelper output) : IAsyncLifetime
 {
     private InProcessCluster _cluster = null!;
 
-    public async Task InitializeAsync()
+    public Task InitializeAsync() => Task.CompletedTask;
+
+    public async Task DisposeAsync()
     {
-        _cluster = await InProcessCluster.StartAsync(settings: $"{TestCells.FastMoves}\nfirecloud.http.listen = \"127.0.0.1:0\"", spares: 4);
-        await _cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.SetBalancer) { Mode = BalancerMode.Paused });
-        await _cluster.AddCellAsync(1);
-        await _cluster.BalanceAsync();
+        if (_cluster is not null)
+            await _cluster.DisposeAsync();
     }
 
-    public async Task DisposeAsync() => await _cluster.DisposeAsync();
-
     [Fact]
-    public async Task Commands_find_the_right_cell_through_a_node_of_another_cell()
+    public async Task Commands_add_and_remove_a_cell_through_a_node_of_any_cell()
     {
+        _cluster = await InProcessCluster.StartAsync(settings: TestSpares.Settings, spares: 4);
+        await using var spares = new TestSpares(_cluster);
+        foreach (var node in TestCells.GetNodes(1))
+            spares.Start(node, $"firecloud.zone = {"aabc"[node - 4]}");
         var (first, second) = (_cluster.GetEndpoint(1), _cluster.GetEndpoint(5));
+        foreach (var node in TestCells.GetNodes(0))
+            await _cluster.UntilAsync(node, s => s.ScaleOut?.ControlPlane?.Nodes.Count(n => n is { Spare: true, Reachable: true }) == 4);
+
+        await ExpectAsync(0, "(?s)cell 1: active, serving, 128 shards\n[^\n]*2 votes, zone [bc]", 1, "cell", "add");
+
         await Task.WhenAll(
             ExpectAsync(0, $"(?s)cell 0: active, serving, 128 shards.*{first}.*cell 1: active.*{second}", 6, "status"),
             ExpectAsync(0, $"{second}=2", 0, "master", "move", second, "--dry-run"),
@@ -37,14 +44,14 @@ public sealed class CellCommandTests(ITestOutputHelper output) : IAsyncLifetime
             ExpectAsync(3, $"{first} is already a member of cell 0", 0, "member", "add", first, "--cell", "1"),
             ExpectAsync(3, "needs 4 reachable spares, but the cluster has 0", 6, "cell", "add"),
             ExpectAsync(3, "Cell 0 cannot be removed", 6, "cell", "remove", "0"),
-            ExpectAsync(0, "dry run, so nothing was changed", 6, "cell", "remove", "1", "--dry-run")
+            ExpectAsync(0, "dry run, so nothing was changed", 6, "cell", "remove", "1", "--dry-run"),
+            ExpectAsync(0, "The balancer is paused", 6, "cell", "balancer", "pause")
         );
-        await ExpectAsync(0, "only reports", 6, "cell", "balancer", "dry-run");
-        Assert.Equal((BalancerMode.DryRun, CellState.Active), (_cluster.GetMap().Balancer.Mode, _cluster.GetMap().Cells[1].State));
+        Assert.Equal((BalancerMode.Paused, CellState.Active), (_cluster.GetMap().Balancer.Mode, _cluster.GetMap().Cells[1].State));
 
         var removal = ExpectAsync(0, "\"balanced\":true", 6, "cell", "remove", "1", "--json");
         await _cluster.UntilAsync(0, status => !status.ScaleOut!.Cells[1].IsActive);
-        await _cluster.BalanceAsync();
+        await _cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.SetBalancer) { Mode = BalancerMode.Running });
 
         var cell = Assert.Single(JsonNode.Parse(await removal)!["cells"]!.AsArray())!;
         Assert.Equal(256, (int)cell["shards"]!);
@@ -53,6 +60,9 @@ public sealed class CellCommandTests(ITestOutputHelper output) : IAsyncLifetime
     [Fact]
     public async Task Health_checks_and_metrics_report_the_failure_of_another_cell()
     {
+        _cluster = await InProcessCluster.StartAsync(settings: $"{TestCells.FastMoves}\nfirecloud.http.listen = \"127.0.0.1:0\"", spares: 4);
+        await _cluster.AddCellAsync(1);
+        await _cluster.BalanceAsync();
         using var http = new HttpClient { BaseAddress = new Uri($"http://{(await _cluster.StartWebServerAsync(0)).Address}") };
         var services = new ServiceCollection().AddLogging().AddFirecloud(o => o.Nodes.Add(_cluster.GetEndpoint(0)));
         services.AddHealthChecks().AddFirecloud();

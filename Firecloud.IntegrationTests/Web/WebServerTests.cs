@@ -210,9 +210,9 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         return (response.StatusCode, await response.Content.ReadAsStringAsync());
     }
 
-    // Matches metric names. The lookbehind excludes the labels firecloud_member and firecloud_outcome, which have the same prefix
+    // Matches metric names. The lookbehind excludes the labels firecloud_cell, firecloud_member and firecloud_outcome, which have the same prefix
     // as the metrics.
-    [GeneratedRegex("(?:firecloud|dotnet)_\\w+(?=[\\[{ )]|\\\\?\")(?<!firecloud_(?:member|outcome))")]
+    [GeneratedRegex("(?:firecloud|dotnet)_\\w+(?=[\\[{ )]|\\\\?\")(?<!firecloud_(?:cell|member|outcome))")]
     private static partial Regex ReferencedMetricName();
 
     [GeneratedRegex("^# TYPE (\\S+) (\\S+)\n(?:# UNIT .*\n)?# HELP \\S+ (.*)$", RegexOptions.Multiline)]

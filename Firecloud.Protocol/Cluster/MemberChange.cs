@@ -64,10 +64,12 @@ internal static class MemberChange
         if (request.Command == MembershipCommand.RaiseEpoch)
             return PlanEpochIncrease(record, (uint)request.Number);
         var slots = new MemberSlots(record.Configuration);
-        if ((CheckOtherCells(record.Configuration.Placement, slots, request) ?? ApplyCommand(slots, request)) is { } error)
+        if (slots.IndexOf(request.Member) < 0 && FindCell(record, request.Member) is { } owner)
+            return Reject($"{request.Member} is a member of cell {owner.Id}. Send the command to a member of that cell.");
+        if (ApplyCommand(slots, request) is { } error)
             return Reject(error);
-        if (ParseAddress(request.Address) is { } joining && record.Configuration.Placement?.Map.FindCell(joining) is { } cell)
-            return Reject($"{joining} is already a member of cell {cell.Id}. Use a spare node.");
+        if (FindCell(record, request.Address) is { } cell)
+            return Reject($"{request.Address} is already a member of cell {cell.Id}. Use a spare node.");
         if (request.Command == MembershipCommand.Move)
             return PlanAddressChange(record, slots, request, activeMembers);
         if (slots.Votes.Sum() == 0)
@@ -114,20 +116,6 @@ internal static class MemberChange
                 $"{next.Configuration}: start {request.Address} with the data directory of {request.Member}"
             )
             : Reject(DescribeBlockedChange(record, activeMembers));
-    }
-
-    private static string? CheckOtherCells(Placement? placement, MemberSlots slots, MemberRequest request)
-    {
-        if (slots.IndexOf(request.Member) < 0 && FindOtherCell(request.Member) is { } owner)
-            return $"{request.Member} is a member of cell {owner}. Send the command to a member of that cell.";
-        return FindOtherCell(request.Address) is { } used
-            ? $"{request.Address} is already a member of cell {used}. Use a node that belongs to no cell."
-            : null;
-
-        int? FindOtherCell(string address) =>
-            ParseAddress(address) is { } node && placement?.Map.FindCell(node) is { } cell && cell.Id != placement.Cell
-                ? cell.Id
-                : null;
     }
 
     private static string? ApplyCommand(MemberSlots slots, MemberRequest request)
@@ -240,6 +228,9 @@ internal static class MemberChange
         activeMembers.Count(m => votes[m] > 0 && votes.IsQuorum(activeMembers.Without(m)));
 
     private static PlannedChange Reject(string reason) => new(null, $"{reason} Nothing was changed.");
+
+    private static Cell? FindCell(ConfigurationRecord record, string address) =>
+        ParseAddress(address) is { } node ? record.Configuration.Placement?.Map.FindCell(node) : null;
 
     private static Member? ParseAddress(string text)
     {
