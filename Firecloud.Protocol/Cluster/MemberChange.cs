@@ -24,7 +24,10 @@ internal readonly record struct PlannedChange(ConfigurationRecord? Record, strin
             (_, false) => new AdminReply(
                 false,
                 "A concurrent membership change was committed first, or the quorum was lost; see firecloud member list. Nothing was changed."
-            ),
+            )
+            {
+                IsRetryable = true,
+            },
             _ => new AdminReply(false, "The change may or may not have been committed; see firecloud member list.")
             {
                 IsUnknown = true,
@@ -61,8 +64,12 @@ internal static class MemberChange
         if (request.Command == MembershipCommand.RaiseEpoch)
             return PlanEpochIncrease(record, (uint)request.Number);
         var slots = new MemberSlots(record.Configuration);
+        if (slots.IndexOf(request.Member) < 0 && FindCell(record, request.Member) is { } owner)
+            return Reject($"{request.Member} is a member of cell {owner.Id}. Send the command to a member of that cell.");
         if (ApplyCommand(slots, request) is { } error)
             return Reject(error);
+        if (FindCell(record, request.Address) is { } cell)
+            return Reject($"{request.Address} is already a member of cell {cell.Id}. Use a spare node.");
         if (request.Command == MembershipCommand.Move)
             return PlanAddressChange(record, slots, request, activeMembers);
         if (slots.Votes.Sum() == 0)
@@ -221,6 +228,9 @@ internal static class MemberChange
         activeMembers.Count(m => votes[m] > 0 && votes.IsQuorum(activeMembers.Without(m)));
 
     private static PlannedChange Reject(string reason) => new(null, $"{reason} Nothing was changed.");
+
+    private static Cell? FindCell(ConfigurationRecord record, string address) =>
+        ParseAddress(address) is { } node ? record.Configuration.Placement?.Map.FindCell(node) : null;
 
     private static Member? ParseAddress(string text)
     {
