@@ -100,7 +100,7 @@ internal sealed class NodeActor : UntypedActor
         var master = _master;
         var ranges = Context.ActorOf(
             Props.Create(() => new RangeActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
-            "ranges"
+            ActorNames.Ranges
         );
         _slotCleaner = Context.ActorOf(
             Props.Create(() => new SlotCleanerActor(_node, ranges, coordinator)),
@@ -147,7 +147,7 @@ internal sealed class NodeActor : UntypedActor
                 ResolveFastPath(member, "watch")
             )
             {
-                Ranges = ResolveFastPath(member, "ranges"),
+                Ranges = ResolveFastPath(member, ActorNames.Ranges),
                 PubSub = ResolveFastPath(member, PubSubActor.Name),
             };
 

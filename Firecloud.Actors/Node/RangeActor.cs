@@ -1,10 +1,13 @@
 using Akka.Actor;
+using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
@@ -16,24 +19,34 @@ namespace Firecloud.Actors.Node;
 /// <param name="Flow">The flow to which the read is charged.</param>
 internal sealed record LocalRangeRequest(RangeRequest Request, RangeScope Scope, Flow Flow)
 {
+    /// <summary>Gets a value indicating whether only the keys that the local cell stores are listed.</summary>
+    public bool IsCellOnly { get; init; }
+
     public TaskCompletionSource<RangeResponse> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 }
 
-/// <summary>Serves the range reads of this node's clients by hosting the <see cref="RangeReader"/> state machine.</summary>
-internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
+/// <summary>Serves the range reads of this node's clients and of other cells by hosting <see cref="RangeReader"/> and <see cref="CrossCellReader"/>.</summary>
+internal sealed class RangeActor : UntypedActor, IWithTimers
 {
     private const int TickMs = 20;
 
-    private readonly RangeReader _reader = new(
-        node.Configuration,
-        node.Self,
-        node.Settings.Limits.MaxKeyBytes,
-        node.Settings.Gateway.QuorumGraceMs,
-        Random.Shared
-    );
+    private readonly RangeReader _reader;
+    private readonly CrossCellReader _cells;
+    private readonly RemoteActors _otherNodes = new(Context.System, Context.System.Name, $"user/{ActorNames.Node}/{ActorNames.Ranges}");
     private readonly FrameFastPath _fastPath = FrameFastPath.For(Context.System);
-    private NodeContext _node = node;
+    private NodeContext _node;
     private bool _isTicking;
+
+    public RangeActor(NodeContext node)
+    {
+        var graceMs = node.Settings.Gateway.QuorumGraceMs;
+        _node = node;
+        _reader = new RangeReader(node.Configuration, node.Self, node.Settings.Limits.MaxKeyBytes, graceMs, Random.Shared)
+        {
+            CountRecords = () => node.Counters.Keys,
+        };
+        _cells = new CrossCellReader(_reader, () => node.OtherCells, graceMs, Random.Shared);
+    }
 
     public ITimerScheduler Timers { get; set; } = null!;
 
@@ -42,6 +55,11 @@ internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
         var now = _node.Time.MonotonicMs();
         switch (message)
         {
+            case LocalRangeRequest { IsCellOnly: true } local:
+                KeyInterval[] scope = [.. local.Scope.GetParts(local.Request.Interval)];
+                var request = new CellRangeRequest(0, local.Request, scope, local.Flow.Principal, RangeRead.MaxResponseBytes);
+                _reader.OnCellRequest(request, new ReplyTarget(local), local.Flow, now);
+                break;
             case LocalRangeRequest local:
                 _reader.OnRequest(local.Request, local.Scope, new ReplyTarget(local), local.Flow, now);
                 break;
@@ -65,21 +83,27 @@ internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
             case Tick:
                 _isTicking = false;
                 _reader.OnTick(now, _node.Time.UnixMs());
+                _cells.OnTick(now);
                 break;
             default:
                 Unhandled(message);
                 return;
         }
+        _cells.Poll(now);
         SendOutput();
     }
 
-    // A frame is either a page from another member or a request from a client.
+    // Only a RangeRequest can come from a client, because ClientRouterActor forwards no other kind to this actor.
     private void OnFrame(Frame frame, long now)
     {
-        if (!_node.TryDecode(frame, out var message) || message is not (RangePage or RangeRequest))
+        if (!_node.TryDecode(frame, out var message) || message is not (RangePage or RangeRequest or CellRangeRequest or CellRangeResponse))
             _node.Counters.CountBadFrame();
         else if (message is RangePage page)
             _reader.OnPage(page, now, _node.Time.UnixMs());
+        else if (message is CellRangeRequest request)
+            _reader.OnCellRequest(request, new ReplyTarget(Sender), new Flow(request.Principal), now);
+        else if (message is CellRangeResponse response)
+            _cells.OnResponse(response, now);
         else if (_node.TestHooks?.FilterRangeRequest() is { } refusal)
             _reader.Responses.Add((new ReplyTarget(Sender), RangeResponse.Refused(refusal)));
         else if (Caller.Identify(_node, Context.System, Sender, frame) is { } caller)
@@ -89,10 +113,12 @@ internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
     private void OnClientRequest(RangeRequest request, Caller caller, long now)
     {
         var replyTo = new ReplyTarget(Sender);
-        if (caller.GetDenial(request.Interval) is { } error)
+        var needsAdmin = request.ReadsCommitSlots || request.WithStatistics;
+        var scope = request.ReadsCommitSlots ? RangeScope.CommitSlots : caller.Principal.Scope;
+        if ((needsAdmin ? caller.GetDenial(AccessLevel.Admin) : caller.GetDenial(request.Interval)) is { } error)
             _reader.Responses.Add((replyTo, RangeResponse.Refused(OperationResult.Refused(RefusalCode.PermissionDenied, error))));
         else
-            _reader.OnRequest(request, caller.Principal.Scope, replyTo, new Flow(caller.Requester.Principal ?? ""), now);
+            _reader.OnRequest(request, scope, replyTo, new Flow(caller.Requester.Principal ?? ""), now);
     }
 
     private void SendOutput()
@@ -118,7 +144,18 @@ internal sealed class RangeActor(NodeContext node) : UntypedActor, IWithTimers
                 _node.EncodeToSend(response).SendTo(_fastPath.Wrap(replyTo.GetAddress<IActorRef>()), Self);
         }
         _reader.Responses.Clear();
-        if (_isTicking || _reader.IsIdle)
+        foreach (var (replyTo, response) in _reader.CellResponses)
+        {
+            if (replyTo.GetAddress<object>() is LocalRangeRequest local)
+                local.Completion.SetResult(response.Response);
+            else
+                _fastPath.Wrap(replyTo.GetAddress<IActorRef>()).Tell(_node.EncodeWithoutClusterId(response), Self);
+        }
+        _reader.CellResponses.Clear();
+        foreach (var (member, request) in _cells.Requests)
+            _otherNodes.Get(member.Host, member.Port).Tell(_node.EncodeWithoutClusterId(request), Self);
+        _cells.Requests.Clear();
+        if (_isTicking || (_reader.IsIdle && _cells.IsIdle))
             return;
         _isTicking = true;
         Timers.StartSingleTimer(Tick.Instance, Tick.Instance, TimeSpan.FromMilliseconds(TickMs));

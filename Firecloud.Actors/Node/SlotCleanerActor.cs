@@ -11,7 +11,7 @@ using Firecloud.Protocol.Transactions;
 namespace Firecloud.Actors.Node;
 
 /// <summary>
-/// Periodically lists the commit slots and passes the idle ones to <see cref="SlotCleaner"/>. Only the first responsive member
+/// Periodically lists the commit slots of the local cell and passes the idle ones to <see cref="SlotCleaner"/>. Only the first responsive member
 /// does this work, but it is harmless if several members do.
 /// </summary>
 /// <param name="node">The context of the node.</param>
@@ -80,7 +80,8 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
         RecordVersion[] idleUpTo = [.. _highestListed];
         for (var remaining = TransactionKeys.Slots; remaining is not null && !_isStopped; )
         {
-            var read = new LocalRangeRequest(new RangeRequest(remaining, PageSize, PageTimeoutMs), RangeScope.CommitSlots, _flow);
+            var request = new RangeRequest(remaining, PageSize, PageTimeoutMs) { ReadsCommitSlots = true };
+            var read = new LocalRangeRequest(request, RangeScope.CommitSlots, _flow) { IsCellOnly = true };
             ranges.Tell(read, ActorRefs.NoSender);
             var page = await read.Completion.Task.ConfigureAwait(false);
             var idle = new List<RangeEntry>();

@@ -15,6 +15,14 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
 
     /// <summary>Gets a value indicating whether the response includes the values.</summary>
     public bool WithValues { get; init; }
+
+    /// <summary>Gets a value indicating whether the response includes statistics. A client needs admin rights for this.</summary>
+    public bool WithStatistics { get; init; }
+
+    /// <summary>
+    /// Gets a value indicating whether the commit slots are read instead of the keys of users. A client needs admin rights for this.
+    /// </summary>
+    public bool ReadsCommitSlots { get; init; }
 }
 
 /// <summary>The response to a <see cref="RangeRequest"/>.</summary>
@@ -28,8 +36,17 @@ internal sealed record RangeResponse(IReadOnlyList<RangeEntry> Entries, KeyInter
     /// <summary>Gets the refusal if nothing could be read, or null if the request succeeded.</summary>
     public OperationResult? Refusal { get; init; }
 
+    /// <summary>Gets the statistics if the request has asked for them and any keys were examined, otherwise null.</summary>
+    public RangeStatistics? Statistics { get; init; }
+
     public static RangeResponse Refused(in OperationResult refusal) => new([], null) { Refusal = refusal };
 }
+
+/// <summary>Describes the cells that have served a range read. Together, these cells store every shard.</summary>
+/// <param name="LowestEpoch">The lowest epoch in which a quorum of a cell returned its pages.</param>
+/// <param name="HighestEpoch">The highest such epoch. No write that completed before the read has a higher epoch.</param>
+/// <param name="Records">The sum of the record counts of one replica per cell, including tombstones and reserved keys.</param>
+internal sealed record RangeStatistics(uint LowestEpoch, uint HighestEpoch, long Records);
 
 /// <summary>A key and the state that it had at some moment while a <see cref="RangeRequest"/> was in progress.</summary>
 /// <param name="Key">The key.</param>

@@ -15,9 +15,9 @@ namespace Firecloud.Protocol.Ranges;
 internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long arrivedMs)
 {
     // A response is sent when any limit is reached, so that its cost is bounded even if the range holds only tombstones.
+    public const int MaxRecords = 4096;
+    public const int MaxResponseBytes = 160 << 10;
     private const int MaxRounds = 16;
-    private const int MaxRecords = 4096;
-    private const int MaxResponseBytes = 160 << 10;
     private const int EntryOverheadBytes = 24;
 
     private readonly List<RangeEntry> _entries = [];
@@ -29,6 +29,16 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     // The result of the latest round. An element is null if its key does not exist or if its get is still in flight.
     private RangeEntry?[] _merged = [];
     private KeyInterval? _remainingAfterMerged;
+
+    public RangeRequest Request => request;
+
+    public RangeScope Scope => scope;
+
+    /// <summary>Gets the request that limits the read to the local cell, or null if the read needs the keys of all cells.</summary>
+    public CellRangeRequest? CellRequest { get; init; }
+
+    /// <summary>Gets the configuration of the latest merged round, or null if no round has been merged.</summary>
+    public Configuration? Configuration { get; private set; }
 
     public ReplyTarget ReplyTo => replyTo;
 
@@ -52,7 +62,12 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
         || _entries.Count >= request.Limit
         || _rounds >= MaxRounds
         || _requestedRecords >= MaxRecords
-        || _bytes >= MaxResponseBytes;
+        || _bytes >= MaxBytes;
+
+    private int MaxBytes => Math.Clamp(CellRequest?.MaxBytes ?? MaxResponseBytes, 1, MaxResponseBytes);
+
+    /// <summary>Returns the approximate size of an entry in a response, in bytes.</summary>
+    public static long GetSize(in RangeEntry entry) => EntryOverheadBytes + entry.Key.Length + (entry.Value?.Length ?? 0);
 
     public RangeResponse CreateResponse() => new(_entries, _remaining);
 
@@ -74,6 +89,7 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     public List<(int Index, Key Key)> OnMerged(RangeRound round, (List<ScannedKey>, Key?) merged, Rules rules, long wallMs)
     {
         var (keys, last) = merged;
+        Configuration = round.Configuration;
         _requestedRecords += round.Request.MaxRecords;
         var needed = request.Limit - _entries.Count;
         if (keys.Count > needed)
@@ -114,8 +130,8 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
             if (slot is not { } entry)
                 continue;
             // A very large value is sent in a response of its own, so that a response fits into a frame whenever the value does.
-            _bytes += EntryOverheadBytes + entry.Key.Length + (entry.Value?.Length ?? 0);
-            if (_bytes > 2 * MaxResponseBytes && _entries.Count > 0)
+            _bytes += GetSize(entry);
+            if (_bytes > 2 * MaxBytes && _entries.Count > 0)
             {
                 remaining = _remaining!.After(_entries[^1].Key.Span, request.IsReverse);
                 break;

@@ -5,6 +5,8 @@
 // undecided with ordinary gets. Only a few rounds wait for pages at a time, because a replica cannot vote while it reads a page.
 // The principals take turns, so a long scan delays another principal's read by about one page.
 //
+// If the local cell does not serve every shard in the epoch of a round, the read is passed to CrossCellReader.
+//
 // Pages may be delayed, duplicated or lost.
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
@@ -48,7 +50,8 @@ internal sealed class RangeReader(
     private const int HedgeDelayMs = 50;
     private const int RetryIntervalMs = 400;
 
-    private static readonly OperationResult Cancelled = OperationResult.Refused(RefusalCode.Cancelled, "The read was cancelled.");
+    /// <summary>The result of a read whose flow was closed.</summary>
+    public static readonly OperationResult Cancelled = OperationResult.Refused(RefusalCode.Cancelled, "The read was cancelled.");
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly HashSet<RangeRead> _reads = [];
@@ -56,6 +59,8 @@ internal sealed class RangeReader(
     private readonly Dictionary<string, int> _readsByPrincipal = [];
     private readonly FairQueue<RangeRead> _ready = new(); // The reads that wait for their next round.
     private Configuration _configuration = configuration;
+    private bool _hasAllKeys = ShardCoverage.IsComplete(configuration, rules ?? Rules.Protocol);
+    private int _admitted; // The reads that have no response yet, including those that were passed on.
     private NearestQuorum _nearest = new(configuration.Votes, self);
     private MemberSet _usable;
     private MemberSet _suspected;
@@ -71,6 +76,17 @@ internal sealed class RangeReader(
     /// <summary>Gets the responses that the host must send. The host clears the list.</summary>
     public List<(ReplyTarget ReplyTo, RangeResponse Response)> Responses { get; } = [];
 
+    /// <summary>Gets the responses to <see cref="OnCellRequest"/> that the host must send. The host clears the list.</summary>
+    public List<(ReplyTarget ReplyTo, CellRangeResponse Response)> CellResponses { get; } = [];
+
+    /// <summary>Gets the reads that need other cells. <see cref="CrossCellReader"/> ends each with <see cref="Respond"/>.</summary>
+    public Queue<RangeRead> CrossCellReads { get; } = [];
+
+    /// <summary>Gets a function that returns the number of records in the local replica.</summary>
+    public Func<long> CountRecords { get; init; } = () => 0;
+
+    public int Shards => _configuration.Shards;
+
     /// <summary>Gets a value indicating whether no read is in progress, so that the host does not need to tick.</summary>
     public bool IsIdle => _reads.Count == 0;
 
@@ -82,19 +98,29 @@ internal sealed class RangeReader(
     /// <param name="replyTo">The destination of the response.</param>
     /// <param name="flow">The flow to which the read is charged. The read ends early if the flow is closed.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
-    public void OnRequest(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long nowMs)
+    public void OnRequest(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long nowMs) =>
+        Start(new RangeRead(LimitTimeout(request), scope, replyTo, flow, nowMs), nowMs);
+
+    /// <summary>Starts a read of only the keys that the local cell stores.</summary>
+    /// <param name="request">The request of a node, which has authorized the read.</param>
+    /// <param name="replyTo">The destination of the response.</param>
+    /// <param name="flow">The flow to which the read is charged. The read ends early if the flow is closed.</param>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    public void OnCellRequest(CellRangeRequest request, ReplyTarget replyTo, Flow flow, long nowMs)
     {
-        var principalReads = _readsByPrincipal.GetValueOrDefault(flow.Principal);
-        if (GetRefusal(request, principalReads) is { } refusal)
-        {
-            Responses.Add((replyTo, RangeResponse.Refused(refusal)));
-            return;
-        }
-        request = request with { TimeoutMs = Math.Min(request.TimeoutMs, MaxTimeoutMs) };
-        var read = new RangeRead(request, scope, replyTo, flow, nowMs);
-        _reads.Add(read);
-        _readsByPrincipal[flow.Principal] = principalReads + 1;
-        Continue(read, nowMs);
+        var scope = RangeScope.FromIntervals(request.Scope);
+        Start(new RangeRead(LimitTimeout(request.Request), scope, replyTo, flow, nowMs) { CellRequest = request }, nowMs);
+    }
+
+    /// <summary>Ends a read and emits its response.</summary>
+    public void Respond(RangeRead read, RangeResponse response)
+    {
+        _reads.Remove(read);
+        _awaitingPages.Remove(read);
+        _admitted--;
+        if (--_readsByPrincipal[read.Flow.Principal] == 0)
+            _readsByPrincipal.Remove(read.Flow.Principal);
+        Emit(read, response);
     }
 
     /// <summary>Handles a page from a replica.</summary>
@@ -146,12 +172,14 @@ internal sealed class RangeReader(
             return;
         SetView([], [], nowMs);
         (_configuration, _nearest) = (next, new NearestQuorum(next.Votes, self));
-        foreach (var read in _awaitingPages)
+        _hasAllKeys = ShardCoverage.IsComplete(next, _rules);
+        List<RangeRead> interrupted = [.. _awaitingPages];
+        _awaitingPages.Clear();
+        foreach (var read in interrupted)
         {
             read.Round = null;
             Enqueue(read);
         }
-        _awaitingPages.Clear();
     }
 
     /// <summary>Retries overdue page requests, and ends the reads that are abandoned, late or without a quorum.</summary>
@@ -184,6 +212,23 @@ internal sealed class RangeReader(
         StartRounds(nowMs);
     }
 
+    private static RangeRequest LimitTimeout(RangeRequest request) =>
+        request.TimeoutMs > MaxTimeoutMs ? request with { TimeoutMs = MaxTimeoutMs } : request;
+
+    private void Start(RangeRead read, long nowMs)
+    {
+        var principalReads = _readsByPrincipal.GetValueOrDefault(read.Flow.Principal);
+        if (GetRefusal(read.Request, principalReads) is { } refusal)
+        {
+            Emit(read, RangeResponse.Refused(refusal));
+            return;
+        }
+        _reads.Add(read);
+        _admitted++;
+        _readsByPrincipal[read.Flow.Principal] = principalReads + 1;
+        Continue(read, nowMs);
+    }
+
     private void Merge(RangeRead read, RangeRound round, long nowMs, long wallMs)
     {
         var merged = round.Merge();
@@ -213,7 +258,8 @@ internal sealed class RangeReader(
     private OperationResult? GetRefusal(RangeRequest request, int clientReads)
     {
         // A bound that continues a read after the longest possible key is one byte longer than that key.
-        var length = Math.Max(request.Interval.Start.Length, request.Interval.End?.Length ?? 0);
+        // The limit does not apply to commit slots.
+        var length = request.ReadsCommitSlots ? 0 : Math.Max(request.Interval.Start.Length, request.Interval.End?.Length ?? 0);
         var error =
             request.Limit < 1 ? $"The limit is {request.Limit}, but it must be at least 1."
             : length > maxKeyBytes + 1
@@ -222,7 +268,7 @@ internal sealed class RangeReader(
         if (error is not null)
             return OperationResult.Refused(RefusalCode.BadRequest, error);
         // A client gets another slot only while more slots are free than it holds, so it can never take all of them.
-        return clientReads < MaxReads - _reads.Count
+        return clientReads < MaxReads - _admitted
             ? null
             : OperationResult.Refused(
                 RefusalCode.Busy,
@@ -240,14 +286,31 @@ internal sealed class RangeReader(
     private void Continue(RangeRead read, long nowMs)
     {
         if (read.IsFinished)
-            Respond(read, read.CreateResponse());
+            Respond(read, CreateResponse(read));
         else
             Enqueue(read);
         StartRounds(nowMs);
     }
 
+    // Returns true if the pages of the current epoch cannot continue a read. The read has then ended or been passed on.
+    private bool TryDivert(RangeRead read)
+    {
+        var isIncomplete = read.CellRequest is null && !_hasAllKeys;
+        var hasLeftEpoch = read.CellRequest is not null && read.Configuration?.Epoch != _configuration.Epoch;
+        if (read.HasProgress && (isIncomplete || (hasLeftEpoch && _rules.Ranges.EndsResponseWithEpoch)))
+            Respond(read, CreateResponse(read));
+        else if (isIncomplete)
+        {
+            _reads.Remove(read);
+            CrossCellReads.Enqueue(read);
+        }
+        return !_reads.Contains(read);
+    }
+
     private void Enqueue(RangeRead read)
     {
+        if (TryDivert(read))
+            return;
         // A read that has buffered entries continues before the principal's new reads, which bounds the buffered bytes.
         if (read.HasProgress)
             _ready.EnqueueFirst(read.Flow.Principal, read, cost: 1);
@@ -261,7 +324,7 @@ internal sealed class RangeReader(
         {
             if (read.Flow.IsClosed)
                 Stop(read, Cancelled);
-            else
+            else if (!TryDivert(read))
                 StartRound(read, nowMs);
         }
     }
@@ -286,15 +349,22 @@ internal sealed class RangeReader(
 
     // Ends a read early. The keys of completed rounds are returned, so that the client's retry does not repeat those rounds.
     private void Stop(RangeRead read, in OperationResult refusal) =>
-        Respond(read, read.HasProgress ? read.CreateResponse() : RangeResponse.Refused(refusal));
+        Respond(read, read.HasProgress ? CreateResponse(read) : RangeResponse.Refused(refusal));
 
-    private void Respond(RangeRead read, RangeResponse response)
+    private RangeResponse CreateResponse(RangeRead read) =>
+        read is { Request.WithStatistics: true, Configuration.Epoch: var epoch }
+            ? read.CreateResponse() with { Statistics = new RangeStatistics(epoch, epoch, CountRecords()) }
+            : read.CreateResponse();
+
+    private void Emit(RangeRead read, RangeResponse response)
     {
-        _reads.Remove(read);
-        _awaitingPages.Remove(read);
-        if (--_readsByPrincipal[read.Flow.Principal] == 0)
-            _readsByPrincipal.Remove(read.Flow.Principal);
-        Responses.Add((read.ReplyTo, response));
+        if (read.CellRequest is not { Nonce: var nonce })
+        {
+            Responses.Add((read.ReplyTo, response));
+            return;
+        }
+        var claims = response.Refusal is null && read.Configuration is { } listed ? ShardCoverage.GetClaims(listed) : [];
+        CellResponses.Add((read.ReplyTo, new CellRangeResponse(nonce, response, claims)));
     }
 
     private static OperationResult CreateTimeout(RangeRead read) =>

@@ -16,6 +16,8 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
 
     public RangePageRequest Request => request;
 
+    public Configuration Configuration => configuration;
+
     /// <summary>Gets or sets the time at which the request was first sent, on a monotonic clock in milliseconds.</summary>
     public long StartedMs { get; set; }
 

@@ -12,8 +12,8 @@ internal sealed class RangeScope
     /// <summary>The scope of a client that may read every key.</summary>
     public static readonly RangeScope Unrestricted = new([]);
 
-    /// <summary>The scope of the slot cleaner. It must never be used for a client, because slot names are secret.</summary>
-    public static readonly RangeScope CommitSlots = new(TransactionKeys.Slots);
+    /// <summary>The scope of the slot cleaner and of backups. It requires admin rights, because slot names are secret.</summary>
+    public static readonly RangeScope CommitSlots = FromIntervals([TransactionKeys.Slots]);
 
     private readonly IReadOnlyList<byte[]> _prefixes;
     private readonly KeyInterval[] _intervals; // The intervals are disjoint and sorted in ascending order.
@@ -38,7 +38,10 @@ internal sealed class RangeScope
         ];
     }
 
-    private RangeScope(KeyInterval interval) => (_prefixes, _intervals) = ([], [interval]);
+    private RangeScope(IReadOnlyList<byte[]> prefixes, KeyInterval[] intervals) => (_prefixes, _intervals) = (prefixes, intervals);
+
+    /// <summary>Creates a scope from disjoint intervals in ascending order, which may contain reserved keys.</summary>
+    public static RangeScope FromIntervals(IEnumerable<KeyInterval> intervals) => new([], [.. intervals]);
 
     /// <summary>Returns true if the client may read a key.</summary>
     public bool Contains(Key key) => Array.Exists(_intervals, interval => interval.Contains(key.Span));

@@ -24,4 +24,20 @@ internal class RangeRules
     /// expirations. Mutation tests cover this rule with the mutant RangeReturnsExpiredValue.
     /// </summary>
     public virtual bool MayHaveExpired(in ScannedKey key, long wallMs) => key.ExpiresAt != 0 && key.ExpiresAt <= wallMs;
+
+    /// <summary>
+    /// Returns true if the listings of the cells together contain every key of a shard. During a move, the target lacks the keys
+    /// that it has not pulled, and the source lacks the keys that were created after the seal.
+    /// </summary>
+    /// <param name="isServed">True if a listing comes from an epoch in which its cell had all records of the shard.</param>
+    /// <param name="imported">The epoch of the move in which a listing's cell was importing the shard, or null.</param>
+    /// <param name="exported">The epoch of the move in which a listing's cell was exporting the shard, or null.</param>
+    public virtual bool CoversShard(bool isServed, uint? imported, uint? exported) =>
+        isServed || (imported is not null && imported == exported);
+
+    /// <summary>
+    /// Gets a value indicating whether a cell's response ends when the cell's epoch changes. The roles that the response reports
+    /// must hold for all of its pages.
+    /// </summary>
+    public virtual bool EndsResponseWithEpoch => true;
 }

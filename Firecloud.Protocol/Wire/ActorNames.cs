@@ -15,6 +15,9 @@ internal static class ActorNames
     /// </summary>
     public const string Scans = "scans";
 
+    /// <summary>The name of the actor that serves range reads. Only peers with the members' secret can reach it.</summary>
+    public const string Ranges = "ranges";
+
     /// <summary>The name of the actor that executes admin commands. Only peers with the members' secret can reach it.</summary>
     public const string Master = "master";
 }

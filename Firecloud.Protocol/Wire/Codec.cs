@@ -294,6 +294,14 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.ActivityReport);
                 NodeCodec.Write(writer, m);
                 break;
+            case CellRangeRequest m:
+                WriteHeader(MessageKind.CellRangeRequest);
+                RangeCodec.Write(writer, m);
+                break;
+            case CellRangeResponse m:
+                WriteHeader(MessageKind.CellRangeResponse);
+                RangeCodec.Write(writer, m);
+                break;
             case RangePageRequest m:
                 WriteHeader(MessageKind.RangePageRequest);
                 RangeCodec.Write(writer, m);
@@ -412,6 +420,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.RangeRequest => RangeCodec.ReadRequest(ref reader),
             MessageKind.RangeResponse => RangeCodec.ReadResponse(ref reader),
             MessageKind.ActivityReport => NodeCodec.ReadActivityReport(ref reader),
+            MessageKind.CellRangeRequest => RangeCodec.ReadCellRequest(ref reader),
+            MessageKind.CellRangeResponse => RangeCodec.ReadCellResponse(ref reader),
             MessageKind.RangePageRequest => RangeCodec.ReadPageRequest(ref reader),
             MessageKind.RangePage => RangeCodec.ReadPage(ref reader),
             MessageKind.ChangesRequest => WatchCodec.ReadChangesRequest(ref reader),

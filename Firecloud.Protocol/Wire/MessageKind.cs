@@ -204,4 +204,10 @@ internal enum MessageKind : byte
 
     /// <summary>A cell's copy of the cluster map. See <see cref="Messages.MapUpdate"/>.</summary>
     MapUpdate = 50,
+
+    /// <summary>A request for one cell's part of a range. See <see cref="Messages.CellRangeRequest"/>.</summary>
+    CellRangeRequest = 54,
+
+    /// <summary>One cell's part of a range. See <see cref="Messages.CellRangeResponse"/>.</summary>
+    CellRangeResponse = 55,
 }

@@ -9,24 +9,32 @@ internal static class RangeCodec
     // The flags of a request.
     private const byte IsReverse = 1;
     private const byte WithValues = 2;
+    private const byte WithStatistics = 4;
+    private const byte ReadsCommitSlots = 8;
 
     // The flags of a response.
     private const byte HasRemaining = 1;
     private const byte IsRefused = 2;
+    private const byte HasStatistics = 4;
 
     public static void Write(ByteWriter writer, RangeRequest request)
     {
         Write(writer, request.Interval);
         writer.WriteInt32(request.Limit);
         writer.WriteInt32(request.TimeoutMs);
-        writer.WriteByte((byte)((request.IsReverse ? IsReverse : 0) | (request.WithValues ? WithValues : 0)));
+        var flags =
+            (request.IsReverse ? IsReverse : 0)
+            | (request.WithValues ? WithValues : 0)
+            | (request.WithStatistics ? WithStatistics : 0)
+            | (request.ReadsCommitSlots ? ReadsCommitSlots : 0);
+        writer.WriteByte((byte)flags);
     }
 
     public static RangeRequest ReadRequest(ref ByteReader reader)
     {
         var request = new RangeRequest(ReadInterval(ref reader), reader.ReadInt32(), reader.ReadInt32());
-        var flags = reader.ReadFlags(IsReverse | WithValues);
-        return request with { IsReverse = (flags & IsReverse) != 0, WithValues = (flags & WithValues) != 0 };
+        var flags = reader.ReadFlags(IsReverse | WithValues | WithStatistics | ReadsCommitSlots);
+        return request with { IsReverse = (flags & IsReverse) != 0, WithValues = (flags & WithValues) != 0, WithStatistics = (flags & WithStatistics) != 0, ReadsCommitSlots = (flags & ReadsCommitSlots) != 0 };
     }
 
     public static void Write(ByteWriter writer, RangeResponse response)
@@ -40,7 +48,13 @@ internal static class RangeCodec
             writer.WriteInt32(refusal.VotesNeeded);
             return;
         }
-        writer.WriteByte(response.Remaining is null ? (byte)0 : HasRemaining);
+        writer.WriteByte((byte)((response.Remaining is null ? 0 : HasRemaining) | (response.Statistics is null ? 0 : HasStatistics)));
+        if (response.Statistics is { } statistics)
+        {
+            writer.WriteVarint(statistics.LowestEpoch);
+            writer.WriteVarint(statistics.HighestEpoch);
+            writer.WriteFixed64((ulong)statistics.Records);
+        }
         if (response.Remaining is not null)
             Write(writer, response.Remaining);
         writer.WriteInt32(response.Entries.Count);
@@ -59,13 +73,15 @@ internal static class RangeCodec
 
     public static RangeResponse ReadResponse(ref ByteReader reader)
     {
-        var flags = reader.ReadFlags(HasRemaining | IsRefused);
+        var flags = reader.ReadFlags(HasRemaining | IsRefused | HasStatistics);
         if ((flags & IsRefused) != 0)
         {
             var reason = (RefusalCode)reader.ReadEnum((byte)RefusalCode.PermissionDenied);
             var refusal = OperationResult.Refused(reason, reader.ReadString());
             return RangeResponse.Refused(refusal with { VotesReachable = reader.ReadInt32(), VotesNeeded = reader.ReadInt32() });
         }
+        var statistics =
+            (flags & HasStatistics) != 0 ? new RangeStatistics(reader.ReadEpoch(), reader.ReadEpoch(), (long)reader.ReadFixed64()) : null;
         var remaining = (flags & HasRemaining) != 0 ? ReadInterval(ref reader) : null;
         var entries = new RangeEntry[reader.ReadCount(ScanCodec.MinEntryBytes)];
         for (var i = 0; i < entries.Length; i++)
@@ -73,7 +89,52 @@ internal static class RangeCodec
             var entry = ScanCodec.ReadEntry(ref reader);
             entries[i] = new RangeEntry(entry.Key, entry.Modified, entry.ValueKind, entry.Value, entry.ExpiresAt, entry.LeaseMs);
         }
-        return new RangeResponse(entries, remaining);
+        return new RangeResponse(entries, remaining) { Statistics = statistics };
+    }
+
+    public static void Write(ByteWriter writer, CellRangeRequest request)
+    {
+        writer.WriteFixed64(request.Nonce);
+        Write(writer, request.Request);
+        writer.WriteInt32(request.Scope.Count);
+        foreach (var part in request.Scope)
+            Write(writer, part);
+        writer.WriteString(request.Principal);
+        writer.WriteInt32(request.MaxBytes);
+    }
+
+    public static CellRangeRequest ReadCellRequest(ref ByteReader reader)
+    {
+        var (nonce, request) = (reader.ReadFixed64(), ReadRequest(ref reader));
+        var scope = new KeyInterval[reader.ReadCount(2)];
+        for (var i = 0; i < scope.Length; i++)
+            scope[i] = ReadInterval(ref reader);
+        return new CellRangeRequest(nonce, request, scope, reader.ReadString(), reader.ReadInt32());
+    }
+
+    public static void Write(ByteWriter writer, CellRangeResponse response)
+    {
+        writer.WriteFixed64(response.Nonce);
+        Write(writer, response.Response);
+        writer.WriteInt32(response.Claims.Count);
+        foreach (var claim in response.Claims)
+        {
+            writer.WriteInt32(claim.Shard);
+            writer.WriteByte((byte)(claim.Role + 1));
+            writer.WriteVarint(claim.MoveEpoch);
+        }
+    }
+
+    public static CellRangeResponse ReadCellResponse(ref ByteReader reader)
+    {
+        var (nonce, response) = (reader.ReadFixed64(), ReadResponse(ref reader));
+        var claims = new ShardClaim[reader.ReadCount(3)];
+        for (var i = 0; i < claims.Length; i++)
+        {
+            var (shard, role) = (reader.ReadInt32(), (ShardRole)(reader.ReadEnum((byte)ShardRole.Exporting + 1) - 1));
+            claims[i] = new ShardClaim(shard, role, reader.ReadEpoch());
+        }
+        return new CellRangeResponse(nonce, response, claims);
     }
 
     public static void Write(ByteWriter writer, RangePageRequest request)

@@ -38,6 +38,16 @@ internal static class GoldenRangeMessages
                 "0124 0000000000000000 02 01 026E6F 0203"
             ),
             (
+                "cell range request: commit slots, with statistics",
+                new CellRangeRequest(7, new(KeyInterval.All, 5, 300) { WithStatistics = true, ReadsCommitSlots = true }, [new([0x61], [0x62])], "u", 9),
+                "0136 0000000000000000 0700000000000000 0000 05 AC02 0C 01 0161 0262 0175 09"
+            ),
+            (
+                "cell range response",
+                new CellRangeResponse(7, new([], null) { Statistics = new(2, 3, 9) }, [new(4, ShardRole.Importing, 2)]),
+                "0137 0000000000000000 0700000000000000 04 02 03 0900000000000000 00 01 040202"
+            ),
+            (
                 "range page request",
                 new RangePageRequest(2, 7, new([0x61], [0x62]), true, 256, RangePageContent.KeysOfValuePage),
                 "012B 0000000000000000 02 0700000000000000 0161 0262 01 8002 03"

@@ -1,0 +1,71 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Ranges;
+
+/// <summary>Obtains one cell's response to a range request. If a member is slow or refuses, the next member is asked.</summary>
+/// <param name="cell">The number of the cell.</param>
+/// <param name="request">The request, whose nonce and timeout are replaced for each member.</param>
+/// <param name="startedMs">The time at which the call started, on a monotonic clock in milliseconds.</param>
+internal sealed class CellCall(int cell, CellRangeRequest request, long startedMs)
+{
+    private const int HedgeDelayMs = 250;
+    private const int MaxHedgeDelayMs = 2000;
+
+    private readonly List<Member> _asked = []; // The members that have received the request, with the most recent one last.
+    private readonly Dictionary<Member, OperationResult> _refusals = [];
+    private long _nextSendMs = startedMs;
+    private long _hadMembersMs = startedMs;
+
+    public int Cell => cell;
+
+    public CellRangeRequest Request => request;
+
+    /// <summary>Gets the first response that is not a refusal, or null.</summary>
+    public CellRangeResponse? Response { get; private set; }
+
+    public void OnResponse(Member from, CellRangeResponse response)
+    {
+        if (response.Response.Refusal is { } refusal)
+            _refusals[from] = refusal;
+        else
+            Response ??= response;
+    }
+
+    /// <summary>Returns the member that must receive the request now, or null if the call keeps waiting.</summary>
+    /// <param name="responsive">The responsive members of the cell.</param>
+    /// <param name="random">The source that spreads the calls over the members.</param>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    public Member? TakeNextMember(IReadOnlyList<Member> responsive, Random random, long nowMs)
+    {
+        if (responsive.Count > 0)
+            _hadMembersMs = nowMs;
+        var candidates = responsive.Where(member => !_refusals.ContainsKey(member)).ToArray();
+        if (candidates.Length == 0 || (nowMs < _nextSendMs && Array.Exists(candidates, _asked.Contains)))
+            return null;
+        random.Shuffle(candidates);
+        var next = candidates.MinBy(_asked.LastIndexOf)!;
+        _nextSendMs = nowMs + Math.Min(HedgeDelayMs * (_asked.Count + 1L), MaxHedgeDelayMs);
+        _asked.Add(next);
+        return next;
+    }
+
+    /// <summary>Returns true if every responsive member has refused, or if no member has been responsive for some time.</summary>
+    public bool HasFailed(IReadOnlyList<Member> responsive, int graceMs, long nowMs) =>
+        responsive.Count == 0 ? nowMs - _hadMembersMs >= graceMs : responsive.All(_refusals.ContainsKey);
+
+    /// <summary>Returns the reason why the call has no response, which names the cell.</summary>
+    public OperationResult GetRefusal(IReadOnlyList<Member> responsive)
+    {
+        var refusal =
+            responsive.Count == 0
+                ? OperationResult.Refused(RefusalCode.NoQuorum, "None of its members responds. It is safe to retry.")
+            : _refusals.Count > 0 ? _refusals.Values.MaxBy(result => result.Reason == RefusalCode.NoQuorum)
+            : OperationResult.Refused(RefusalCode.TimedOut, "Its members did not respond in time. It is safe to retry.");
+        return OperationResult.Refused(refusal.Reason, $"The keys of cell {cell} could not be listed. {refusal.Message}") with
+        {
+            VotesReachable = refusal.VotesReachable,
+            VotesNeeded = refusal.VotesNeeded,
+        };
+    }
+}

@@ -1,0 +1,47 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Protocol.Ranges;
+
+/// <summary>Determines the shards of which the listings of some cells together contain every key.</summary>
+internal static class ShardCoverage
+{
+    /// <summary>Returns the roles of a cell in one epoch, without the absent shards.</summary>
+    public static ShardClaim[] GetClaims(Configuration configuration) =>
+        [
+            .. Enumerable
+                .Range(0, configuration.Shards)
+                .Select(s => new ShardClaim(s, configuration.GetRole(s), configuration.Placement?.Map.Shards[s].Epoch ?? 0))
+                .Where(claim => claim.Role != ShardRole.Absent),
+        ];
+
+    /// <summary>Returns true if the listing of one cell contains every key of the cluster.</summary>
+    public static bool IsComplete(Configuration configuration, Rules rules) =>
+        configuration.Placement is null || FindGap(GetClaims(configuration), 0, configuration.Shards, rules) is null;
+
+    /// <summary>Returns the first shard that the claims do not cover, or null if they cover all given shards.</summary>
+    /// <param name="claims">The claims of all listings.</param>
+    /// <param name="start">The first shard to check.</param>
+    /// <param name="end">The shard after the last one to check.</param>
+    /// <param name="rules">The protocol rules.</param>
+    public static int? FindGap(IEnumerable<ShardClaim> claims, int start, int end, Rules rules)
+    {
+        var found = new (bool IsServed, uint? Imported, uint? Exported)[end];
+        foreach (var (shard, role, moveEpoch) in claims.Where(claim => claim.Shard < end))
+        {
+            ref var roles = ref found[shard];
+            roles.IsServed |= role == ShardRole.Serving;
+            if (role == ShardRole.Importing)
+                roles.Imported = Math.Max(roles.Imported ?? 0, moveEpoch);
+            else if (role == ShardRole.Exporting)
+                roles.Exported = Math.Max(roles.Exported ?? 0, moveEpoch);
+        }
+        for (var shard = start; shard < end; shard++)
+        {
+            if (!rules.Ranges.CoversShard(found[shard].IsServed, found[shard].Imported, found[shard].Exported))
+                return shard;
+        }
+        return null;
+    }
+}
