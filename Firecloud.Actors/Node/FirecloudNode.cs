@@ -26,6 +26,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 {
     private static readonly TimeSpan StartTimeout = TimeSpan.FromMinutes(1);
 
+    private readonly IActorRefProvider _provider;
     private readonly IActorRef _supervisor;
     private readonly IActorRef _coordinator;
     private volatile NodeContext _context;
@@ -39,6 +40,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             store.Dispose();
             throw new StoreRefusedException(error);
         }
+        _provider = system.Provider;
         ScanLimiter = KeyScan.CreateLimiter(system.Time());
         var log = Logging.GetLogger(system, typeof(FirecloudNode));
         _context = new NodeContext(settings, store.Configuration, boot, log, system.Time()) { TestHooks = hooks };
@@ -257,6 +259,15 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             && page.From == member
             && page.Nonce == request.Nonce;
         return isMatchingPage ? (ScanResponse)message : null;
+    }
+
+    /// <summary>Returns an actor of any other node.</summary>
+    /// <param name="member">The address of the node.</param>
+    /// <param name="actor">The name of the actor, from <see cref="ActorNames"/>.</param>
+    internal IActorRef Resolve(Member member, string actor)
+    {
+        var address = _provider.DefaultAddress.WithHost(member.Host).WithPort(member.Port);
+        return _provider.ResolveActorRef(new RootActorPath(address) / "user" / ActorNames.Node / actor);
     }
 
     /// <summary>Runs the startup checks on the data directory without changing it.</summary>

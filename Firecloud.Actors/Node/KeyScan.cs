@@ -5,13 +5,16 @@
 // The cursor is the index of a leaf in the shards' Merkle trees, so its meaning depends only on the number of shards. The scan
 // therefore keeps no state between calls and can continue on any node. Each call reads complete leaves, so that no key is
 // returned twice.
-using Akka.Actor;
+//
+// In a cluster with cells, each shard is read from the cells that store it (see docs/internals/cells.md).
+using System.Diagnostics;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Actors.Node;
@@ -32,9 +35,7 @@ internal sealed class KeyScanException(in OperationResult result) : Exception(re
 internal sealed class KeyScan(FirecloudNode node, Flow flow)
 {
     private const int BatchSize = 64;
-    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(2);
-
-    private ulong _nonce;
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
     /// <summary>Gets a predicate that selects the data types of the keys to return. By default, all types are returned.</summary>
     public Predicate<ValueKind> KindFilter { get; init; } = _ => true;
@@ -83,34 +84,96 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
                 )
             );
         }
-        (List<Key> Found, List<Key> Undecided, long Cursor) page;
+        Leaves page;
         try
         {
-            page = await ReadLeavesAsync(cursor, count, maxPages, filter, cancellationToken).ConfigureAwait(false);
+            var query = new Query(cursor, leafCount, count, maxPages, filter);
+            var read =
+                node.Configuration is { Placement: null } configuration
+                    ? ReadLeavesAsync(new ScanSource(node, configuration), query, cancellationToken)
+                    : ReadCellsAsync(query, cancellationToken);
+            page = await read.ConfigureAwait(false);
         }
         finally
         {
             node.ScanLimiter.Release(flow.Principal, 1);
         }
-        return await GetPageAsync(page.Found, page.Undecided, page.Cursor, cancellationToken).ConfigureAwait(false);
+        return await GetPageAsync(page.Found, page.Undecided, page.Cursor % leafCount, cancellationToken).ConfigureAwait(false);
+    }
+
+    // Reads one run of shards after another, and repeats a read that a move or a new epoch has interrupted.
+    private async Task<Leaves> ReadCellsAsync(Query query, CancellationToken cancellationToken)
+    {
+        var (all, clock) = (new Leaves([], [], query.Cursor, 0), Stopwatch.StartNew());
+        for (var runs = 0; ; )
+        {
+            try
+            {
+                var rest = query with { Cursor = all.Cursor, Count = query.Count - all.Examined };
+                var (run, isComplete) = await ReadRunAsync(rest, cancellationToken).ConfigureAwait(false);
+                all = new([.. all.Found, .. run.Found], [.. all.Undecided, .. run.Undecided], run.Cursor, all.Examined + run.Examined);
+                if (!isComplete || all.Cursor == query.End || all.Examined >= query.Count || ++runs > query.MaxPages)
+                    return all;
+            }
+            catch (KeyScanException) when (runs > 0)
+            {
+                return all;
+            }
+            catch (KeyScanException e) when (clock.ElapsedMilliseconds < GetRetryLimitMs(e.Result.Reason))
+            {
+                await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
+            }
+        }
+    }
+
+    // A cell has no quorum for a moment at the start of each epoch, but a longer outage must not block the node's other scans.
+    private int GetRetryLimitMs(RefusalCode reason) =>
+        reason == RefusalCode.NoQuorum ? node.Settings.Gateway.QuorumGraceMs : node.Settings.RequestTimeoutMs;
+
+    // Reads from the cursor towards the end of its run, which consists of the consecutive shards that have the same location.
+    private async Task<(Leaves Leaves, bool IsComplete)> ReadRunAsync(Query query, CancellationToken cancellationToken)
+    {
+        var shards = node.Cells?.Placement.Map.Shards ?? throw Refuse(RefusalCode.NotReady, "The node has no cluster map yet.");
+        var first = (int)(query.Cursor / MerkleTree.LeafCount);
+        var location = shards[first];
+        var end = first + shards.Skip(first).TakeWhile(s => s.Cell == location.Cell && s.Source?.Cell == location.Source?.Cell).Count();
+        query = query with { End = (long)end * MerkleTree.LeafCount };
+        var (parts, claims) = (new List<Leaves>(), new List<ShardClaim>());
+        foreach (var cell in location.Source is { } previous ? new[] { location.Cell, previous.Cell } : [location.Cell])
+        {
+            try
+            {
+                var source = await ScanSource.OpenAsync(node, cell).ConfigureAwait(false);
+                claims.AddRange(ShardCoverage.GetClaims(source.Configuration));
+                parts.Add(await ReadLeavesAsync(source, query, cancellationToken).ConfigureAwait(false));
+            }
+            catch (KeyScanException e)
+            {
+                throw new KeyScanException(FailureResults.InCell(cell, e.Result));
+            }
+        }
+        if (ShardCoverage.FindGap(claims, first, end, Rules.Protocol) is { } gap)
+            throw Refuse(RefusalCode.TimedOut, $"Shard {gap} is moving to another cell.");
+        var cursor = parts.Min(part => part.Cursor);
+        var found = parts.SelectMany(part => part.Found).Where(key => GetLeafIndex(key) < cursor).Distinct().ToList();
+        var undecided = parts.SelectMany(part => part.Undecided).Where(key => GetLeafIndex(key) < cursor).Except(found);
+        return (new Leaves(found, [.. undecided], cursor, parts.Max(part => part.Examined)), cursor == query.End);
+
+        static KeyScanException Refuse(RefusalCode reason, string message) =>
+            new(OperationResult.Refused(reason, $"{message} Nothing was changed, and it is safe to try again."));
     }
 
     // Cancellation takes effect only between requests, so that the limiter also bounds the requests of cancelled scans.
-    private async Task<(List<Key> Found, List<Key> Undecided, long Cursor)> ReadLeavesAsync(
-        long cursor,
-        int count,
-        int maxPages,
-        Predicate<Key> filter,
-        CancellationToken cancellationToken
-    )
+    private async Task<Leaves> ReadLeavesAsync(ScanSource source, Query query, CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
+        var (cursor, end, count, maxPages, filter) = query;
         var scan = new Scan(
-            node.Configuration,
+            source.Configuration,
             from: new ScanPosition((int)(cursor / MerkleTree.LeafCount), (int)(cursor % MerkleTree.LeafCount), null),
             order: ScanOrder.Leaf
         );
-        foreach (var member in await GetReachableQuorumAsync().ConfigureAwait(false))
+        foreach (var member in await source.GetReachableQuorumAsync().ConfigureAwait(false))
             scan.AddMember(member);
         var (found, undecided, examinedCount, lastLeafIndex) = (new List<Key>(), new List<Key>(), 0, cursor - 1);
         while (true)
@@ -120,8 +183,8 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
             foreach (var key in keys)
             {
                 var leafIndex = GetLeafIndex(key.Key);
-                if (leafIndex > lastLeafIndex && examinedCount >= count)
-                    return (found, undecided, leafIndex);
+                if (leafIndex >= end || (leafIndex > lastLeafIndex && examinedCount >= count))
+                    return new(found, undecided, Math.Min(leafIndex, end), examinedCount);
                 (lastLeafIndex, examinedCount) = (leafIndex, examinedCount + 1);
                 if (ReservedKeys.Contains(key.Key) || !filter(key.Key))
                     continue;
@@ -130,16 +193,16 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
                 else if (KindFilter(key.ValueKind))
                     found.Add(key.Key);
             }
-            if (scan.IsDone)
-                return (found, undecided, 0);
+            var nextCursor = ((long)scan.Position.Shard * MerkleTree.LeafCount) + scan.Position.Leaf;
+            if (nextCursor >= end)
+                return new(found, undecided, end, examinedCount);
             if (keys.Count == BatchSize)
                 continue;
             // The scan can return only at a leaf boundary, because a cursor cannot represent a partially read leaf.
-            var nextCursor = ((long)scan.Position.Shard * MerkleTree.LeafCount) + scan.Position.Leaf;
             if (scan.Position.Key is null && nextCursor > cursor && (examinedCount >= count || maxPages <= 0))
-                return (found, undecided, nextCursor);
+                return new(found, undecided, nextCursor, examinedCount);
             maxPages--;
-            await FetchPagesAsync(scan).ConfigureAwait(false);
+            await FetchPagesAsync(source, scan).ConfigureAwait(false);
         }
     }
 
@@ -148,47 +211,13 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
 
     private long GetLeafIndex(Key key) => GetLeafIndex(key, node.Configuration.Shards);
 
-    // Returns the reachable voting members, or throws if they do not form a quorum.
-    private async Task<MemberSet> GetReachableQuorumAsync()
-    {
-        MemberSet members;
-        try
-        {
-            var status = await node.StatusAsync(RequestTimeout).ConfigureAwait(false);
-            members = [.. status.Members.Where(m => m.Reachable && m.Voting).Select(m => m.Node)];
-        }
-        catch (AskTimeoutException)
-        {
-            throw new KeyScanException(
-                OperationResult.Refused(
-                    RefusalCode.TimedOut,
-                    $"The node did not report its reachable members within {RequestTimeout.TotalSeconds:0} s. Nothing was changed. Try again."
-                )
-            );
-        }
-        var votes = node.Configuration.Votes;
-        if (votes.IsQuorum(members))
-            return members;
-        var reachableVotes = votes.CountVotes(members);
-        throw new KeyScanException(
-            OperationResult.Refused(
-                RefusalCode.NoQuorum,
-                $"The scan could read from members with only {reachableVotes} of the {votes.Quorum} required votes. Nothing was changed, and it is safe to try again."
-            ) with
-            {
-                VotesReachable = reachableVotes,
-                VotesNeeded = votes.Quorum,
-            }
-        );
-    }
-
-    private async Task FetchPagesAsync(Scan scan)
+    private static async Task FetchPagesAsync(ScanSource source, Scan scan)
     {
         var members = Enumerable
-            .Range(0, node.Configuration.Members.Count)
+            .Range(0, source.Configuration.Members.Count)
             .Where(m => scan.Members.Contains(m) && scan.NeedsPage(m))
             .ToArray();
-        var pages = await Task.WhenAll(members.Select(m => GetPageAsync(m, scan.GetNextPosition(m)))).ConfigureAwait(false);
+        var pages = await Task.WhenAll(members.Select(m => source.GetPageAsync(m, scan.GetNextPosition(m)))).ConfigureAwait(false);
         for (var i = 0; i < members.Length; i++)
         {
             if (pages[i] is not { } page || !scan.AddPage(page))
@@ -197,28 +226,14 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
         if (scan.HasQuorum)
             return;
         // A member that is slow or busy is still reachable, so only the node's view of the members can show a lost quorum.
-        await GetReachableQuorumAsync().ConfigureAwait(false);
+        await source.GetReachableQuorumAsync().ConfigureAwait(false);
         throw new KeyScanException(
             OperationResult.Refused(
                 RefusalCode.TimedOut,
-                $"A quorum is reachable, but too few members returned their keys within {RequestTimeout.TotalSeconds:0} s. "
+                $"A quorum is reachable, but too few members returned their keys within {ScanSource.RequestTimeout.TotalSeconds:0} s. "
                     + "Nothing was changed, and it is safe to try again."
             )
         );
-    }
-
-    private async Task<ScanResponse?> GetPageAsync(int member, ScanPosition after)
-    {
-        try
-        {
-            var nonce = Interlocked.Increment(ref _nonce);
-            var request = new ScanRequest(node.Configuration.Epoch, nonce, after, WithValues: false, ScanOrder.Leaf);
-            return await node.ScanPageAsync(member, request, RequestTimeout).ConfigureAwait(false);
-        }
-        catch (AskTimeoutException)
-        {
-            return null;
-        }
     }
 
     // Builds the result page. A regular Get determines whether an undecided or possibly expired key exists.
@@ -247,4 +262,10 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
         }
         return new KeyPage(found, cursor);
     }
+
+    // The leaves from Cursor up to but not including End, and the limits of ReadAsync.
+    private sealed record Query(long Cursor, long End, int Count, int MaxPages, Predicate<Key> Filter);
+
+    // The keys of the leaves before Cursor, and the number of keys that were examined before filtering.
+    private sealed record Leaves(List<Key> Found, List<Key> Undecided, long Cursor, int Examined);
 }

@@ -5,7 +5,7 @@ using Firecloud.Protocol.Wire;
 namespace Firecloud.Client.Backup;
 
 /// <summary>The cluster configuration and size limits that backup and restore operations need.</summary>
-/// <param name="Configuration">The cluster's members, votes and shard count.</param>
+/// <param name="Configuration">The members and votes of one cell, the shard count, and the cluster map if there is one.</param>
 /// <param name="Limits">The maximum key and value sizes.</param>
 internal sealed record ClusterView(Configuration Configuration, SizeLimits Limits)
 {
@@ -19,10 +19,28 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
     /// partitioned node may have a stale configuration.
     /// </summary>
     /// <exception cref="FirecloudException">No node responded.</exception>
-    public static async Task<ClusterView> FetchAsync(FirecloudClient client, CancellationToken cancellationToken)
+    public static Task<ClusterView> FetchAsync(FirecloudClient client, CancellationToken cancellationToken) =>
+        FetchAsync(client, client.Nodes.Contacts, _ => true, cancellationToken);
+
+    /// <summary>Queries the members of a cell and returns the cell's configuration with the highest epoch.</summary>
+    /// <exception cref="FirecloudException">No member responded.</exception>
+    public static Task<ClusterView> FetchAsync(FirecloudClient client, ClusterMap map, Cell cell, CancellationToken cancellationToken) =>
+        FetchAsync(
+            client,
+            Membership.From(cell.Members).Nodes,
+            placement => placement?.Cell == cell.Id && placement.Map.IsOfSameCluster(map),
+            cancellationToken
+        );
+
+    private static async Task<ClusterView> FetchAsync(
+        FirecloudClient client,
+        IReadOnlyList<string> nodes,
+        Func<Placement?, bool> isExpected,
+        CancellationToken cancellationToken
+    )
     {
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        var responses = await Task.WhenAll(client.Nodes.Contacts.Select(QueryAsync)).ConfigureAwait(false);
+        var responses = await Task.WhenAll(nodes.Select(QueryAsync)).ConfigureAwait(false);
         cancellationToken.ThrowIfCancellationRequested();
         return responses.Select(r => r.View).OfType<ClusterView>().MaxBy(v => v.Configuration.Epoch)
             ?? throw new FirecloudRefusedException(string.Join(" ", responses.Select(r => r.Error)));
@@ -36,6 +54,8 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
                     .ConfigureAwait(false);
                 if (response is not ConfigurationReply reply || FromReply(reply) is not { } view)
                     return (null, $"{node} returned an invalid configuration. Check that the node runs a compatible version.");
+                if (!isExpected(reply.Placement))
+                    return (null, $"{node} belongs to another cell or cluster.");
                 stop.CancelAfter(GracePeriod);
                 return (view, null);
             }
@@ -48,6 +68,6 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
 
     private static ClusterView? FromReply(ConfigurationReply reply) =>
         ConfigurationParser.Parse(reply) is { } configuration
-            ? new ClusterView(configuration, new SizeLimits(reply.MaxKeyBytes, reply.MaxValueBytes))
+            ? new ClusterView(configuration.WithPlacement(reply.Placement), new SizeLimits(reply.MaxKeyBytes, reply.MaxValueBytes))
             : null;
 }

@@ -43,8 +43,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         }
         try
         {
-            await ProposeAsync((uint)target, cancellationToken).ConfigureAwait(false);
-            await WaitForQuorumAsync((uint)target, cancellationToken).ConfigureAwait(false);
+            await RaiseAsync((uint)target, cancellationToken).ConfigureAwait(false);
         }
         catch (FirecloudException e) when (_mayHaveChanged)
         {
@@ -64,13 +63,56 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
                 + "If no client relies on tokens or versions of the old cluster, use --ignore-versions."
         );
 
+    private async Task RaiseAsync(uint epoch, CancellationToken cancellationToken)
+    {
+        var cluster = await FetchAsync().ConfigureAwait(false);
+        if (cluster.Configuration.Placement is null)
+        {
+            await ProposeAsync(epoch, client.Nodes.Contacts, FetchAsync, cancellationToken).ConfigureAwait(false);
+            cluster = await FetchAsync().ConfigureAwait(false);
+        }
+        // If the cluster has no map in the new epoch, every cell that receives a shard later starts in a higher epoch.
+        if (cluster.Configuration.Placement is null && cluster.Configuration.Epoch >= epoch)
+            await WaitForQuorumAsync(epoch, cancellationToken).ConfigureAwait(false);
+        else
+            await RaiseCellsAsync(epoch, cancellationToken).ConfigureAwait(false);
+
+        Task<ClusterView> FetchAsync() => ClusterView.FetchAsync(client, cancellationToken);
+    }
+
+    // Raises the cells until one range read proves that every shard is stored in the new epoch. A move never lowers the epoch of a
+    // shard, so cells without data need no change. No floor is set, because a floor would also apply to such cells.
+    private async Task RaiseCellsAsync(uint epoch, CancellationToken cancellationToken)
+    {
+        var (reader, clock) = (new RangeScanReader(client, AdoptionTimeout), Stopwatch.StartNew());
+        while (await reader.GetLowestEpochAsync(cancellationToken).ConfigureAwait(false) is var lowest && lowest < epoch)
+        {
+            try
+            {
+                var home = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+                if (home.Configuration.Placement?.Map is { } map)
+                    await Task.WhenAll(map.LiveCells.Where(c => map.HasData(c.Id)).Select(c => RaiseCellAsync(map, c))).ConfigureAwait(false);
+            }
+            catch (FirecloudException) when (clock.Elapsed <= AdoptionTimeout)
+            {
+                // A proposal can lose against a concurrent change of the map.
+            }
+            if (clock.Elapsed > 2 * AdoptionTimeout)
+                throw CreateError(epoch, $"A cell is still at epoch {lowest}.");
+            await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
+        }
+
+        Task RaiseCellAsync(ClusterMap map, Cell cell) =>
+            ProposeAsync(epoch, [], () => ClusterView.FetchAsync(client, map, cell, cancellationToken), cancellationToken);
+    }
+
     // Asks the members in turn to propose the new epoch; any member can do so. A proposal that appears to have failed may still
     // have been chosen, so the cluster's epoch is read again after a failure.
-    private async Task ProposeAsync(uint epoch, CancellationToken cancellationToken)
+    private async Task ProposeAsync(uint epoch, IReadOnlyList<string> contacts, Func<Task<ClusterView>> fetch, CancellationToken cancellationToken)
     {
         var request = new MemberRequest(MembershipCommand.RaiseEpoch, "", "", (int)epoch);
-        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        var nodes = new Queue<string>(client.Nodes.Contacts.Union(Membership.From(cluster.Configuration.Members).Nodes));
+        var cluster = await fetch().ConfigureAwait(false);
+        var nodes = new Queue<string>(contacts.Union(Membership.From(cluster.Configuration.Members).Nodes));
         string? refusal = null;
         string? timeoutMessage = null;
         while (cluster.Configuration.Epoch < epoch)
@@ -82,17 +124,20 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
                 var reply = await client
                     .Nodes.ExecuteCommandAsync(node, request, RequestTimeout, cancellationToken)
                     .ConfigureAwait(false);
-                _mayHaveChanged |= reply.Done;
                 if (reply.Done)
+                {
+_mayHaveChanged = true;
                     return;
+}
                 refusal = reply.Message;
             }
             catch (FirecloudException e)
             {
                 timeoutMessage = e.Message;
-                _mayHaveChanged |= e.IsOutcomeUnknown;
+                if (e.IsOutcomeUnknown)
+                    _mayHaveChanged = true;
             }
-            cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+            cluster = await fetch().ConfigureAwait(false);
         }
     }
 

@@ -8,6 +8,8 @@
 //
 // All pages of a Scan belong to one epoch. If the membership changes, the remaining keys are read from the new members, which is
 // correct because each key is read independently.
+//
+// The members of one cell store all keys only as long as the cluster has no map. Otherwise, RangeScanReader reads the remaining keys.
 using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using Firecloud.Protocol.Cluster;
@@ -35,6 +37,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     private readonly string?[] _memberErrors = new string?[Votes.MaxMembers];
     private Configuration _configuration = cluster.Configuration;
     private Scan _scan = new(cluster.Configuration);
+    private RangeScanReader? _ranges;
     private bool _readsSlots;
     private ulong _nonce;
     private int _valueSource = -1;
@@ -47,7 +50,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     public ulong ClusterId { get; private set; }
 
     /// <summary>Gets the completed fraction of the scan, from 0 to 1.</summary>
-    public double Fraction => _scan.Progress;
+    public double Fraction => Math.Max(_scan.Progress, _ranges?.Fraction ?? 0);
 
     /// <summary>
     /// Gets the number of keys that had to be read individually, because the members' scan responses were not sufficient to
@@ -101,6 +104,12 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         {
             while (!_scan.IsDone && !(_scan.Position >= end))
             {
+                if (_configuration.Placement is { } placement)
+                {
+                    await foreach (var record in ReadRangesAsync(placement.Map, cancellationToken).ConfigureAwait(false))
+                        yield return record;
+                    yield break;
+                }
                 cancellationToken.ThrowIfCancellationRequested();
                 var keys = _scan.TakeKeys(BatchSize);
                 var reads = ResolveKeys(keys, stop.Token);
@@ -110,8 +119,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
                 {
                     if (await read.ConfigureAwait(false) is not { } record)
                         continue;
-                    if (record.Version.Ballot > _highestReadBallot)
-                        _highestReadBallot = record.Version.Ballot;
+                    OnBallot(record.Version.Ballot);
                     yield return record;
                 }
                 if (await CollectPagesAsync(keys.Count < BatchSize, cancellationToken).ConfigureAwait(false))
@@ -124,6 +132,33 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         {
             await stop.CancelAsync().ConfigureAwait(false);
         }
+    }
+
+    private async IAsyncEnumerable<BackupRecord> ReadRangesAsync(
+        ClusterMap map,
+        [EnumeratorCancellation] CancellationToken cancellationToken
+    )
+    {
+        lock (_gate)
+            ClusterId = map.ClusterId;
+        _ranges ??= new RangeScanReader(client, QuorumTimeout);
+        var interval = _readsSlots ? TransactionKeys.Slots : KeyInterval.All;
+        var rest = _scan.Position.Key is { } last ? interval.After(last.Span, isReverse: false) : interval;
+        await foreach (var record in _ranges.ReadAsync(rest, withValues, _readsSlots, cancellationToken).ConfigureAwait(false))
+        {
+            if (_readsSlots && !TransactionKeys.IsSlot(record.Key))
+                continue;
+            OnBallot(record.Version.Ballot);
+            yield return record;
+        }
+        // The cells report no rounds, so the first ballot of the next epoch serves as the upper bound.
+        OnBallot(new Ballot(_ranges.HighestEpoch + 1, 0, 0, 0));
+    }
+
+    private void OnBallot(Ballot ballot)
+    {
+        if (ballot > _highestReadBallot)
+            _highestReadBallot = ballot;
     }
 
     private void AddAllMembers()

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -62,10 +63,6 @@ internal sealed class CellCall(int cell, CellRangeRequest request, long startedM
                 ? OperationResult.Refused(RefusalCode.NoQuorum, "None of its members responds. It is safe to retry.")
             : _refusals.Count > 0 ? _refusals.Values.MaxBy(result => result.Reason == RefusalCode.NoQuorum)
             : OperationResult.Refused(RefusalCode.TimedOut, "Its members did not respond in time. It is safe to retry.");
-        return OperationResult.Refused(refusal.Reason, $"The keys of cell {cell} could not be listed. {refusal.Message}") with
-        {
-            VotesReachable = refusal.VotesReachable,
-            VotesNeeded = refusal.VotesNeeded,
-        };
+        return FailureResults.InCell(cell, refusal);
     }
 }

@@ -90,6 +90,18 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         return (count, remaining);
     }
 
+    /// <summary>Returns the number of records of all users in one replica of each cell, including tombstones.</summary>
+    /// <param name="timeoutMs">The maximum time to wait for the other cells, in milliseconds.</param>
+    /// <exception cref="KeyScanException">A cell did not respond.</exception>
+    public async Task<long> CountRecordsAsync(int timeoutMs)
+    {
+        if (node.Configuration.Placement is null)
+            return node.Counters.Keys;
+        var request = RangeRequest.ForStatistics(timeoutMs);
+        var page = await node.ReadRangeAsync(request, AccessPolicy.Member, cancellationToken, Flow);
+        return page.Refusal is { } refusal ? throw new KeyScanException(refusal) : page.Statistics!.Records;
+    }
+
     /// <summary>Deletes the keys of a range in order, until the range ends, the limit is reached or a step fails.</summary>
     /// <param name="interval">The keys to delete.</param>
     /// <param name="limit">The maximum number of keys to delete, which also bounds the number of pages that are read.</param>

@@ -32,8 +32,9 @@ public sealed class SlotCleanerConversationTests : ConversationTestKit
 
         Time.Advance(TimeSpan.FromSeconds(2));
 
-        var request = _ranges.ExpectMsg<LocalRangeRequest>().Request;
-        Assert.Equal((TransactionKeys.Slots, false), (request.Interval, request.WithValues));
+        var read = _ranges.ExpectMsg<LocalRangeRequest>();
+        Assert.Equal((TransactionKeys.Slots, false), (read.Request.Interval, read.Request.WithValues));
+        Assert.True(read.IsCellOnly);
     }
 
     [Fact]

@@ -189,6 +189,14 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
+    public async Task Range_read_of_commit_slots_or_statistics_is_denied_without_admin_rights()
+    {
+        var slots = new RangeRequest(KeyInterval.All, 1, 30_000) { ReadsCommitSlots = true };
+        foreach (var request in new[] { slots, RangeRequest.ForStatistics(30_000) })
+            Assert.Equal(RefusalCode.PermissionDenied, (await App.Ranges.ReadAsync(request, default)).Refusal?.Reason);
+    }
+
+    [Fact]
     public async Task Scan_and_watch_of_all_keys_omit_the_keys_of_others()
     {
         await fixture.Cluster.PutAsync(0, "aaa", "v");

@@ -182,6 +182,15 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// </summary>
     public Func<CommandCall, Task<ResponseWriter>>? Run { get; init; }
 
+    /// <summary>
+    /// True if <see cref="Run"/> replaces <see cref="Plan"/> in a cluster with cells, because the command must wait for other cells.
+    /// </summary>
+    public bool RunsAcrossCells { get; init; }
+
+    /// <summary>Returns the handler with which a node pipelines the command, or null if <see cref="Run"/> applies.</summary>
+    public Func<CommandCall, ResponseWriter>? GetPlan(CommandCall call) =>
+        RunsAcrossCells && call.Server.Node.Configuration.Placement is not null ? null : Plan;
+
     /// <summary>Returns true if the command accepts the given number of arguments.</summary>
     /// <param name="count">The number of arguments, including the command name.</param>
     public bool AcceptsArgumentCount(int count) => Arity >= 0 ? count == Arity : count >= -Arity;

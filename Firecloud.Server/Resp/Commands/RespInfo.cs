@@ -3,9 +3,11 @@ using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
 using Akka.Actor;
+using Firecloud.Actors.Node;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Shared;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Commands;
@@ -41,7 +43,7 @@ internal static class RespInfo
             if (text.Length > 0)
                 text.Append("\r\n");
             text.Append(CultureInfo.InvariantCulture, $"# {char.ToUpperInvariant(section[0])}{section[1..]}\r\n");
-            foreach (var (name, value) in await GetSectionFieldsAsync(section, call.Server))
+            foreach (var (name, value) in await GetSectionFieldsAsync(section, call, call.Server))
                 text.Append(CultureInfo.InvariantCulture, $"{name}:{value}\r\n");
         }
         return writer => writer.Verbatim(text.ToString());
@@ -49,6 +51,7 @@ internal static class RespInfo
 
     private static async Task<IReadOnlyList<(string Name, object Value)>> GetSectionFieldsAsync(
         string section,
+        CommandCall call,
         RespServer server
     ) =>
         section switch
@@ -78,9 +81,24 @@ internal static class RespInfo
             ],
             "replication" => [("role", "master"), ("connected_slaves", 0)],
             "cpu" => GetCpuFields(),
-            "keyspace" => server.Node.Counters.Keys is > 0 and var keys ? [("db0", $"keys={keys},expires=0,avg_ttl=0")] : [],
+            "keyspace" => await GetKeyspaceFieldsAsync(call),
             _ => await GetFirecloudFieldsAsync(server),
         };
+
+    // The section is empty if a cell does not respond, so that INFO still works during an outage.
+    private static async Task<(string, object)[]> GetKeyspaceFieldsAsync(CommandCall call)
+    {
+        try
+        {
+            var ranges = new UserRanges(call.Server.Node, call.Session.User!, call.Server.Stopping, call.Session.Flow);
+            var keys = await ranges.CountRecordsAsync((int)StatusTimeout.TotalMilliseconds);
+            return keys > 0 ? [("db0", $"keys={keys},expires=0,avg_ttl=0")] : [];
+        }
+        catch (KeyScanException)
+        {
+            return [];
+        }
+    }
 
     private static (string, object)[] GetServerFields(RespServer server)
     {

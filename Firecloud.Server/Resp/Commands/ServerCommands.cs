@@ -4,6 +4,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
+using Firecloud.Server.Shared;
 using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
@@ -59,11 +60,13 @@ internal static class ServerCommands
         new("DBSIZE", 1, CommandFlags.ReadOnly | CommandFlags.Fast)
         {
             Group = Group,
-            Summary = "Returns the number of keys in this node's replica.",
+            Summary = "Returns the number of keys in this node's replica. In a cluster with cells, returns the sum over one replica of each cell.",
             Atomicity =
-                "Not linearizable. The count is local to this node, may be out of date, and includes locks, internal records, and deleted keys until their tombstones are purged.",
-            Differences = "Redis returns an exact count.",
+                "Not linearizable. The count may be out of date, and it includes locks, internal records, and deleted keys until their tombstones are purged.",
+            Differences = "Redis returns an exact count. In a cluster with cells, a key that is moving can be counted twice, and the command is not allowed inside a transaction.",
             Plan = call => writer => writer.Integer(call.Server.Node.Counters.Keys),
+            RunsAcrossCells = true,
+            Run = call => RangeCommands.RunAsync(call, CountRecordsAsync),
         },
         new("MEMORY", -2, CommandFlags.ReadOnly)
         {
@@ -78,6 +81,12 @@ internal static class ServerCommands
             Plan = MemoryUsage,
         },
     ];
+
+    private static async Task<ResponseWriter> CountRecordsAsync(CommandCall call, UserRanges ranges)
+    {
+        var count = await ranges.CountRecordsAsync(call.Server.Node.Settings.RequestTimeoutMs);
+        return writer => writer.Integer(count);
+    }
 
     private static ResponseWriter Config(CommandCall call)
     {

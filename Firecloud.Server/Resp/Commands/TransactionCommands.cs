@@ -51,7 +51,7 @@ internal sealed class QueuedCommands
     private string? GetRejectionReason(CommandCall call)
     {
         var (spec, settings) = (call.Spec, call.Server.Settings);
-        if (spec.Plan is null || call.IsAdmin || spec.Group is "firecloud" or UnsupportedCommands.Group)
+        if (spec.GetPlan(call) is null || call.IsAdmin || spec.Group is "firecloud" or UnsupportedCommands.Group)
             return $"ERR {spec.Name} is not allowed inside a transaction.";
         // EXEC creates a request for each key argument, which takes much more memory than the argument.
         var maxKeyArguments = Math.Max(CommandRules.MaxArguments, settings.MaxPipeline);

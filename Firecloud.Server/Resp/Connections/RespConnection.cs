@@ -359,7 +359,7 @@ internal sealed class RespConnection
             {
                 _responses.Enqueue((call, Responses.Fail(error)));
             }
-            else if (spec!.Plan is { } plan)
+            else if (spec!.GetPlan(call) is { } plan)
             {
                 if (Batch.Transactions?.MustRunBefore(call) == true)
                     await CompleteBatchAsync();
