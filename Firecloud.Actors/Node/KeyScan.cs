@@ -88,10 +88,9 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
         try
         {
             var query = new Query(cursor, leafCount, count, maxPages, filter);
-            var read =
-                node.Configuration is { Placement: null } configuration
-                    ? ReadLeavesAsync(new ScanSource(node, configuration), query, cancellationToken)
-                    : ReadCellsAsync(query, cancellationToken);
+            var read = node.Configuration is { Placement: null } configuration
+                ? ReadLeavesAsync(new ScanSource(node, configuration), query, cancellationToken)
+                : ReadCellsAsync(query, cancellationToken);
             page = await read.ConfigureAwait(false);
         }
         finally
@@ -111,7 +110,12 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
             {
                 var rest = query with { Cursor = all.Cursor, Count = query.Count - all.Examined };
                 var (run, isComplete) = await ReadRunAsync(rest, cancellationToken).ConfigureAwait(false);
-                all = new([.. all.Found, .. run.Found], [.. all.Undecided, .. run.Undecided], run.Cursor, all.Examined + run.Examined);
+                all = new(
+                    [.. all.Found, .. run.Found],
+                    [.. all.Undecided, .. run.Undecided],
+                    run.Cursor,
+                    all.Examined + run.Examined
+                );
                 if (!isComplete || all.Cursor == query.End || all.Examined >= query.Count || ++runs > query.MaxPages)
                     return all;
             }
@@ -136,7 +140,8 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
         var shards = node.Cells?.Placement.Map.Shards ?? throw Refuse(RefusalCode.NotReady, "The node has no cluster map yet.");
         var first = (int)(query.Cursor / MerkleTree.LeafCount);
         var location = shards[first];
-        var end = first + shards.Skip(first).TakeWhile(s => s.Cell == location.Cell && s.Source?.Cell == location.Source?.Cell).Count();
+        var end =
+            first + shards.Skip(first).TakeWhile(s => s.Cell == location.Cell && s.Source?.Cell == location.Source?.Cell).Count();
         query = query with { End = (long)end * MerkleTree.LeafCount };
         var (parts, claims) = (new List<Leaves>(), new List<ShardClaim>());
         foreach (var cell in location.Source is { } previous ? new[] { location.Cell, previous.Cell } : [location.Cell])
@@ -217,7 +222,8 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
             .Range(0, source.Configuration.Members.Count)
             .Where(m => scan.Members.Contains(m) && scan.NeedsPage(m))
             .ToArray();
-        var pages = await Task.WhenAll(members.Select(m => source.GetPageAsync(m, scan.GetNextPosition(m)))).ConfigureAwait(false);
+        var pages = await Task.WhenAll(members.Select(m => source.GetPageAsync(m, scan.GetNextPosition(m))))
+            .ConfigureAwait(false);
         for (var i = 0; i < members.Length; i++)
         {
             if (pages[i] is not { } page || !scan.AddPage(page))

@@ -25,14 +25,21 @@ internal sealed record LocalRangeRequest(RangeRequest Request, RangeScope Scope,
     public TaskCompletionSource<RangeResponse> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 }
 
-/// <summary>Serves the range reads of this node's clients and of other cells by hosting <see cref="RangeReader"/> and <see cref="CrossCellReader"/>.</summary>
+/// <summary>
+/// Serves the range reads of this node's clients and of other cells by hosting <see cref="RangeReader"/> and
+/// <see cref="CrossCellReader"/>.
+/// </summary>
 internal sealed class RangeActor : UntypedActor, IWithTimers
 {
     private const int TickMs = 20;
 
     private readonly RangeReader _reader;
     private readonly CrossCellReader _cells;
-    private readonly RemoteActors _otherNodes = new(Context.System, Context.System.Name, $"user/{ActorNames.Node}/{ActorNames.Ranges}");
+    private readonly RemoteActors _otherNodes = new(
+        Context.System,
+        Context.System.Name,
+        $"user/{ActorNames.Node}/{ActorNames.Ranges}"
+    );
     private readonly FrameFastPath _fastPath = FrameFastPath.For(Context.System);
     private NodeContext _node;
     private bool _isTicking;
@@ -96,7 +103,10 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
     // Only a RangeRequest can come from a client, because ClientRouterActor forwards no other kind to this actor.
     private void OnFrame(Frame frame, long now)
     {
-        if (!_node.TryDecode(frame, out var message) || message is not (RangePage or RangeRequest or CellRangeRequest or CellRangeResponse))
+        if (
+            !_node.TryDecode(frame, out var message)
+            || message is not (RangePage or RangeRequest or CellRangeRequest or CellRangeResponse)
+        )
             _node.Counters.CountBadFrame();
         else if (message is RangePage page)
             _reader.OnPage(page, now, _node.Time.UnixMs());

@@ -15,8 +15,7 @@ internal sealed class ScanSource(FirecloudNode node, Configuration configuration
     /// <summary>The time for which a member's response is awaited.</summary>
     public static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(2);
 
-    private static readonly Codec Codec = new(Votes.MaxMembers, 65536);
-
+    private readonly Codec _codec = new(configuration.Members.Count, configuration.Shards) { AllowsForeignBallots = true };
     private ulong _nonce;
 
     public Configuration Configuration => configuration;
@@ -32,8 +31,14 @@ internal sealed class ScanSource(FirecloudNode node, Configuration configuration
         if (members.Count == 0)
             throw Refuse(RefusalCode.NoQuorum, "None of its members responds. It is safe to try again.");
         var member = members[Random.Shared.Next(members.Count)];
-        var response = await AskAsync(node, member, ActorNames.Clients, new ConfigurationRequest()).ConfigureAwait(false);
-        if (response is not ConfigurationReply { Placement: { } placement } reply || placement.Cell != cell)
+        var codec = new Codec(Votes.MaxMembers, node.Configuration.Shards);
+        var response = await AskAsync(node.Resolve(member, ActorNames.Clients), new ConfigurationRequest(), codec)
+            .ConfigureAwait(false);
+        if (
+            response is not ConfigurationReply { Placement: { } placement } reply
+            || placement.Cell != cell
+            || !placement.Map.IsOfSameCluster(view.Placement.Map)
+        )
             throw Refuse(RefusalCode.TimedOut, $"{member} did not report the members of the cell. It is safe to try again.");
         var listed = placement.Map.FindCell(cell)!.Configuration;
         var current = new Configuration(listed.Members, listed.Votes, listed.Shards, reply.Epoch);
@@ -69,7 +74,8 @@ internal sealed class ScanSource(FirecloudNode node, Configuration configuration
         var request = new ScanRequest(configuration.Epoch, nonce, after, WithValues: false, ScanOrder.Leaf);
         if (otherCell is not null)
         {
-            var response = await AskAsync(node, configuration.Members[member], ActorNames.Scans, request).ConfigureAwait(false);
+            var response = await AskAsync(node.Resolve(configuration.Members[member], ActorNames.Scans), request, _codec)
+                .ConfigureAwait(false);
             return response is ScanResponse page && page.From == member && page.Nonce == nonce ? page : null;
         }
         try
@@ -85,12 +91,12 @@ internal sealed class ScanSource(FirecloudNode node, Configuration configuration
     private static KeyScanException Refuse(RefusalCode reason, string message) => new(OperationResult.Refused(reason, message));
 
     // Returns null if the response is late or malformed. The request carries no cluster ID, because every cell has its own.
-    private static async Task<object?> AskAsync(FirecloudNode node, Member member, string actor, object request)
+    private static async Task<object?> AskAsync(IActorRef actor, object request, Codec codec)
     {
         try
         {
-            var frame = await node.Resolve(member, actor).Ask<Frame>(new Frame(Codec.Encode(request)), RequestTimeout).ConfigureAwait(false);
-            return Codec.Decode(frame.Bytes.Span);
+            var frame = await actor.Ask<Frame>(new Frame(codec.Encode(request)), RequestTimeout).ConfigureAwait(false);
+            return codec.Decode(frame.Bytes.Span);
         }
         catch (Exception e) when (e is AskTimeoutException or MalformedBytesException)
         {
@@ -101,7 +107,12 @@ internal sealed class ScanSource(FirecloudNode node, Configuration configuration
     private MemberSet GetResponsiveMembers(int cell)
     {
         var responsive = node.Cells!.Responsive.GetValueOrDefault(cell, []);
-        return [.. Enumerable.Range(0, configuration.Members.Count).Where(m => responsive.Any(configuration.Members[m].HasSameAddress))];
+        return
+        [
+            .. Enumerable
+                .Range(0, configuration.Members.Count)
+                .Where(m => responsive.Any(configuration.Members[m].HasSameAddress)),
+        ];
     }
 
     private async Task<MemberSet> GetLocalMembersAsync()

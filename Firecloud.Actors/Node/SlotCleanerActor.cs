@@ -11,8 +11,8 @@ using Firecloud.Protocol.Transactions;
 namespace Firecloud.Actors.Node;
 
 /// <summary>
-/// Periodically lists the commit slots of the local cell and passes the idle ones to <see cref="SlotCleaner"/>. Only the first responsive member
-/// does this work, but it is harmless if several members do.
+/// Periodically lists the commit slots of the local cell and passes the idle ones to <see cref="SlotCleaner"/>. Only the first
+/// responsive member does this work, but it is harmless if several members do.
 /// </summary>
 /// <param name="node">The context of the node.</param>
 /// <param name="ranges">The node's range actor.</param>

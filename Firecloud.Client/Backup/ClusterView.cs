@@ -24,7 +24,12 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
 
     /// <summary>Queries the members of a cell and returns the cell's configuration with the highest epoch.</summary>
     /// <exception cref="FirecloudException">No member responded.</exception>
-    public static Task<ClusterView> FetchAsync(FirecloudClient client, ClusterMap map, Cell cell, CancellationToken cancellationToken) =>
+    public static Task<ClusterView> FetchAsync(
+        FirecloudClient client,
+        ClusterMap map,
+        Cell cell,
+        CancellationToken cancellationToken
+    ) =>
         FetchAsync(
             client,
             Membership.From(cell.Members).Nodes,
@@ -68,6 +73,9 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
 
     private static ClusterView? FromReply(ConfigurationReply reply) =>
         ConfigurationParser.Parse(reply) is { } configuration
-            ? new ClusterView(configuration.WithPlacement(reply.Placement), new SizeLimits(reply.MaxKeyBytes, reply.MaxValueBytes))
+            ? new ClusterView(
+                configuration.WithPlacement(reply.Placement),
+                new SizeLimits(reply.MaxKeyBytes, reply.MaxValueBytes)
+            )
             : null;
 }

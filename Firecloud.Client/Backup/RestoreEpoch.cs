@@ -80,8 +80,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         Task<ClusterView> FetchAsync() => ClusterView.FetchAsync(client, cancellationToken);
     }
 
-    // Raises the cells until one range read proves that every shard is stored in the new epoch. A move never lowers the epoch of a
-    // shard, so cells without data need no change. No floor is set, because a floor would also apply to such cells.
+    // Raises the cells until one range read proves that every shard is stored in the new epoch. A move never lowers the epoch of
+    // a shard, so cells without data need no change. No floor is set, because a floor would also apply to such cells.
     private async Task RaiseCellsAsync(uint epoch, CancellationToken cancellationToken)
     {
         var (reader, clock) = (new RangeScanReader(client, AdoptionTimeout), Stopwatch.StartNew());
@@ -91,7 +91,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
             {
                 var home = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
                 if (home.Configuration.Placement?.Map is { } map)
-                    await Task.WhenAll(map.LiveCells.Where(c => map.HasData(c.Id)).Select(c => RaiseCellAsync(map, c))).ConfigureAwait(false);
+                    await Task.WhenAll(map.LiveCells.Where(c => map.HasData(c.Id)).Select(c => RaiseCellAsync(map, c)))
+                        .ConfigureAwait(false);
             }
             catch (FirecloudException) when (clock.Elapsed <= AdoptionTimeout)
             {
@@ -108,7 +109,12 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
 
     // Asks the members in turn to propose the new epoch; any member can do so. A proposal that appears to have failed may still
     // have been chosen, so the cluster's epoch is read again after a failure.
-    private async Task ProposeAsync(uint epoch, IReadOnlyList<string> contacts, Func<Task<ClusterView>> fetch, CancellationToken cancellationToken)
+    private async Task ProposeAsync(
+        uint epoch,
+        IReadOnlyList<string> contacts,
+        Func<Task<ClusterView>> fetch,
+        CancellationToken cancellationToken
+    )
     {
         var request = new MemberRequest(MembershipCommand.RaiseEpoch, "", "", (int)epoch);
         var cluster = await fetch().ConfigureAwait(false);
@@ -126,9 +132,9 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
                     .ConfigureAwait(false);
                 if (reply.Done)
                 {
-_mayHaveChanged = true;
+                    _mayHaveChanged = true;
                     return;
-}
+                }
                 refusal = reply.Message;
             }
             catch (FirecloudException e)

@@ -9,7 +9,8 @@
 // All pages of a Scan belong to one epoch. If the membership changes, the remaining keys are read from the new members, which is
 // correct because each key is read independently.
 //
-// The members of one cell store all keys only as long as the cluster has no map. Otherwise, RangeScanReader reads the remaining keys.
+// The members of one cell store all keys only as long as the cluster has no map. Otherwise, RangeScanReader reads the remaining
+// keys.
 using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using Firecloud.Protocol.Cluster;

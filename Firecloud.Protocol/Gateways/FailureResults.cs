@@ -13,7 +13,10 @@ internal static class FailureResults
 
     /// <summary>Returns a refusal that names the cell whose keys could not be listed.</summary>
     public static OperationResult InCell(int cell, in OperationResult refusal) =>
-        refusal with { Message = $"The keys of cell {cell} could not be listed. {refusal.Message}" };
+        refusal with
+        {
+            Message = $"The keys of cell {cell} could not be listed. {refusal.Message}",
+        };
 
     /// <summary>Returns an unknown outcome if an earlier attempt may have been applied, and a refusal otherwise.</summary>
     public static OperationResult Create(PendingRequest pending, RefusalCode reason, string message) =>

@@ -20,7 +20,8 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     public bool WithStatistics { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether the commit slots are read instead of the keys of users. A client needs admin rights for this.
+    /// Gets a value indicating whether the commit slots are read instead of the keys of users. A client needs admin rights for
+    /// this.
     /// </summary>
     public bool ReadsCommitSlots { get; init; }
 

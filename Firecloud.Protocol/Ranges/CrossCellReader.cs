@@ -43,15 +43,17 @@ internal sealed class CrossCellReader(
     private readonly Dictionary<ulong, (Read Read, CellCall Call, Member To)> _sent = [];
     private ulong _nonce = (ulong)random.NextInt64();
 
-    /// <summary>Gets the requests that the host must send to the range readers of other cells. The host clears the list.</summary>
+    /// <summary>
+    /// Gets the requests that the host must send to the range readers of other cells. The host clears the list.
+    /// </summary>
     public List<(Member To, CellRangeRequest Request)> Requests { get; } = [];
 
     /// <summary>Gets a value indicating whether no read is in progress, so that the host does not need to tick.</summary>
     public bool IsIdle => _reads.Count == 0;
 
     /// <summary>
-    /// Takes the reads and the responses that the local reader has produced for this instance. The host must call this method after
-    /// every input to either reader, and before it sends their output.
+    /// Takes the reads and the responses that the local reader has produced for this instance. The host must call this method
+    /// after every input to either reader, and before it sends their output.
     /// </summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public void Poll(long nowMs)

@@ -34,7 +34,9 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
 
     public RangeScope Scope => scope;
 
-    /// <summary>Gets the request that limits the read to the local cell, or null if the read needs the keys of all cells.</summary>
+    /// <summary>
+    /// Gets the request that limits the read to the local cell, or null if the read needs the keys of all cells.
+    /// </summary>
     public CellRangeRequest? CellRequest { get; init; }
 
     /// <summary>Gets the configuration of the latest merged round, or null if no round has been merged.</summary>

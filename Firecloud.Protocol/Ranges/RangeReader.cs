@@ -79,7 +79,9 @@ internal sealed class RangeReader(
     /// <summary>Gets the responses to <see cref="OnCellRequest"/> that the host must send. The host clears the list.</summary>
     public List<(ReplyTarget ReplyTo, CellRangeResponse Response)> CellResponses { get; } = [];
 
-    /// <summary>Gets the reads that need other cells. <see cref="CrossCellReader"/> ends each with <see cref="Respond"/>.</summary>
+    /// <summary>
+    /// Gets the reads that need other cells. <see cref="CrossCellReader"/> ends each with <see cref="Respond"/>.
+    /// </summary>
     public Queue<RangeRead> CrossCellReads { get; } = [];
 
     /// <summary>Gets a function that returns the number of records in the local replica.</summary>
@@ -257,8 +259,8 @@ internal sealed class RangeReader(
 
     private OperationResult? GetRefusal(RangeRequest request, int clientReads)
     {
-        // A bound that continues a read after the longest possible key is one byte longer than that key.
-        // The limit does not apply to commit slots.
+        // A bound that continues a read after the longest possible key is one byte longer than that key. The limit does not apply
+        // to commit slots.
         var length = request.ReadsCommitSlots ? 0 : Math.Max(request.Interval.Start.Length, request.Interval.End?.Length ?? 0);
         var error =
             request.Limit < 1 ? $"The limit is {request.Limit}, but it must be at least 1."
@@ -353,7 +355,10 @@ internal sealed class RangeReader(
 
     private RangeResponse CreateResponse(RangeRead read) =>
         read is { Request.WithStatistics: true, Configuration.Epoch: var epoch }
-            ? read.CreateResponse() with { Statistics = new RangeStatistics(epoch, epoch, CountRecords()) }
+            ? read.CreateResponse() with
+            {
+                Statistics = new RangeStatistics(epoch, epoch, CountRecords()),
+            }
             : read.CreateResponse();
 
     private void Emit(RangeRead read, RangeResponse response)

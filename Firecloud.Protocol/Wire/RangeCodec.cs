@@ -34,7 +34,13 @@ internal static class RangeCodec
     {
         var request = new RangeRequest(ReadInterval(ref reader), reader.ReadInt32(), reader.ReadInt32());
         var flags = reader.ReadFlags(IsReverse | WithValues | WithStatistics | ReadsCommitSlots);
-        return request with { IsReverse = (flags & IsReverse) != 0, WithValues = (flags & WithValues) != 0, WithStatistics = (flags & WithStatistics) != 0, ReadsCommitSlots = (flags & ReadsCommitSlots) != 0 };
+        return request with
+        {
+            IsReverse = (flags & IsReverse) != 0,
+            WithValues = (flags & WithValues) != 0,
+            WithStatistics = (flags & WithStatistics) != 0,
+            ReadsCommitSlots = (flags & ReadsCommitSlots) != 0,
+        };
     }
 
     public static void Write(ByteWriter writer, RangeResponse response)
@@ -48,7 +54,9 @@ internal static class RangeCodec
             writer.WriteInt32(refusal.VotesNeeded);
             return;
         }
-        writer.WriteByte((byte)((response.Remaining is null ? 0 : HasRemaining) | (response.Statistics is null ? 0 : HasStatistics)));
+        writer.WriteByte(
+            (byte)((response.Remaining is null ? 0 : HasRemaining) | (response.Statistics is null ? 0 : HasStatistics))
+        );
         if (response.Statistics is { } statistics)
         {
             writer.WriteVarint(statistics.LowestEpoch);
@@ -81,7 +89,9 @@ internal static class RangeCodec
             return RangeResponse.Refused(refusal with { VotesReachable = reader.ReadInt32(), VotesNeeded = reader.ReadInt32() });
         }
         var statistics =
-            (flags & HasStatistics) != 0 ? new RangeStatistics(reader.ReadEpoch(), reader.ReadEpoch(), (long)reader.ReadFixed64()) : null;
+            (flags & HasStatistics) != 0
+                ? new RangeStatistics(reader.ReadEpoch(), reader.ReadEpoch(), (long)reader.ReadFixed64())
+                : null;
         var remaining = (flags & HasRemaining) != 0 ? ReadInterval(ref reader) : null;
         var entries = new RangeEntry[reader.ReadCount(ScanCodec.MinEntryBytes)];
         for (var i = 0; i < entries.Length; i++)

@@ -85,8 +85,12 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         await using var redis = await cluster.ConnectAsync(1);
         Assert.Equal(keys, await ScanAsync(cluster, 1));
         await cluster.UntilAsync(1, status => status.Counters["keys"] < 0.7 * keys.Length);
-        Assert.True(long.Parse((await redis.ExecuteAsync("DBSIZE")).TrimStart(':'), CultureInfo.InvariantCulture) > 0.9 * keys.Length);
+        Assert.True(
+            long.Parse((await redis.ExecuteAsync("DBSIZE")).TrimStart(':'), CultureInfo.InvariantCulture) > 0.9 * keys.Length
+        );
         Assert.Matches(@"db0:keys=\d{4}", await redis.ExecuteAsync("INFO", "keyspace"));
+        var queued = await redis.PipelineAsync(["MULTI"], ["DBSIZE"], ["DISCARD"]);
+        Assert.Equal("-ERR DBSIZE is not allowed inside a transaction.", queued[1]);
         Assert.Equal("+OK", await redis.ExecuteAsync("FLUSHALL"));
         Assert.Empty(await ListAsync(client));
 
@@ -101,7 +105,8 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         foreach (var node in TestCells.GetNodes(1))
             await cluster.CrashAsync(node);
         await cluster.UntilAsync(1, status => status.ScaleOut!.Cells[1].Responsive.Count == 0);
-        foreach (var command in new[] { "KEYS *", "DBSIZE" })
+        var cursorInCell1 = map.GetShards(1).First() * MerkleTree.LeafCount;
+        foreach (var command in new[] { "KEYS *", "DBSIZE", $"SCAN {cursorInCell1}" })
         {
             var response = await redis.ExecuteAsync(command.Split(' '));
             Assert.Matches("^-NOQUORUM .*cell 1 ", response);
@@ -110,7 +115,8 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
 
     private static string[] CreateKeys(int count) => [.. Enumerable.Range(0, count).Select(i => $"k{i:0000}")];
 
-    private static IEnumerable<string> FindKeys(string response) => Regex.Matches(response, @"k\d{4}").Select(match => match.Value);
+    private static IEnumerable<string> FindKeys(string response) =>
+        Regex.Matches(response, @"k\d{4}").Select(match => match.Value);
 
     private static async Task PutAsync(InProcessCluster cluster, IEnumerable<string> keys)
     {
@@ -119,12 +125,14 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
     }
 
     private static Task WriteAsync(FirecloudClient client, string[] keys) =>
-        client.WithTimeout(Timeout).TransactAsync(transaction =>
-        {
-            foreach (var key in keys)
-                transaction.Put(key, "journal");
-            return Task.FromResult(true);
-        });
+        client
+            .WithTimeout(Timeout)
+            .TransactAsync(transaction =>
+            {
+                foreach (var key in keys)
+                    transaction.Put(key, "journal");
+                return Task.FromResult(true);
+            });
 
     private static async Task<string[]> ListAsync(FirecloudClient client, string prefix = "k") =>
         await client.WithTimeout(Timeout).KeysAsync(KeyRange.Prefix(prefix)).Select(key => $"{key}").ToArrayAsync();
@@ -152,7 +160,9 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         Assert.All(entries, entry => Assert.True(entry.Version.Ballot.Epoch >= summary.HighestEpoch + Epochs.RestoreJump));
     }
 
-    /// <summary>Two cells whose move is never released. Half of the keys were created after the seal, and others were deleted.</summary>
+    /// <summary>
+    /// Two cells whose move is never released. Half of the keys were created after the seal, and others were deleted.
+    /// </summary>
     public sealed class UnfinishedMove : IAsyncLifetime
     {
         internal InProcessCluster Cluster { get; private set; } = null!;
@@ -160,7 +170,10 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         public async Task InitializeAsync()
         {
             string[] deleted = [.. Enumerable.Range(9000, 40).Select(i => $"k{i}")];
-            Cluster = await InProcessCluster.StartAsync(settings: Resp + "firecloud.coordinator.tombstone-purge-delay = 10 m", spares: 4);
+            Cluster = await InProcessCluster.StartAsync(
+                settings: Resp + "firecloud.coordinator.tombstone-purge-delay = 10 m",
+                spares: 4
+            );
             await PutAsync(Cluster, Keys.Where((_, i) => i % 2 == 0).Concat(deleted));
             await Cluster.AddCellAsync(1);
             await Cluster.StartMoveAsync(ShardBalance.Plan(Cluster.GetMap(), _ => true)[0]);

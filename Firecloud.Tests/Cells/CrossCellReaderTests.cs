@@ -11,8 +11,8 @@ using Xunit;
 namespace Firecloud.Tests.Cells;
 
 /// <summary>
-/// Connects the readers of a node in cell 0 to a reader in cell 1. Each cell has one store, and the two members that the view lists
-/// for cell 1 share that cell's reader. The shard that is not pinned moves from cell 0 to cell 1.
+/// Connects the readers of a node in cell 0 to a reader in cell 1. Each cell has one store, and the two members that the view
+/// lists for cell 1 share that cell's reader. The shard that is not pinned moves from cell 0 to cell 1.
 /// </summary>
 public sealed class CrossCellReaderTests
 {
@@ -21,14 +21,16 @@ public sealed class CrossCellReaderTests
     private static readonly Member[] Members = [new("b", 1), new("b", 2)];
     private static readonly RangeRequest All = new(KeyInterval.ForPrefix(Make.Bytes("k")), int.MaxValue, 5000);
     private static readonly string[] Keys = [.. Enumerable.Range(0, 200).Select(i => $"k{i:000}")];
-    private static readonly ClusterMap Initial = ClusterMap.Create(7, 0, Create(0, 1)).With(new Cell(1, CellState.Active, Create(1, 1)));
+    private static readonly ClusterMap Initial = ClusterMap
+        .Create(7, 0, Create(0, 1))
+        .With(new Cell(1, CellState.Active, Create(1, 1)));
     private static readonly int Moving = 1 - Initial.PinnedShard;
     private static readonly ClusterMap Sealed = Initial.Seal([Moving], 1, 2);
 
     // The maps before the move, after the seal, after the release, and after the seal of a move back to cell 0.
     private static readonly ClusterMap[] Steps = [Initial, Sealed, Sealed.Release(0), Sealed.Release(0).Seal([Moving], 0, 4)];
 
-    private readonly Configuration[] _configurations = [Create(0, 1), Create(1, 1)];
+    private readonly Configuration[] _configurations = [Create(0, 1), Create(1, 1).WithPlacement(new Placement(1, Initial))];
     private readonly MemoryRecordStore[] _stores = [new(Shards, 1), new(Shards, 1)];
     private readonly RangeReader[] _readers;
     private readonly CrossCellReader _reader;
@@ -38,7 +40,10 @@ public sealed class CrossCellReaderTests
 
     public CrossCellReaderTests()
     {
-        _readers = [.. _configurations.Select((c, i) => new RangeReader(c, 0, 100, GraceMs, new Random(i)) { CountRecords = () => 5 })];
+        _readers =
+        [
+            .. _configurations.Select((c, i) => new RangeReader(c, 0, 100, GraceMs, new Random(i)) { CountRecords = () => 5 }),
+        ];
         _readers[0].SetView([0], [], 0);
         _reader = new CrossCellReader(_readers[0], CreateView, GraceMs, new Random(2));
     }
@@ -217,11 +222,13 @@ public sealed class CrossCellReaderTests
         Assert.Equal(Keys, GetKeys(Finish()));
     }
 
-    private static Configuration Create(int cell, uint epoch) => new([new Member($"cell{cell}", 1)], new Votes([1]), Shards, epoch);
+    private static Configuration Create(int cell, uint epoch) =>
+        new([new Member($"cell{cell}", 1)], new Votes([1]), Shards, epoch);
 
     private static string[] GetKeys(RangeResponse response) => [.. response.Entries.Select(entry => entry.Key.ToString())];
 
-    private CellView CreateView() => new(new Placement(0, _knownMap), new Dictionary<int, IReadOnlyList<Member>> { [1] = _responsive });
+    private CellView CreateView() =>
+        new(new Placement(0, _knownMap), new Dictionary<int, IReadOnlyList<Member>> { [1] = _responsive });
 
     // Installs a step of the move in each cell. During a move, a third of the shard's keys is in the source, a third is in the
     // target, and a third is in both cells.
@@ -230,7 +237,8 @@ public sealed class CrossCellReaderTests
         _knownMap = Steps[Math.Max(source, target)];
         foreach (var (cell, step) in new[] { (0, source), (1, target) })
         {
-            var configuration = _configurations[cell] = Create(cell, (uint)step + 1).WithPlacement(new Placement(cell, Steps[step]));
+            var configuration = _configurations[cell] = Create(cell, (uint)step + 1)
+                .WithPlacement(new Placement(cell, Steps[step]));
             _stores[cell] = new MemoryRecordStore(Shards, 1);
             foreach (var (index, key) in Keys.Select(name => new Key(name)).Index())
             {
@@ -246,7 +254,8 @@ public sealed class CrossCellReaderTests
 
     private void Start(RangeRequest request, RangeScope? scope = null, Flow? flow = null)
     {
-        _readers[0].OnRequest(request, scope ?? RangeScope.Unrestricted, new ReplyTarget("client"), flow ?? new Flow("user"), _nowMs);
+        _readers[0]
+            .OnRequest(request, scope ?? RangeScope.Unrestricted, new ReplyTarget("client"), flow ?? new Flow("user"), _nowMs);
         _reader.Poll(_nowMs);
     }
 

@@ -252,7 +252,9 @@ public sealed class TrustTests
             accept,
             new Frame(RandomMessages.Codec.Encode(new AdminRequest(AdminCommand.ForceRecovery))),
             new Frame(RandomMessages.Codec.Encode(new Heartbeat(2, 1, 1))),
-            new Frame(RandomMessages.Codec.Encode(new CellRangeRequest(1, new(KeyInterval.All, 1, 1000), [KeyInterval.All], "", 1))),
+            new Frame(
+                RandomMessages.Codec.Encode(new CellRangeRequest(1, new(KeyInterval.All, 1, 1000), [KeyInterval.All], "", 1))
+            ),
             new Frame(RandomMessages.Codec.Encode(new CellRangeResponse(1, new([], null), []))),
             new Frame(RandomMessages.Codec.Encode(new RangePage(2, 1, 1, new CrashVector(4), [], HasMore: false))),
             new Frame(RandomMessages.Codec.Encode(new RangePageRequest(2, 1, KeyInterval.All, false, 1, RangePageContent.Keys))),

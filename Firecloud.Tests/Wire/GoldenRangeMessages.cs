@@ -39,7 +39,13 @@ internal static class GoldenRangeMessages
             ),
             (
                 "cell range request: commit slots, with statistics",
-                new CellRangeRequest(7, new(KeyInterval.All, 5, 300) { WithStatistics = true, ReadsCommitSlots = true }, [new([0x61], [0x62])], "u", 9),
+                new CellRangeRequest(
+                    7,
+                    new(KeyInterval.All, 5, 300) { WithStatistics = true, ReadsCommitSlots = true },
+                    [new([0x61], [0x62])],
+                    "u",
+                    9
+                ),
                 "0136 0000000000000000 0700000000000000 0000 05 AC02 0C 01 0161 0262 0175 09"
             ),
             (

@@ -112,10 +112,23 @@ internal sealed class RandomMessages(Random random)
                 WithStatistics = NextBool(),
                 ReadsCommitSlots = NextBool(),
             },
-            MessageKind.CellRangeRequest => new CellRangeRequest(NextUInt64(), (RangeRequest)Next(MessageKind.RangeRequest), RandomArray(Interval), "user", random.Next()),
-            MessageKind.CellRangeResponse => new CellRangeResponse(NextUInt64(), (RangeResponse)Next(MessageKind.RangeResponse), RandomArray(() => new ShardClaim(random.Next(), (ShardRole)random.Next(3), Epoch()))),
+            MessageKind.CellRangeRequest => new CellRangeRequest(
+                NextUInt64(),
+                (RangeRequest)Next(MessageKind.RangeRequest),
+                RandomArray(Interval),
+                "user",
+                random.Next()
+            ),
+            MessageKind.CellRangeResponse => new CellRangeResponse(
+                NextUInt64(),
+                (RangeResponse)Next(MessageKind.RangeResponse),
+                RandomArray(() => new ShardClaim(random.Next(), (ShardRole)random.Next(3), Epoch()))
+            ),
             MessageKind.RangeResponse => NextBool()
-                ? new RangeResponse(RandomArray(() => RangeEntry(ScanEntry())), NextBool() ? Interval() : null) { Statistics = NextBool() ? new(Epoch(), Epoch(), random.NextInt64()) : null }
+                ? new RangeResponse(RandomArray(() => RangeEntry(ScanEntry())), NextBool() ? Interval() : null)
+                {
+                    Statistics = NextBool() ? new(Epoch(), Epoch(), random.NextInt64()) : null,
+                }
                 : RangeResponse.Refused(Refusal() with { VotesReachable = Member(), VotesNeeded = Member() }),
             >= MessageKind.PublishBatch and <= MessageKind.PublishRejection => PublishMessageSamples.Next(kind, random),
             MessageKind.ActivityReport => new ActivityReport(RandomArray(() => (ulong)random.NextInt64())),

@@ -183,7 +183,8 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public Func<CommandCall, Task<ResponseWriter>>? Run { get; init; }
 
     /// <summary>
-    /// True if <see cref="Run"/> replaces <see cref="Plan"/> in a cluster with cells, because the command must wait for other cells.
+    /// True if <see cref="Run"/> replaces <see cref="Plan"/> in a cluster with cells, because the command must wait for other
+    /// cells.
     /// </summary>
     public bool RunsAcrossCells { get; init; }
 

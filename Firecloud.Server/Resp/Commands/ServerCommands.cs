@@ -60,10 +60,12 @@ internal static class ServerCommands
         new("DBSIZE", 1, CommandFlags.ReadOnly | CommandFlags.Fast)
         {
             Group = Group,
-            Summary = "Returns the number of keys in this node's replica. In a cluster with cells, returns the sum over one replica of each cell.",
+            Summary =
+                "Returns the number of keys in this node's replica. In a cluster with cells, returns the sum over one replica of each cell.",
             Atomicity =
                 "Not linearizable. The count may be out of date, and it includes locks, internal records, and deleted keys until their tombstones are purged.",
-            Differences = "Redis returns an exact count. In a cluster with cells, a key that is moving can be counted twice, and the command is not allowed inside a transaction.",
+            Differences =
+                "Redis returns an exact count. In a cluster with cells, a key that is moving can be counted twice, and the command is not allowed inside a transaction.",
             Plan = call => writer => writer.Integer(call.Server.Node.Counters.Keys),
             RunsAcrossCells = true,
             Run = call => RangeCommands.RunAsync(call, CountRecordsAsync),
