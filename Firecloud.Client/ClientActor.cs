@@ -70,16 +70,18 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     {
         (_limits, _connected, _publish, _log) = (limits, connected, publish, log);
         _remoteActors = new RemoteActors(Context.System, systemName, $"user/{ActorNames.Node}/{ActorNames.Clients}");
-        (_seeds, _reporter) = (new SeedNodes(Context.System, seeds, log), new RequestReporter(Send));
+        (_seeds, _reporter) = (new SeedNodes(Context.System, seeds, log), new RequestReporter(SendReport));
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
 
     private long NowMs => _time.MonotonicMs();
 
-    private MemberSet ReachableMembers => _reachability.Reachable & _usable;
+    private MemberSet ReachableMembers => IsHomeRemoved ? [] : _reachability.Reachable & _usable;
 
     private MemberSet ServingMembers => ReachableMembers & _voting;
+
+    private bool IsHomeRemoved => _otherCells is { IsHomeRemoved: true };
 
     protected override void PreStart()
     {
@@ -123,6 +125,9 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                     UpdateRouting();
                 if (discovered.Node is { } node && (_gateway is null || IsMember(node, _configuration!.Votes.AllMembers)))
                     SendHeartbeat(ResolveMember(node));
+                break;
+            case MapRefresh refresh:
+                SendHeartbeat(ResolveMember(refresh.Node));
                 break;
             case CompletedRequest completed:
                 _reporter.Add(completed);
@@ -207,6 +212,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             return;
         if (message is ConfigurationReply reply && IsFrom(reply))
         {
+            if (_otherCells?.TryHandleReusedAddress(reply) == true)
+                return;
             if (_seeds.Verify(Sender.Path.Address, Codec.PeekClusterId(frame.Bytes.Span), ReachableMembers.All(IsFrom)))
                 OnConfiguration(reply);
             else if (_gateway is not null)
@@ -348,7 +355,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _usable = Enumerable.Range(0, _nodes.Length).Where(MayUse).Aggregate(MemberSet.Empty, (set, m) => set.With(m));
         _warmingUp = GetWarmingUpMembers();
         _gateway!.SetReachable(ServingMembers.IsEmpty ? ReachableMembers : ServingMembers, _reachability.Suspected | _warmingUp);
-        _log.OnReachability(_configuration!.Members, ReachableMembers);
+        _log.OnReachability(IsHomeRemoved ? [] : _configuration!.Members, ReachableMembers);
         Publish();
     }
 
@@ -357,17 +364,17 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         var (members, reachable, cells) = (_configuration!.Members, ReachableMembers, _otherCells!.CreateView());
         var contacts = MembersByHealth().Where(MayUse).DefaultIfEmpty(MembersByHealth().First(m => !_nodes[m].IsNobody()));
         var unreachable = reachable.IsEmpty ? [] : members.Where((_, m) => !reachable.Contains(m));
-        _publish(
-            Membership.From(contacts.Select(m => members[m]), _sizeLimits) with
-            {
-                ClusterId = _seeds.ClusterId,
-                Rights = _rights,
-                IsAnyNodeReachable = !reachable.IsEmpty || cells?.Responsive.Values.Any(cell => cell.Count > 0) == true,
-                Cells = cells,
-                Unreachable = Membership.From(unreachable).Nodes,
-                Unverified = Membership.From(members.Where((_, m) => !_usable.Contains(m))).Nodes,
-            }
-        );
+        var home = Membership.From(contacts.Select(m => members[m]), _sizeLimits) with
+        {
+            ClusterId = _seeds.ClusterId,
+            Rights = _rights,
+            IsAnyNodeReachable = !reachable.IsEmpty || cells?.Responsive.Values.Any(cell => cell.Count > 0) == true,
+            Cells = cells,
+            Unreachable = Membership.From(unreachable).Nodes,
+            Unverified = Membership.From(members.Where((_, m) => !_usable.Contains(m))).Nodes,
+        };
+        _publish(reachable.IsEmpty ? home.WithOtherCell(_clientId) : home);
+        _log.OnCells(cells);
     }
 
     // Orders the members by health. Reachable voting members come first, and suspicion is the next sort key. A
@@ -398,11 +405,13 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             return;
         _lastHeartbeatMs = now;
         var isDue = _gateway is not null && ++_heartbeatRounds % RoundsPerRefresh == 0;
-        if (isDue || ServingMembers.IsEmpty)
+        if (!IsHomeRemoved && (isDue || ServingMembers.IsEmpty))
             _seeds.Discover(node => IsMember(node, ReachableMembers), Self);
         if (_gateway is null)
             return;
         SendReports();
+        if (IsHomeRemoved)
+            return; // Another cell may have taken over the addresses, and its sessions must not be renewed.
         // A client normally learns of a new epoch from the ballots in responses, but an idle client receives none. Send a
         // periodic heartbeat to one member at a time, so that an idle client also discovers added members.
         if (isDue)
@@ -456,7 +465,18 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             SendReports();
     }
 
-    private void SendReports() => _reporter.Flush(ReachableMembers - _reachability.Suspected);
+    // A member of another cell receives the reports while the home cell is unreachable.
+    private Member? FindSubstitute() => ReachableMembers.IsEmpty ? _otherCells?.FindResponsive() : null;
+
+    private void SendReports() => _reporter.Flush(FindSubstitute() is null ? ReachableMembers - _reachability.Suspected : [0]);
+
+    private void SendReport(int member, RequestReport report)
+    {
+        if (FindSubstitute() is { } substitute)
+            new OutgoingFrame(_codec.EncodeToSpan(report)).SendTo(ResolveMember(substitute), Self);
+        else
+            Send(member, report);
+    }
 
     // The cluster ID makes a node of another cluster drop the frame, if that node has just taken over the member's address.
     private void Send(int member, object message) =>
@@ -473,9 +493,4 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private IActorRef ResolveMember(Member member) => _remoteActors.Get(member.Host, member.Port);
 
     private static Member ToMember(Address address) => new(address.Host ?? "", address.Port ?? 0);
-
-    private sealed class HedgeCheck
-    {
-        public static readonly HedgeCheck Instance = new();
-    }
 }

@@ -30,6 +30,8 @@ internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : 
             Cells = node.Cells,
         };
 
+    public CellView? Cells => node.Cells;
+
     public SizeLimits? Limits => node.Limits;
 
     public ClientRights Rights => ClientRights.Unrestricted;
@@ -50,6 +52,9 @@ internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : 
         return error is null;
     }
 }
+
+/// <summary>Makes the <see cref="ClientActor"/> ask a node for its map.</summary>
+internal sealed record MapRefresh(Member Node);
 
 /// <summary>A connection to remote nodes, which sends all requests through a <see cref="ClientActor"/>.</summary>
 internal sealed class RemoteConnection : IClusterConnection
@@ -90,6 +95,8 @@ internal sealed class RemoteConnection : IClusterConnection
     public void Cancel(PendingRequest request) => _actor.Tell(new CancelRequest(request), ActorRefs.NoSender);
 
     public Membership Membership => _membership;
+
+    public void RefreshMap(Member node) => _actor.Tell(new MapRefresh(node), ActorRefs.NoSender);
 
     public void Report(CompletedRequest request) => _actor.Tell(request, ActorRefs.NoSender);
 

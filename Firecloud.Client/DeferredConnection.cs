@@ -49,6 +49,8 @@ internal sealed class DeferredConnection : IClusterConnection
 
     public Membership Membership => _connection?.Membership ?? Membership.From(_nodes);
 
+    public void RefreshMap(Member node) => _connection?.RefreshMap(node);
+
     public void Report(CompletedRequest request) => _connection?.Report(request);
 
     public void Submit(PendingRequest request)

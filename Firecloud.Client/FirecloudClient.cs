@@ -29,7 +29,7 @@ public sealed class FirecloudClient : IFirecloudClient
     internal FirecloudClient(IClusterConnection connection, FirecloudClientOptions options)
     {
         (_connection, _options, OperationTimeout) = (connection, options, options.OperationTimeout);
-        Log = new ClientLog(options.LoggerFactory);
+        Log = new ClientLog(options.LoggerFactory) { HasCells = () => connection.Cells is not null };
         _calls = new CallDispatcher(connection, Log);
         Nodes = new NodeCalls(connection, options);
         (Watches, Ranges) = (new SharedWatches(Nodes), new RangeCalls(connection, options, Log));

@@ -4,7 +4,6 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Watch;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
@@ -99,10 +98,11 @@ public sealed record WatchOptions
 /// <summary>Runs watches. <see cref="IFirecloudClient.WatchAsync"/> describes the guarantees.</summary>
 internal static class FirecloudWatches
 {
-    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
+    // The interval at which a watch checks the client's map while the cells do not agree with that map.
+    private static readonly TimeSpan MapCheckInterval = TimeSpan.FromMilliseconds(50);
 
-    // A healthy node responds within 3 s, even if no key has changed.
-    private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(4);
+    // The interval of that check at other times. A cell that has been removed cannot report that its shards have moved.
+    private static readonly TimeSpan IdleMapCheckInterval = TimeSpan.FromSeconds(1);
 
     // The resume token of gap events and of the events that list existing keys. Resuming from this token always produces a gap
     // event, so a caller that was interrupted during the listing cannot silently miss keys.
@@ -140,176 +140,126 @@ internal static class FirecloudWatches
         // When the enumeration ends, for example because OnStall throws, this linked token cancels any request that is still in
         // flight.
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        var cells = new List<CellWatch>();
         try
         {
-            await foreach (
-                var next in ReadEventsAsync(client, watchRequest, options ?? new WatchOptions(), stop.Token).ConfigureAwait(false)
-            )
+            var events = ReadEventsAsync(client, watchRequest, options ?? new WatchOptions(), cells, stop.Token);
+            await foreach (var next in events.ConfigureAwait(false))
                 yield return next;
         }
         finally
         {
             await stop.CancelAsync().ConfigureAwait(false);
+            cells.ForEach(cell => cell.Dispose());
         }
     }
+
+    /// <summary>Returns the token that covers the events delivered so far, or null if there is none.</summary>
+    public static string? FormatToken(WatchCoverage coverage) =>
+        coverage.CreateResumeToken() is { } parts ? WatchTokens.Format(parts) : null;
 
     private static async IAsyncEnumerable<WatchEvent> ReadEventsAsync(
         FirecloudClient client,
-        WatchRequest watchRequest,
+        WatchRequest request,
         WatchOptions options,
-        [EnumeratorCancellation] CancellationToken cancellationToken
+        List<CellWatch> cells,
+        [EnumeratorCancellation] CancellationToken stop
     )
     {
-        var (nodes, monitor) = (
-            new NodeFailover(client, AttemptTimeout),
-            new StallMonitor(client, watchRequest, options.OnStall)
-        );
-        var filter = options.Scope?.GetWatchFilter(watchRequest.Prefix) ?? [];
-        var reader = new WatchReader(watchRequest with { Token = WatchTokens.Parse(options.ResumeAfter), Filter = filter });
-        for (var isFirst = options.ResumeAfter is null; ; isFirst = false)
+        request = request with { Filter = options.Scope?.GetWatchFilter(request.Prefix) ?? [] };
+        var (resumeAfter, monitor) = (WatchTokens.Parse(options.ResumeAfter), new StallMonitor(client, request, options.OnStall));
+        var seeds = new NodeFailover(client, cell: 0, WatchReads.AttemptTimeout);
+        await monitor.WaitAsync(seeds.ConnectAsync(request, stop), () => seeds.LastError).ConfigureAwait(false);
+        var coverage = new WatchCoverage(WatchedShards.GetKey(request), client.Nodes.Map, resumeAfter);
+        var isFirst = options.ResumeAfter is null;
+        (TaskCompletionSource<bool> End, Task Monitor)? wait = null; // Reports a stall while a full read has to wait.
+        var idleMapCheck = Task.CompletedTask;
+        while (true)
         {
-            var response = await monitor
-                .WaitAsync(nodes.RequestAsync(reader.NextRequest, cancellationToken), () => nodes.LastError)
-                .ConfigureAwait(false);
-            var (changes, keysToRead) = reader.ProcessResponse(response, client.Time.MonotonicMs(), options.NeedsValue);
-            if (options.Scope is { } scope)
-                (changes, keysToRead) = ([.. changes.Where(c => scope.Contains(c.Key))], [.. keysToRead.Where(scope.Contains)]);
-            var isHeartbeat = response is { IsNewChannel: false, States.Count: 0 };
-            var token = isHeartbeat || response.Token is null ? null : WatchTokens.Format(response.Token);
-            if (reader.RequiresFullRead(response))
+            FollowCells();
+            // A listing needs all cells, so it would stop the events of the available cells until the last one has returned.
+            if (coverage is { NeedsFullRead: true, IsCovered: true } && (options.OnlyChanges || !cells.Exists(cell => cell.IsFailing)))
             {
-                if (!isFirst)
-                    yield return new WatchEvent(WatchEventKind.Gap, default, null) { ResumeToken = GapToken };
-                if (!options.OnlyChanges)
-                {
-                    var watched = KeyInterval.ForPrefix(watchRequest.Prefix);
-                    var listing = watchRequest.IsExactKey
-                        ? ReadAsync(client, monitor, [new Key(watchRequest.Prefix)], cancellationToken)
-                        : (options.Scope?.GetParts(watched) ?? [watched])
-                            .ToAsyncEnumerable()
-                            .SelectMany(part => ListAsync(client, monitor, part, cancellationToken));
-                    await foreach (var (key, result) in listing.ConfigureAwait(false))
+                wait?.End.SetResult(true);
+                wait = null;
+                await foreach (var next in ReadAllAsync().ConfigureAwait(false))
+                    yield return next;
+                isFirst = false;
+                await ReportProgressAsync().ConfigureAwait(false);
+            }
+            await WaitForStepAsync().ConfigureAwait(false);
+            foreach (var cell in cells.FindAll(cell => cell.Step!.IsCompleted))
+            {
+                foreach (var next in cell.EndStep(coverage))
+                    yield return next;
+                if (!coverage.NeedsFullRead)
+                    await ReportProgressAsync().ConfigureAwait(false);
+            }
+        }
+
+        void FollowCells()
+        {
+            coverage.SetMap(client.Nodes.Map);
+            foreach (var cell in cells.FindAll(cell => !coverage.Cells.Contains(cell.Cell)))
+            {
+                cells.Remove(cell);
+                cell.Dispose();
+            }
+            foreach (var cell in coverage.Cells.Where(id => !cells.Exists(cell => cell.Cell == id)))
+                cells.Add(new CellWatch(client, cell, request with { Token = coverage.GetToken(cell) }, options, stop));
+        }
+
+        async IAsyncEnumerable<WatchEvent> ReadAllAsync()
+        {
+            var hasMoved = coverage.HasMoved;
+            coverage.OnFullRead();
+            cells.ForEach(cell => cell.OnFullRead(coverage));
+            if (!isFirst)
+                yield return new WatchEvent(WatchEventKind.Gap, default, null) { ResumeToken = GapToken };
+            if (!options.OnlyChanges)
+            {
+                var listing = WatchReads.ListAsync(client, monitor, request, options.Scope, stop);
+                await foreach (var (key, result) in listing.Where(read => read.Result.Value is not null).ConfigureAwait(false))
+                    yield return WatchReads.CreateEvent(key, result) with
                     {
-                        if (result.Value is not null)
-                            yield return CreateEvent(key, result) with
-                            {
-                                ResumeToken = GapToken,
-                            };
-                    }
-                    reader.OnListed(client.Time.MonotonicMs());
-                }
-                yield return new WatchEvent(WatchEventKind.CaughtUp, default, null) { ResumeToken = token };
+                        ResumeToken = GapToken,
+                    };
             }
-            var events = changes.Select(CreateEvent).ToList();
-            foreach (var batch in keysToRead.Chunk(options.ReadBatchSize))
+            // After a move, the previous cell of a key may have reported a newer state than its next cell has buffered.
+            if (hasMoved || !options.OnlyChanges)
+                cells.ForEach(cell => cell.OnListed());
+            yield return new WatchEvent(WatchEventKind.CaughtUp, default, null) { ResumeToken = FormatToken(coverage) };
+        }
+
+        async Task WaitForStepAsync()
+        {
+            var steps = cells.ConvertAll(cell => cell.StartStep());
+            // A watch in a cluster without a map needs no timer, because only a response can bring the first map.
+            if (coverage.NeedsFullRead && (client.Nodes.Map is not null || coverage.HasConflict))
             {
-                // The last event carries the resume token, so it is held back until no further event follows.
-                for (var i = 0; i < events.Count - 1; i++)
-                    yield return events[i];
-                events.RemoveRange(0, Math.Max(0, events.Count - 1));
-                await foreach (var (key, result) in ReadAsync(client, monitor, batch, cancellationToken).ConfigureAwait(false))
-                {
-                    reader.OnRead(key, result.Value is null ? result.Chosen : result.Version, client.Time.MonotonicMs());
-                    events.Add(CreateEvent(key, result));
-                }
+                wait ??= StartWait();
+                steps.AddRange(wait.Value.Monitor, Task.Delay(MapCheckInterval, CancellationToken.None));
             }
-            for (var i = 0; i < events.Count; i++)
-                yield return i + 1 < events.Count ? events[i] : events[i] with { ResumeToken = token };
-            if (options.OnProgress is { } onProgress)
-                await onProgress().ConfigureAwait(false);
-        }
-    }
-
-    private static WatchEvent CreateEvent(WatchedState state)
-    {
-        var result = new OperationResult(ResultKind.Done)
-        {
-            Value = state.Value,
-            ValueKind = state.ValueKind,
-            Version = state.Version,
-            Chosen = state.Version,
-            ExpiresAt = state.ExpiresAt,
-            HasExpired = state.HasExpired,
-        };
-        return CreateEvent(state.Key, result) with { Kind = state.Exists ? WatchEventKind.Set : WatchEventKind.Deleted };
-    }
-
-    private static WatchEvent CreateEvent(Key key, in OperationResult result) =>
-        ResultConverter.ToEntry(result) is { } entry
-            ? new WatchEvent(WatchEventKind.Set, key.Bytes, entry) { Version = result.Version }
-            : new WatchEvent(WatchEventKind.Deleted, key.Bytes, null) { Version = result.Chosen, HasExpired = result.HasExpired };
-
-    // Lists the keys and values of an interval, and retries a failed page indefinitely.
-    private static async IAsyncEnumerable<(Key Key, OperationResult Result)> ListAsync(
-        FirecloudClient client,
-        StallMonitor monitor,
-        KeyInterval interval,
-        [EnumeratorCancellation] CancellationToken stop
-    )
-    {
-        var lastError = "";
-        var timeoutMs = (int)Math.Max(AttemptTimeout.TotalMilliseconds, client.OperationTimeout.TotalMilliseconds);
-        for (var remaining = interval; remaining is not null; )
-        {
-            var request = new RangeRequest(remaining, int.MaxValue, timeoutMs) { WithValues = true };
-            var page = await monitor.WaitAsync(ReadPageAsync(request), () => lastError).ConfigureAwait(false);
-            foreach (var entry in page.Entries)
-                yield return (entry.Key, entry.ToResult());
-            remaining = page.Remaining;
-        }
-
-        async Task<RangeResponse> ReadPageAsync(RangeRequest request)
-        {
-            while (true)
+            else if (client.Nodes.Map is not null)
             {
-                var page = await client.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
-                if (page.Refusal is not { } refusal)
-                    return page;
-                var isFinal = refusal.Reason is RefusalCode.BadRequest or RefusalCode.Cancelled or RefusalCode.PermissionDenied;
-                if (!client.IsOpen || isFinal)
-                    throw ResultConverter.GetException(refusal, stop)!;
-                lastError = $"The keys cannot be listed. {refusal.Message}";
-                await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+                idleMapCheck = idleMapCheck.IsCompleted ? Task.Delay(IdleMapCheckInterval, CancellationToken.None) : idleMapCheck;
+                steps.Add(idleMapCheck);
             }
+            if (await Task.WhenAny(steps).ConfigureAwait(false) == wait?.Monitor)
+                await wait.Value.Monitor.ConfigureAwait(false);
         }
-    }
 
-    // Reads the given keys and retries failed reads indefinitely, because a watch must survive the temporary loss of a quorum.
-    private static async IAsyncEnumerable<(Key Key, OperationResult Result)> ReadAsync(
-        FirecloudClient client,
-        StallMonitor monitor,
-        Key[] keys,
-        [EnumeratorCancellation] CancellationToken stop
-    )
-    {
-        var lastError = "";
-        foreach (var read in await monitor.WaitAsync(ReadAllAsync(keys), () => lastError).ConfigureAwait(false))
-            yield return read;
-
-        async Task<List<(Key Key, OperationResult Result)>> ReadAllAsync(Key[] remaining)
+        (TaskCompletionSource<bool>, Task) StartWait()
         {
-            var done = new List<(Key Key, OperationResult Result)>();
-            while (true)
-            {
-                // A node reports the key of a lock only to a watch of that lock, which must be able to read the key.
-                var gets = Array.ConvertAll(remaining, k => (new StoreKey(k.Bytes) { AllowsLock = true }, ClientOperations.Get));
-                var results = await client.RunAsync(gets, null, stop, isInternal: true).ConfigureAwait(false);
-                stop.ThrowIfCancellationRequested();
-                if (!client.IsOpen)
-                    throw new FirecloudRefusedException("The client was closed.");
-                if (Array.FindIndex(results, r => r.Reason == RefusalCode.PermissionDenied) is >= 0 and var denied)
-                    throw ResultConverter.GetException(results[denied], stop)!;
-                var reads = remaining.Zip(results).ToArray();
-                done.AddRange(reads.Where(r => r.Second.Kind == ResultKind.Done));
-                var failed = Array.FindAll(reads, r =>
-                    r.Second is { Kind: not ResultKind.Done, Reason: not RefusalCode.BadRequest }
-                );
-                if (failed.Length == 0)
-                    return done;
-                remaining = [.. failed.Select(r => r.First)];
-                lastError = $"A key cannot be read. {failed[0].Second.Message}";
-                await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
-            }
+            var end = new TaskCompletionSource<bool>();
+            var stall = new StallMonitor(client, request, options.OnStall).WaitAsync(
+                end.Task.WaitAsync(stop),
+                () => "A cell that serves watched keys is unavailable or has not received its shards. Run 'firecloud status'."
+            );
+            CellWatch.Abandon(stall);
+            return (end, stall);
         }
+
+        Task ReportProgressAsync() => options.OnProgress?.Invoke() ?? Task.CompletedTask;
     }
 }

@@ -92,3 +92,9 @@ internal sealed class HedgedGets(Gateway gateway)
         }
     }
 }
+
+/// <summary>The timer message that makes the <see cref="ClientActor"/> poll its <see cref="HedgedGets"/>.</summary>
+internal sealed class HedgeCheck
+{
+    public static readonly HedgeCheck Instance = new();
+}

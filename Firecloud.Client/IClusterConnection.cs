@@ -38,6 +38,12 @@ internal interface IClusterConnection : IAsyncDisposable
     /// <inheritdoc cref="Membership.Rights"/>
     ClientRights Rights => Membership.Rights;
 
+    /// <inheritdoc cref="Membership.Cells"/>
+    CellView? Cells => Membership.Cells;
+
+    /// <summary>Asks a node for its map. An embedded client does nothing, because its node receives every new map.</summary>
+    void RefreshMap(Member node) { }
+
     /// <summary>Adds a call that consisted of internal requests to the request metrics of a node.</summary>
     void Report(CompletedRequest request);
 

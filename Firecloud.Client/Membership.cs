@@ -24,7 +24,13 @@ internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limit
     public IReadOnlyList<string> Unverified { get; init; } = [];
 
     /// <summary>Returns true if an address is a member's own address, as opposed to an alias or an unknown address.</summary>
-    public bool IsMember(string node) => Limits is not null && (Nodes.Contains(node) || Unverified.Contains(node));
+    public bool IsMember(string node) =>
+        Limits is not null
+        && (
+            Nodes.Contains(node)
+            || Unverified.Contains(node)
+            || Cells?.Responsive.Values.Any(cell => cell.Any(member => $"{member}" == node)) == true
+        );
 
     /// <summary>Gets a value indicating whether a remote client can reach at least one member.</summary>
     public bool IsAnyNodeReachable { get; init; }
@@ -35,8 +41,36 @@ internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limit
     /// <summary>Gets the rights that a node has most recently reported to a remote client.</summary>
     public ClientRights Rights { get; init; } = ClientRights.Unrestricted;
 
-    /// <summary>Gets the view of the other cells, or null if the cluster has no map. The nodes belong to the home cell.</summary>
+    /// <summary>
+    /// Gets the view of the cells, or null if the cluster has no map. <see cref="Nodes"/> belong to the cell of its placement.
+    /// </summary>
     public CellView? Cells { get; init; }
+
+    /// <summary>
+    /// Returns a snapshot in which a responsive cell takes the place of the home cell, or this snapshot if there is no such cell.
+    /// </summary>
+    /// <param name="clientId">A random number that spreads the clients over the cells and their members.</param>
+    public Membership WithOtherCell(ulong clientId)
+    {
+        if (Cells is not var (placement, responsive) || responsive.Values.All(members => members.Count == 0))
+            return this;
+        var (cell, nodes) = responsive
+            .OrderByDescending(other => other.Value.Count)
+            .ThenBy(other => HashCode.Combine(clientId, other.Key))
+            .First();
+        var others = responsive.Where(other => other.Key != cell).ToDictionary();
+        var isHomeLive = placement.Map.LiveCells.Any(live => live.Id == placement.Cell);
+        if (isHomeLive)
+            others[placement.Cell] = [];
+        return this with
+        {
+            Nodes = From(nodes.OrderBy(node => HashCode.Combine(clientId, node))).Nodes,
+            ClusterId = 0, // Every cell has its own cluster ID. The responsive members have confirmed their cluster and cell.
+            Cells = new CellView(placement with { Cell = cell }, others),
+            Unreachable = From(placement.Map.FindCell(cell)!.Members.Except(nodes)).Nodes,
+            Unverified = isHomeLive ? Unverified : [], // Another cell can reuse the addresses of a removed cell.
+        };
+    }
 
     /// <summary>Creates a snapshot from member slots, skipping the vacant slots.</summary>
     public static Membership From(IEnumerable<Member> members, SizeLimits? limits = null) =>

@@ -35,6 +35,25 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     /// <summary>Gets a value indicating whether the client refuses operations because no node is reachable.</summary>
     public bool IsOutage => connection.Outage?.Refusal is not null;
 
+    /// <summary>Gets the newest known map, or null if the client knows none.</summary>
+    public ClusterMap? Map => connection.Cells?.Placement.Map;
+
+    /// <summary>
+    /// Returns the usable addresses (host:port) of a cell's members. Each client has its own stable order, so that its watches
+    /// share a node while different clients use different nodes.
+    /// </summary>
+    public IReadOnlyList<string> GetContacts(int cell)
+    {
+        var members = connection.Membership;
+        if (members.Cells is not { } cells || cells.Placement.Cell == cell)
+            return members.Nodes;
+        var nodes = Membership.From(cells.Responsive.GetValueOrDefault(cell, [])).Nodes;
+        return [.. nodes.OrderBy(node => HashCode.Combine(this, node))];
+    }
+
+    /// <inheritdoc cref="IClusterConnection.RefreshMap"/>
+    public void RefreshMap(string node) => connection.RefreshMap(ClientSystem.ParseAddresses([node])[0]);
+
     /// <summary>Waits until the client has learned the members, and returns them.</summary>
     /// <exception cref="FirecloudException">No seed responded in time.</exception>
     public async Task<Membership> GetMembershipAsync(TimeSpan timeout, CancellationToken cancellationToken)

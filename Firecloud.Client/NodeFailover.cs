@@ -3,10 +3,13 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 
-/// <summary>Sends the requests of a watch to the same node until that node fails, and then fails over to another node.</summary>
+/// <summary>
+/// Sends the requests of a watch to the same node until that node fails, and then fails over to another node of the same cell.
+/// </summary>
 /// <param name="client">The client that sends the requests.</param>
+/// <param name="cell">The number of the cell, which is ignored while the client knows no map.</param>
 /// <param name="attemptTimeout">The time to wait for one node before trying the next node.</param>
-internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeout)
+internal sealed class NodeFailover(FirecloudClient client, int cell, TimeSpan attemptTimeout)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
@@ -17,27 +20,41 @@ internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeo
     /// <summary>The reason why the last attempt failed, or an empty string after a success.</summary>
     public string LastError { get; private set; } = "";
 
+    /// <summary>Waits until the client knows the members, and checks a request against their limits.</summary>
+    /// <exception cref="ArgumentException">The watched key or prefix is too long.</exception>
+    /// <exception cref="FirecloudException">The client was closed.</exception>
+    public Task<Membership> ConnectAsync(WatchRequest request, CancellationToken stop) =>
+        RetryAsync<Membership>(
+            async () =>
+            {
+                var members = await client.Nodes.GetMembershipAsync(attemptTimeout, stop).ConfigureAwait(false);
+                var length = LockNames.TrimPrefix(request.Prefix).Length;
+                return members.Limits is { MaxKeyBytes: var max } && length > max
+                    ? throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {max}.")
+                    : members;
+            },
+            stop
+        );
+
     /// <summary>Sends a request, and retries at other nodes until a node serves it.</summary>
     /// <param name="request">The request to send.</param>
     /// <param name="stop">A token that cancels the request.</param>
     /// <exception cref="FirecloudException">The client was closed, or it lacks the rights for the watch.</exception>
-    public async Task<WatchResponse> RequestAsync(WatchRequest request, CancellationToken stop)
+    public Task<WatchResponse> RequestAsync(WatchRequest request, CancellationToken stop) =>
+        RetryAsync(() => TryRequestAsync(request, stop), stop);
+
+    /// <summary>Asks the node that sent the last response for its map.</summary>
+    public void RefreshMap() => client.Nodes.RefreshMap(_node!);
+
+    private async Task<T> RetryAsync<T>(Func<Task<T?>> attempt, CancellationToken stop)
+        where T : class
     {
         while (client.IsOpen)
         {
             try
             {
-                _node ??= await SelectNodeAsync(request, stop).ConfigureAwait(false);
-                var response = await client.Watches.RequestAsync(_node, request, attemptTimeout, stop).ConfigureAwait(false);
-                if (response is WatchResponse expected)
-                {
-                    (LastError, client.Nodes.PreferredNode) = ("", _node);
-                    _failedNodes.Clear();
-                    return expected;
-                }
-                if (response is AdminReply { IsDenied: true } denial)
-                    throw new FirecloudRefusedException(RefusalReason.PermissionDenied, denial.Message);
-                LastError = $"{_node}: {(response as AdminReply)?.Message ?? "Unexpected response; check the node's version."}";
+                if (await attempt().ConfigureAwait(false) is { } result)
+                    return result;
             }
             catch (FirecloudRefusedException e) when (e.Reason == RefusalReason.PermissionDenied)
             {
@@ -52,16 +69,36 @@ internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeo
         throw new FirecloudRefusedException("The client was closed.");
     }
 
-    // Selects the node for the next attempt. The member list is read again each time, so that a long-running watch follows
-    // membership changes.
-    private async Task<string> SelectNodeAsync(WatchRequest request, CancellationToken stop)
+    private async Task<WatchResponse?> TryRequestAsync(WatchRequest request, CancellationToken stop)
     {
-        var (nodes, limits) = await client.Nodes.GetMembershipAsync(attemptTimeout, stop).ConfigureAwait(false);
-        var length = LockNames.TrimPrefix(request.Prefix).Length;
-        if (limits is { MaxKeyBytes: var max } && length > max)
-            throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {max}.");
+        // A node can leave its cell, and the node that was selected without a map may belong to another cell.
+        if (_node is null || client.Nodes.Map?.FindCell(cell)?.Members.Any(member => $"{member}" == _node) == false)
+            _node = SelectNode();
+        if (_node is null)
+        {
+            LastError = $"No member of cell {cell} is responding.";
+            return null;
+        }
+        var response = await client.Watches.RequestAsync(_node, request, attemptTimeout, stop).ConfigureAwait(false);
+        if (response is WatchResponse expected)
+        {
+            LastError = "";
+            if (client.Nodes.Map is null || client.Nodes.Contacts.Contains(_node))
+                client.Nodes.PreferredNode = _node;
+            _failedNodes.Clear();
+            return expected;
+        }
+        if (response is AdminReply { IsDenied: true } denial)
+            throw new FirecloudRefusedException(RefusalReason.PermissionDenied, denial.Message);
+        LastError = $"{_node}: {(response as AdminReply)?.Message ?? "Unexpected response; check the node's version."}";
+        return null;
+    }
+
+    // The member list is read again each time, so that a long-running watch follows membership changes.
+    private string? SelectNode()
+    {
         var preferred = client.Nodes.PreferredNode;
-        return nodes.OrderBy(_failedNodes.Contains).ThenBy(n => n != preferred).First();
+        return client.Nodes.GetContacts(cell).OrderBy(_failedNodes.Contains).ThenBy(n => n != preferred).FirstOrDefault();
     }
 
     private async Task SkipNodeAsync(CancellationToken stop)
@@ -73,7 +110,7 @@ internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeo
             _failedNodes.Add(failed);
             if (client.Nodes.PreferredNode == failed)
                 client.Nodes.PreferredNode = null;
-            if (!_failedNodes.IsSupersetOf(client.Nodes.Contacts))
+            if (!_failedNodes.IsSupersetOf(client.Nodes.GetContacts(cell)))
                 return;
         }
         _failedNodes.Clear();

@@ -237,6 +237,9 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
             case SetMembers members:
                 node.SetMembers(members.Names);
                 return true;
+            case ReserveAddresses reserved:
+                node.ReserveAddresses(reserved.Names);
+                return true;
             case ShutDownEarly when !node.FastPath.HasBacklog:
                 await node.ShutdownAsync(FrameEnvelope.ShutdownNotice).ConfigureAwait(false);
                 return true;

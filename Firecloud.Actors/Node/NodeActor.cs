@@ -128,6 +128,7 @@ internal sealed class NodeActor : UntypedActor
         );
         if (_node.Configuration.Epoch > Configuration.FirstEpoch)
             UpdateTransportMembers(); // The transport's settings list only the initial members.
+        ReserveCellAddresses();
         fastPath.Register(replica);
         fastPath.Register(coordinator);
         fastPath.Register(clients);
@@ -220,6 +221,7 @@ internal sealed class NodeActor : UntypedActor
         _onContextChanged(_node);
         if (isNewEpoch)
             UpdateTransportMembers();
+        ReserveCellAddresses();
         var local = _node.Peers[_node.Self];
         IActorRef[] actors = [local.Coordinator, local.Ranges, local.PubSub, _membership, _master, _scans, _watch, _events];
         foreach (var actor in actors)
@@ -233,6 +235,13 @@ internal sealed class NodeActor : UntypedActor
                 .. _node.Configuration.Members.Select(m => m == Firecloud.Protocol.Model.Member.Vacant ? "" : $"{m}"),
             ])
         );
+
+    // A client that claimed the host name of a node in another cell would otherwise receive the messages for that node.
+    private void ReserveCellAddresses()
+    {
+        if (_node.Configuration.Placement?.Map.LiveCells.SelectMany(cell => cell.Members) is { } members)
+            _ = UdpTransport.Manage(Context.System, new ReserveAddresses(members.Select(member => $"{member}").ToHashSet()));
+    }
 
     // Shuts down a node that was removed from the cluster. The remaining members no longer use the node, and its traffic would
     // only interfere with them.

@@ -1,14 +1,18 @@
 using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 
 /// <summary>
-/// Exchanges published messages with the other members by hosting a <see cref="PublishOutbox"/> and a <see cref="PublishInbox"/>.
+/// Exchanges published messages with the members of all cells by hosting a <see cref="PublishRouter"/>.
 /// The actor runs on the thread pool, so that it never delays the thread that receives replication traffic.
 /// </summary>
 internal sealed class PubSubActor : UntypedActor, IWithTimers
@@ -18,8 +22,9 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
 
     private const int TickMs = 50;
 
-    private readonly PublishOutbox _outbox;
-    private readonly PublishInbox _inbox;
+    private readonly PublishRouter _router;
+    private readonly RemoteActors _otherCells = new(Context.System, Context.System.Name, $"user/{ActorNames.Node}/{Name}");
+    private readonly HashSet<Member> _suspected = [];
     private readonly long _startedMs;
     private NodeContext _node;
     private bool _isTicking;
@@ -27,15 +32,18 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     public PubSubActor(NodeContext node)
     {
         (_node, _startedMs) = (node, node.Time.MonotonicMs());
-        _outbox = new PublishOutbox(node.Self, node.Boot, node.Settings.FrameSize);
-        _outbox.SetConfiguration(node.Configuration);
-        _inbox = new PublishInbox(
+        _router = new PublishRouter(
+            node.Self,
+            node.Boot,
+            node.Settings.FrameSize,
             (user, messages, followsLoss) =>
                 node.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
         );
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
+
+    protected override void PreStart() => InstallConfiguration(_startedMs);
 
     protected override void OnReceive(object message)
     {
@@ -44,34 +52,76 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         {
             case Publication publication:
                 _node.Counters.MessagesPublished += publication.Messages.Count;
-                _outbox.Publish(publication, now);
+                _router.Publish(publication, now);
                 StartTicking();
                 break;
             case Frame frame:
                 OnFrame(frame, now);
                 break;
             case MembershipViewChanged view:
-                _outbox.SetView(view.Reachable, view.Suspected, now);
+                _router.Home.Outbox.SetView(view.Reachable, view.Suspected, now);
                 break;
             case ConfigurationInstalled installed:
                 _node = _node.WithConfiguration(installed.Record);
-                _outbox.SetConfiguration(_node.Configuration);
+                InstallConfiguration(now);
+                break;
+            case PeerReachable peer:
+                OnLinkChanged(peer.Peer, isSuspected: false, now);
+                break;
+            case PeerUnreachable peer:
+                OnLinkChanged(peer.Peer, isSuspected: false, now);
+                break;
+            case PeerSuspected peer:
+                OnLinkChanged(peer.Peer, peer.Suspected, now);
                 break;
             case Tick:
                 _isTicking = false;
-                _outbox.OnTick(now);
-                _node.Counters.MessagesDropped = _outbox.Dropped;
-                if (!_outbox.IsIdle)
+                _router.OnTick(now);
+                _node.Counters.MessagesDropped = _router.Dropped;
+                if (!_router.IsIdle)
                     StartTicking();
                 break;
             default:
                 Unhandled(message);
                 return;
         }
-        foreach (var (member, batch) in _outbox.Output)
+        foreach (var (member, batch) in _router.Home.Outbox.Output)
             _node.EncodeToSend(batch).SendTo(_node.Peers[member].PubSub, Self);
-        _outbox.Output.Clear();
+        _router.Home.Outbox.Output.Clear();
+        foreach (var cell in _router.Others)
+        {
+            foreach (var (member, batch) in cell.Outbox.Output)
+                _otherCells.Get(cell.Members[member].Host, cell.Members[member].Port).Tell(_node.EncodeWithoutClusterId(batch), Self);
+            cell.Outbox.Output.Clear();
+        }
     }
+
+    private static Member ToMember(Address address) => new(address.Host ?? "", address.Port ?? 0);
+
+    private void InstallConfiguration(long now)
+    {
+        _router.SetConfiguration(_node.Configuration);
+        if (_node.Configuration.Placement is null)
+            return;
+        // The coordinator keeps the sessions with the other cells open, so the transport's events are sufficient.
+        foreach (var type in (Type[])[typeof(PeerReachable), typeof(PeerUnreachable), typeof(PeerSuspected)])
+            Context.System.EventStream.Subscribe(Self, type);
+        UpdateLinkStates(now);
+    }
+
+    private void OnLinkChanged(Address address, bool isSuspected, long now)
+    {
+        var peer = ToMember(address);
+        _suspected.Remove(peer);
+        if (_router.FindOther(peer) is null)
+            return;
+        if (isSuspected)
+            _suspected.Add(peer);
+        UpdateLinkStates(now);
+    }
+
+    private void UpdateLinkStates(long now) =>
+        _router.SetLinkStates(m => _otherCells.IsLinkUp(m.Host, m.Port), m => _suspected.Contains(new Member(m.Host, m.Port)), now);
 
     private void StartTicking()
     {
@@ -85,22 +135,30 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     {
         if (!_node.TryDecode(frame, out var message) || message is not (PublishBatch or PublishAck or PublishRejection))
             _node.Counters.CountBadFrame();
-        else if (Caller.Identify(_node, Context.System, Sender, frame) is not { IsMember: true })
+        else if (Caller.Identify(_node, Context.System, Sender, frame) is not { IsMember: true } || FindSender() is not { } cell)
             return;
         else if (message is PublishAck ack)
-            _outbox.OnAck(ack, now);
+            cell.Outbox.OnAck(ack, now);
         else if (message is PublishRejection rejection)
-            _outbox.OnRejection(rejection, now);
+            cell.Outbox.OnRejection(rejection, now);
         else
-            OnBatch((PublishBatch)message, now);
+            OnBatch(cell, (PublishBatch)message, now);
     }
 
-    private void OnBatch(PublishBatch batch, long now)
+    private CellExchange? FindSender() =>
+        _router.Others.Count == 0 || _node.IsMemberAddress(Sender.Path.Address)
+            ? _router.Home
+            : _router.FindOther(ToMember(Sender.Path.Address));
+
+    private void OnBatch(CellExchange cell, PublishBatch batch, long now)
     {
         var (node, id, sender) = (_node, batch.Id, FrameFastPath.For(Context.System).Wrap(Sender));
-        if (batch.ReceiverBoot != node.Boot || _inbox.IsDelivering(batch))
-            sender.Tell(node.Encode(new PublishRejection(node.Self, id, node.Boot, now - _startedMs)), Self);
+        var isHome = ReferenceEquals(cell, _router.Home);
+        if (batch.ReceiverBoot != node.Boot || cell.Inbox.IsDelivering(batch))
+            sender.Tell(Encode(new PublishRejection(node.Self, id, node.Boot, now - _startedMs)), Self);
         else
-            _ = _inbox.OnBatch(batch)?.PipeTo(sender, Self, receivers => node.Encode(new PublishAck(node.Self, id, receivers)));
+            _ = cell.Inbox.OnBatch(batch)?.PipeTo(sender, Self, receivers => Encode(new PublishAck(node.Self, id, receivers)));
+
+        Frame Encode(object response) => isHome ? node.Encode(response) : node.EncodeWithoutClusterId(response);
     }
 }

@@ -53,6 +53,27 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
                 )
             );
 
+    /// <summary>Gets a value indicating whether the home cell has been removed from the cluster.</summary>
+    public bool IsHomeRemoved { get; private set; }
+
+    /// <summary>Returns a responsive member of another cell, or null if there is none.</summary>
+    public Member? FindResponsive() =>
+        _links.Values.SelectMany(link => link.Route.Responsive.Select(member => link.Members[member])).FirstOrDefault();
+
+    /// <summary>
+    /// Handles a response from an address of the home cell at which a member of another cell runs. This happens if the home cell
+    /// has been removed and its nodes have been reused.
+    /// </summary>
+    /// <returns>False if the responder does not belong to another cell of this cluster.</returns>
+    public bool TryHandleReusedAddress(ConfigurationReply reply)
+    {
+        if (Placement is not { } known || reply.Placement is not { } sender || sender.Cell == known.Cell)
+            return false;
+        if (sender.Map.IsOfSameCluster(known.Map))
+            Merge(sender.Map);
+        return sender.Map.ClusterId == 0 || sender.Map.IsOfSameCluster(known.Map);
+    }
+
     /// <summary>Returns true if the map lists a node as a member of another cell.</summary>
     public bool Contains(Member node) => _byAddress.ContainsKey((node.Host, node.Port));
 
@@ -177,6 +198,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         var cells = placement.Map.LiveCells.Where(cell => cell.Id != placement.Cell).ToArray();
         var removed = _links.Values.Where(link => !Array.Exists(cells, cell => cell.Id == link.Cell)).ToArray();
         var replaced = new List<Link>();
+        IsHomeRemoved = placement.Map.FindCell(placement.Cell)?.State == CellState.Removed;
         _byAddress.Clear();
         foreach (var cell in cells)
         {

@@ -92,7 +92,14 @@ internal sealed record WatchResponse(
     bool IsNewChannel,
     IReadOnlyList<Key>? Missed,
     IReadOnlyList<WatchedState> States
-);
+)
+{
+    /// <summary>
+    /// Gets the value that identifies the watched shards that the node's cell serves. It is 0 if the cell serves all of them and
+    /// none has ever moved.
+    /// </summary>
+    public ulong Fingerprint { get; init; }
+}
 
 /// <summary>The state of a watched key at some point after a change.</summary>
 /// <param name="Key">The key that changed.</param>
@@ -122,6 +129,12 @@ internal readonly record struct WatchedState(Key Key, RecordVersion Version, boo
 /// </summary>
 /// <param name="Positions">The log positions, with at most one entry per member.</param>
 internal sealed record WatchToken(IReadOnlyList<LogPosition> Positions);
+
+/// <summary>The part of a resume token that belongs to one cell.</summary>
+/// <param name="Cell">The number of the cell.</param>
+/// <param name="Fingerprint">The <see cref="WatchResponse.Fingerprint"/> for which the token is valid.</param>
+/// <param name="Token">The positions in the change logs of the cell's members.</param>
+internal readonly record struct CellToken(int Cell, ulong Fingerprint, WatchToken Token);
 
 /// <summary>A position in a member's change log.</summary>
 /// <param name="Member">The index of the member that owns the log.</param>

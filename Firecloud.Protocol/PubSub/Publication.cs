@@ -28,6 +28,8 @@ internal sealed class Publication(string user, IReadOnlyList<ChannelMessage> mes
     private readonly TaskCompletionSource<int[]> _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly int[] _receivers = new int[messages.Count];
     private MemberSet _awaited;
+    private Publication? _parent;
+    private int _awaitedCopies;
 
     public string User => user;
 
@@ -41,6 +43,16 @@ internal sealed class Publication(string user, IReadOnlyList<ChannelMessage> mes
     /// members that have acknowledged it.
     /// </summary>
     public Task<int[]> Task => _completion.Task;
+
+    /// <summary>
+    /// Creates a copy for the members of another cell. This publication waits for the copy and adds its receivers. All copies
+    /// must be created before this publication is started.
+    /// </summary>
+    public Publication CreateCopy()
+    {
+        _awaitedCopies++;
+        return new Publication(user, messages) { _parent = this };
+    }
 
     /// <summary>Begins to wait for the acknowledgements of a set of members.</summary>
     public void Start(MemberSet awaited, long nowMs)
@@ -64,7 +76,11 @@ internal sealed class Publication(string user, IReadOnlyList<ChannelMessage> mes
 
     private void CompleteIfDone()
     {
-        if (_awaited.IsEmpty)
-            _completion.TrySetResult(_receivers);
+        if (!_awaited.IsEmpty || _awaitedCopies > 0 || !_completion.TrySetResult(_receivers) || _parent is null)
+            return;
+        for (var i = 0; i < _receivers.Length; i++)
+            _parent._receivers[i] += _receivers[i];
+        _parent._awaitedCopies--;
+        _parent.CompleteIfDone();
     }
 }

@@ -9,7 +9,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.PubSub;
 
-/// <summary>Sends the messages that are published at this node to the other members.</summary>
+/// <summary>Sends the messages that are published at this node to the members of one cell.</summary>
 /// <param name="self">The index of the local member.</param>
 /// <param name="boot">The boot ID of the local node.</param>
 /// <param name="maxBatchBytes">The approximate maximum size of a batch, in bytes.</param>
@@ -38,9 +38,12 @@ internal sealed class PublishOutbox(int self, ulong boot, int maxBatchBytes)
 
     private IEnumerable<PublishStream> AllStreams => _streams.Values.SelectMany(byUser => byUser.Values);
 
-    public void SetConfiguration(Configuration configuration)
+    /// <summary>Sends the messages to the other members of the local node's cell.</summary>
+    public void SetConfiguration(Configuration configuration) => SetReceivers(configuration.Votes.AllMembers.Without(self));
+
+    /// <summary>Sets the members that receive the messages. The messages for any other member are discarded.</summary>
+    public void SetReceivers(MemberSet others)
     {
-        var others = configuration.Members.Index().Where(m => m.Index != self && m.Item != Member.Vacant).Select(m => m.Index);
         foreach (var member in _streams.Keys.Except(others).ToArray())
         {
             _streams.Remove(member, out var byUser);

@@ -57,7 +57,7 @@ internal sealed class AntiEntropy(
     /// Gets the callback that is invoked for each record that anti-entropy or read repair stores. See
     /// <see cref="ChangeLog.Add"/>.
     /// </summary>
-    public Action<Key, RecordVersion>? OnCopied { get; init; }
+    public Action<Key, Record>? OnCopied { get; init; }
 
     /// <summary>Gets the messages to send to the other members' replicas.</summary>
     public List<(int Member, object Message)> Outbox { get; } = [];
@@ -258,7 +258,7 @@ internal sealed class AntiEntropy(
             store.RaisePromised(shard, record.Version.Ballot);
         store.Replace(shard, key, local, new StoredRecord(record, IsUnaccepted: true));
         CopiedRecords++;
-        OnCopied?.Invoke(key, record.Version);
+        OnCopied?.Invoke(key, record);
         return true;
     }
 

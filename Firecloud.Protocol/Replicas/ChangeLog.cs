@@ -51,6 +51,7 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
     private readonly ChangesRequest?[] _pendingRequests = new ChangesRequest?[Votes.MaxMembers];
     private readonly long[] _requestReceivedMs = new long[Votes.MaxMembers];
     private int _pendingCount; // The number of non-null entries in _pendingRequests.
+    private Placement? _placement;
     private long _startedMs = -1;
     private long _nowMs;
     private long _lastPolledMs = -FullRetentionAfterPollMs;
@@ -60,10 +61,12 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
     /// <summary>Gets a value indicating whether a pending poll request is ready for a response.</summary>
     public bool HasDueResponses { get; private set; }
 
-    /// <summary>Logs a version that the replica has accepted or has copied from another member.</summary>
-    public void Add(Key key, RecordVersion version)
+    /// <summary>Logs a record that the replica has accepted or has copied from another member.</summary>
+    public void Add(Key key, Record record)
     {
-        _changes.Add(new Change(key, version));
+        if (_placement is not null && IsCopyFromOtherCell(key, record, _placement))
+            return;
+        _changes.Add(new Change(key, record.Version));
         var max = _nowMs - _lastPolledMs < FullRetentionAfterPollMs ? limits.MaxEntries : limits.LookBack;
         while (_changes.Count > max)
             _changes.RemoveFirst();
@@ -92,8 +95,10 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
     /// <summary>
     /// Discards all pending poll requests after an epoch change. The members send new requests in the new epoch.
     /// </summary>
-    public void ClearPendingRequests()
+    /// <param name="placement">The cell's placement in the new epoch, or null if the cluster has no map.</param>
+    public void StartEpoch(Placement? placement)
     {
+        _placement = placement;
         Array.Clear(_pendingRequests);
         (_pendingCount, HasDueResponses) = (0, false);
     }
@@ -111,6 +116,11 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
             outbox.Add(ReplicaReceiver.Watcher, member, CreateResponse(request, epoch));
         }
     }
+
+    // A move rewrites every record without changing it. A locked record is logged, because its transaction may still commit a
+    // value whose version dates from the previous cell. The watch's read waits for that decision.
+    private static bool IsCopyFromOtherCell(Key key, Record record, Placement placement) =>
+        record.Lock is null && record.Modified.Ballot.Epoch < placement.GetArrivalEpoch(key.Shard(placement.Map.Shards.Count));
 
     private bool IsDue(ChangesRequest request) =>
         request.RespondImmediately

@@ -377,7 +377,7 @@ internal sealed class Replica
     private void StartEpoch(Configuration configuration)
     {
         _configuration = configuration;
-        _changeLog.ClearPendingRequests();
+        _changeLog.StartEpoch(configuration.Placement);
         _antiEntropy = new AntiEntropy(configuration, _self, _store, _limits.AntiEntropy, _rules) { OnCopied = _changeLog.Add };
         _acceptor = new Acceptor(_store, _self, configuration.Epoch)
         {

@@ -70,6 +70,8 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     {
         while (_readsInFlight < limits.MaxConcurrentReads && _readQueue.TryDequeue(out var pending))
         {
+            if (pending.IsSettled)
+                continue;
             _readsInFlight++;
             pending.ReadStartedMs = nowMs;
             KeysToRead.Add(pending.Key);
@@ -143,6 +145,22 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         _pending.Clear();
         _readQueue.Clear();
         return true;
+    }
+
+    /// <summary>
+    /// Stops reading the keys of the shards that have left the cell, so that the failure of their new cell does not affect the
+    /// other keys.
+    /// </summary>
+    public void DiscardMovedKeys(Configuration configuration)
+    {
+        foreach (var pending in _pending.Values)
+        {
+            if (WatchedShards.IsOwnChange(configuration, new Change(pending.Key, pending.NewestVersion)))
+                continue;
+            pending.IsSettled = true;
+            _pending.Remove(pending.Key);
+            FailingSinceMs = null;
+        }
     }
 
     /// <summary>

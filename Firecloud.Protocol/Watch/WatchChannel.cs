@@ -39,6 +39,9 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
 
     public ulong Id { get; private set; } = id;
 
+    /// <inheritdoc cref="WatchResponse.Fingerprint"/>
+    public ulong Fingerprint { get; set; }
+
     /// <summary>Gets the position in this channel that the next published key change will have.</summary>
     public long Next => _states.Next;
 
@@ -152,7 +155,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
             states.Add(state);
             bytes += state.SizeInBytes;
         }
-        return new WatchResponse(Id, position, position == Next ? token : null, IsNewChannel: false, null, states);
+        return new WatchResponse(Id, position, position == Next ? token : null, IsNewChannel: false, null, states) { Fingerprint = Fingerprint };
     }
 
     private bool PassesFilter(Key key)

@@ -114,7 +114,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     /// <summary>
     /// Switches to a new cluster configuration. If a member has been replaced, the local copy of that member's change log is
-    /// discarded.
+    /// discarded. The watchers of shards that have moved are restarted, so that they receive the new fingerprint immediately.
     /// </summary>
     public void SetConfiguration(Configuration next, long nowMs)
     {
@@ -127,6 +127,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             _feeds[i].RequestSentMs = null;
         }
         _configuration = next;
+        _reader.DiscardMovedKeys(next);
+        foreach (var channel in _channels.All.Where(c => c.Fingerprint != GetFingerprint(c)))
+            Restart(channel, nowMs);
         if (!IsIdle)
             CheckWatchQuorum(nowMs);
     }
@@ -160,6 +163,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 Filter = request.Filter,
                 OpenedBy = from,
             };
+            channel.Fingerprint = GetFingerprint(channel);
             _channels.Add(channel);
             ReplayRecentEntries(channel);
         }
@@ -299,7 +303,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         // Ignore entries from a log that has gaps, because the members with complete logs form a quorum and report every change.
         // A restarted member's log would only add old changes copied by anti-entropy.
-        if (!feed.CountsTowardsQuorum || !_channels.IsWatched(change.Key))
+        if (!feed.CountsTowardsQuorum || !_channels.IsWatched(change.Key) || !WatchedShards.IsOwnChange(_configuration, change))
             return;
         if (_reader.OnLogEntry(change, feed.LastResponseMs) is { } pending)
             feed.TrackUnsettled(position, pending);
@@ -323,13 +327,22 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         foreach (var feed in _feeds)
             feed.CountsTowardsQuorum = feed.LogId != 0;
         foreach (var channel in _channels.All)
-        {
-            channel.Reset(NewChannelId());
-            foreach (var (watcher, request, _) in channel.Waiting)
-                QueueStart(channel, watcher, request.Token, nowMs);
-            channel.Waiting.Clear();
-        }
+            Restart(channel, nowMs);
     }
+
+    private void Restart(WatchChannel channel, long nowMs)
+    {
+        channel.Reset(NewChannelId());
+        channel.Fingerprint = GetFingerprint(channel);
+        foreach (var (watcher, request, _) in channel.Waiting)
+            QueueStart(channel, watcher, request.Token, nowMs);
+        channel.Waiting.Clear();
+    }
+
+    private ulong GetFingerprint(WatchChannel channel) =>
+        _configuration.Placement is { } placement
+            ? WatchedShards.GetFingerprint(placement.Map, placement.Cell, channel.IsExactKey ? new Key(channel.Prefix) : null)
+            : WatchedShards.Unmoved;
 
     private void RespondToWatchers(WatchChannel channel, long nowMs)
     {
@@ -380,7 +393,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             var missed = start.Token is null ? null : FindMissedKeys(channel, start, responded & WatchQuorumMembers);
             _channels.Reply(
                 start.Watcher,
-                new WatchResponse(channel.Id, channel.Next, CreateToken(), IsNewChannel: true, missed, [])
+                new WatchResponse(channel.Id, channel.Next, CreateToken(), IsNewChannel: true, missed, []) { Fingerprint = channel.Fingerprint }
             );
         }
     }

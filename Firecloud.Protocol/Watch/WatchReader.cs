@@ -71,7 +71,7 @@ internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = nu
         return (changes, keysToRead);
     }
 
-    /// <summary>Records that the caller has read all watched keys again, because changes may have been missed.</summary>
+    /// <summary>Records that the caller may have seen a newer state of any key, for example in a listing.</summary>
     public void OnListed(long nowMs)
     {
         _listedMs = nowMs;

@@ -13,6 +13,7 @@ internal static class WatchCodec
     private const byte HasToken = 1;
     private const byte IsNewChannel = 2;
     private const byte HasMissed = 4;
+    private const byte HasFingerprint = 8;
     private const byte HasValue = 1;
     private const byte HasExpiry = 2;
     private const byte Exists = 4;
@@ -106,8 +107,11 @@ internal static class WatchCodec
                 (response.Token is null ? 0 : HasToken)
                 | (response.IsNewChannel ? IsNewChannel : 0)
                 | (response.Missed is null ? 0 : HasMissed)
+                | (response.Fingerprint == 0 ? 0 : HasFingerprint)
             )
         );
+        if (response.Fingerprint != 0)
+            writer.WriteFixed64(response.Fingerprint);
         if (response.Token is not null)
             Write(writer, response.Token);
         if (response.Missed is not null)
@@ -126,8 +130,11 @@ internal static class WatchCodec
         var (channel, upTo, flags) = (
             reader.ReadFixed64(),
             ReadNonNegativeInt64(ref reader),
-            reader.ReadFlags(HasToken | IsNewChannel | HasMissed)
+            reader.ReadFlags(HasToken | IsNewChannel | HasMissed | HasFingerprint)
         );
+        var fingerprint = (flags & HasFingerprint) != 0 ? reader.ReadFixed64() : 0;
+        if ((flags & HasFingerprint) != 0 && fingerprint == 0)
+            throw new MalformedBytesException("A watch response contains the fingerprint 0, which must be omitted.");
         var token = (flags & HasToken) != 0 ? ReadToken(ref reader) : null;
         var missed = (flags & HasMissed) != 0 ? new Key[reader.ReadCount(2)] : null;
         for (var i = 0; i < missed?.Length; i++)
@@ -135,7 +142,7 @@ internal static class WatchCodec
         var states = new WatchedState[reader.ReadCount(4)];
         for (var i = 0; i < states.Length; i++)
             states[i] = ReadState(ref reader);
-        return new WatchResponse(channel, upTo, token, (flags & IsNewChannel) != 0, missed, states);
+        return new WatchResponse(channel, upTo, token, (flags & IsNewChannel) != 0, missed, states) { Fingerprint = fingerprint };
     }
 
     /// <summary>Writes a watch resume token in binary form. The text form of a token encodes the same bytes.</summary>

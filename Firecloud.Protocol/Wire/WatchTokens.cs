@@ -7,26 +7,37 @@ namespace Firecloud.Protocol.Wire;
 /// <summary>Converts watch resume tokens to and from text.</summary>
 internal static class WatchTokens
 {
+    // The first byte of a token with cell numbers. Any other token starts with its number of log positions, which is lower.
+    private const byte HasCells = 0x7F;
+    private const int MinPartBytes = 10;
+
     /// <summary>Formats a resume token as Base64Url text, which contains only letters, digits, hyphens and underscores.</summary>
-    public static string Format(WatchToken token)
+    public static string Format(IReadOnlyList<CellToken> parts)
     {
         var writer = new ByteWriter(Votes.MaxMembers, 1);
-        WatchCodec.Write(writer, token);
+        if (parts is [{ Cell: 0, Fingerprint: 0 } only])
+            WatchCodec.Write(writer, only.Token);
+        else
+            WriteParts(writer, parts);
         return Base64Url.EncodeToString(writer.WrittenSpan);
     }
 
-    /// <summary>Parses a resume token, or returns null if <paramref name="text"/> is null.</summary>
+    /// <summary>Formats the resume token of a watch whose shards have never moved.</summary>
+    public static string Format(WatchToken token) => Format([new CellToken(0, 0, token)]);
+
+    /// <summary>Parses a resume token into its parts, which are empty if <paramref name="text"/> is null.</summary>
     /// <exception cref="ArgumentException">The text is not a valid resume token.</exception>
-    public static WatchToken? Parse(string? text)
+    public static CellToken[] Parse(string? text)
     {
         if (text is null)
-            return null;
+            return [];
         try
         {
-            var reader = new ByteReader(Base64Url.DecodeFromChars(text), Votes.MaxMembers, 1);
-            var token = WatchCodec.ReadToken(ref reader);
-            if (reader.AtEnd)
-                return token;
+            var bytes = Base64Url.DecodeFromChars(text);
+            var reader = new ByteReader(bytes, Votes.MaxMembers, 1);
+            var parts = bytes is [HasCells, ..] ? ReadParts(ref reader) : [new CellToken(0, 0, WatchCodec.ReadToken(ref reader))];
+            if (reader.AtEnd && parts.DistinctBy(part => part.Cell).Count() == parts.Length)
+                return parts;
         }
         catch (Exception e) when (e is FormatException or MalformedBytesException)
         {
@@ -36,5 +47,26 @@ internal static class WatchTokens
             $"'{text}' is not a valid watch resume token. Pass a token from a watch event, or omit the token.",
             nameof(text)
         );
+    }
+
+    private static void WriteParts(ByteWriter writer, IReadOnlyList<CellToken> parts)
+    {
+        writer.WriteByte(HasCells);
+        writer.WriteInt32(parts.Count);
+        foreach (var part in parts)
+        {
+            writer.WriteInt32(part.Cell);
+            writer.WriteFixed64(part.Fingerprint);
+            WatchCodec.Write(writer, part.Token);
+        }
+    }
+
+    private static CellToken[] ReadParts(ref ByteReader reader)
+    {
+        reader.ReadByte();
+        var parts = new CellToken[reader.ReadCount(MinPartBytes)];
+        for (var i = 0; i < parts.Length; i++)
+            parts[i] = new CellToken(reader.ReadInt32(), reader.ReadFixed64(), WatchCodec.ReadToken(ref reader));
+        return parts;
     }
 }

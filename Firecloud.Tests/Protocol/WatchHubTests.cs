@@ -151,7 +151,7 @@ public sealed class WatchHubTests
         {
             var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits(), rules);
             log.OnTick(0);
-            log.Add(Key, Version(1));
+            log.Add(Key, Make.BlindWriteRecord(Version(1), "v"));
             log.OnRequest(new ChangesRequest(1, 1, 0, 0, 1, false));
             var outbox = new ReplicaOutbox(4, 0, 1000);
             log.SendDueResponses(outbox, 1);

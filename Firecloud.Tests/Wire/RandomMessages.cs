@@ -161,7 +161,10 @@ internal sealed class RandomMessages(Random random)
                 NextBool(),
                 NextBool() ? RandomArray(Key) : null,
                 RandomArray(State)
-            ),
+            )
+            {
+                Fingerprint = NextBool() ? NextUInt64() : 0,
+            },
             MessageKind.RequestReport => new RequestReport(
                 RandomArray(() =>
                 {

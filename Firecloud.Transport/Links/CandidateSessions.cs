@@ -124,7 +124,7 @@ internal sealed class CandidateSessions(UdpNode node, PeerLink link)
     {
         foreach (var candidate in _candidates.FindAll(c => c.Secret is { IsClientSecret: true }))
         {
-            if (!ActorPath.TryParseAddress(candidate.Hello.Address, out var address) || node.Settings.IsMember(address, remote))
+            if (!ActorPath.TryParseAddress(candidate.Hello.Address, out var address) || node.Settings.IsReserved(address, remote))
                 Discard(candidate);
         }
     }

@@ -63,6 +63,9 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
     /// <summary>Gets whether this node always keeps a session open to the peer, which is the case for cluster members.</summary>
     public bool IsPersistent => node.Settings.IsMember(Address, remote);
 
+    /// <summary>Gets whether only a peer with the members' secret may use this peer's address.</summary>
+    public bool IsReserved => node.Settings.IsReserved(Address, remote);
+
     /// <summary>Gets a human-readable description of the peer for log messages.</summary>
     public string Name =>
         (IsClient ? $"client {Secret!.Owner.Name} at " : "")
@@ -73,7 +76,7 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
     /// member secrets otherwise.
     /// </summary>
     public IReadOnlyList<SecretKey>? HandshakeSecrets =>
-        IsClient && !IsPersistent ? Secret!.Owner.Keys : node.Settings.Ring?.Members;
+        IsClient && !IsReserved ? Secret!.Owner.Keys : node.Settings.Ring?.Members;
 
     /// <summary>
     /// Returns true if the given secret belongs to the same identity (one client, or the cluster members) as this peer's current

@@ -285,7 +285,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         if (isClaimValid && secret is not { IsClientSecret: true })
             return true;
         var canReplaceSession = peer.HasSameOwner(secret) || sessions.Current is not { Reachable: true };
-        if (isClaimValid && canReplaceSession && !node.Settings.IsMember(address, peer.Remote))
+        if (isClaimValid && canReplaceSession && !node.Settings.IsReserved(address, peer.Remote))
             return true;
         node.Rejections.CountMessage(
             $"{peer.Remote} is not authorized to use the address {address} (authenticated as: {secret?.Owner.Name ?? "none"})"

@@ -35,8 +35,8 @@ internal sealed class LinkTable(UdpNode node)
         var key = PeerKey.From(remote);
         if (!_byKey.TryGetValue(key, out var link))
         {
-            var isMember = node.Settings.IsMember(null, remote);
-            if (_byKey.Count >= node.Settings.MaxPeers && !TryEvictClientLink() && !isMember)
+            var isReserved = node.Settings.IsReserved(null, remote);
+            if (_byKey.Count >= node.Settings.MaxPeers && !TryEvictClientLink() && !isReserved)
                 return null;
             link = _byKey.GetOrAdd(key, new PeerLink(node, key, remote, MonotonicClock.NowUs));
         }

@@ -361,7 +361,7 @@ internal sealed class PeerLink
         lock (_gate)
         {
             _sessions.Handshake.Candidates.DiscardClientsAtMemberAddress(_peer.Remote);
-            if (_peer.IsClient && _peer.IsPersistent)
+            if (_peer.IsClient && _peer.IsReserved)
                 Evict(nowUs);
         }
     }
@@ -373,7 +373,7 @@ internal sealed class PeerLink
     {
         lock (_gate)
         {
-            if (_sessions.Current is { Reachable: true } && _peer.IsPersistent && !_node.Peers.IsReachable(_peer.AkkaAddress!))
+            if (_sessions.Current is { Reachable: true } && _peer.IsReserved && !_node.Peers.IsReachable(_peer.AkkaAddress!))
                 _sessions.OnReachability(true, TimeSpan.Zero);
         }
     }

@@ -153,6 +153,15 @@ internal sealed class UdpNode
     /// <param name="member">The peer's member ID, or -1 if the peer is not a member and therefore reports no multiplier.</param>
     public int GetTimeoutMultiplier(int member) => Math.Max(Health.Multiplier, Routes?.GetReportedMultiplier(member) ?? 1);
 
+    /// <inheritdoc cref="Management.ReserveAddresses"/>
+    public void ReserveAddresses(IReadOnlySet<string> names)
+    {
+        if (names.SetEquals(Settings.ReservedAddresses))
+            return;
+        Settings.ReservedAddresses = names;
+        EvictClientsAtReservedAddresses();
+    }
+
     /// <summary>
     /// Replaces the list of cluster members and recomputes all routes. Sessions are kept, except those of clients that use the
     /// address of a member.
@@ -161,10 +170,7 @@ internal sealed class UdpNode
     public void SetMembers(IReadOnlyList<string> names)
     {
         Settings.Members = names;
-        foreach (var link in Links.All)
-            link.EvictClientAtMemberAddress(MonotonicClock.NowUs);
-        foreach (var link in Links.All)
-            link.RestoreMemberReachability();
+        EvictClientsAtReservedAddresses();
         var members = MemberTable.TryCreate(names, $"{LocalAddress.Host}:{LocalAddress.Port}", LocalEndPoint.AddressFamily);
         _addressValidator = new AddressClaimValidator(Settings, members);
         if (members is null)
@@ -287,5 +293,13 @@ internal sealed class UdpNode
         var nextUs = Math.Min(_faults.NextDueUs, Routes?.OnTimer(nowUs, pauseUs) ?? long.MaxValue);
         Alarm.Set(Math.Min(nextUs, Links.OnTimer(nowUs, pauseUs)));
         Peers.TimeoutMultiplier = Math.Max(Health.Multiplier, Routes?.HighestMultiplier ?? 1);
+    }
+
+    private void EvictClientsAtReservedAddresses()
+    {
+        foreach (var link in Links.All)
+            link.EvictClientAtMemberAddress(MonotonicClock.NowUs);
+        foreach (var link in Links.All)
+            link.RestoreMemberReachability();
     }
 }

@@ -93,6 +93,10 @@ internal sealed record DiscoverPeer(string Host, int Port, Action<string?> Callb
 /// <param name="Names">The lowercase host:port names, indexed by member ID. An unused ID has an empty name.</param>
 internal sealed record SetMembers(IReadOnlyList<string> Names);
 
+/// <summary>A management command that reserves addresses besides those of the members for the members' secret.</summary>
+/// <param name="Names">The lowercase host:port names, which replace the previously reserved names.</param>
+internal sealed record ReserveAddresses(IReadOnlySet<string> Names);
+
 /// <summary>
 /// A management command that closes all sessions and the socket before the actor system terminates. The peers observe the same
 /// messages as in a shutdown of Akka.Remote. The command does nothing and returns false while Akka.Remote holds unsent frames.

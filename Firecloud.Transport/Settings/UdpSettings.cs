@@ -250,6 +250,22 @@ internal sealed class UdpSettings
         Members.Count > 0
         && ((peer is not null && Members.Contains($"{peer.Host}:{peer.Port}")) || Members.Contains(remote.ToString()));
 
+    /// <summary>Gets or sets the host:port names of the peers that are not members but have the members' secret.</summary>
+    public IReadOnlySet<string> ReservedAddresses
+    {
+        get => Volatile.Read(ref field);
+        set => Volatile.Write(ref field, value);
+    } = new HashSet<string>();
+
+    /// <summary>Returns true if no client may use a peer's address, because it is a member's address or is reserved.</summary>
+    /// <inheritdoc cref="IsMember"/>
+    public bool IsReserved(Address? peer, IPEndPoint remote) =>
+        IsMember(peer, remote)
+        || (
+            ReservedAddresses is { Count: > 0 } reserved
+            && ((peer is not null && reserved.Contains($"{peer.Host}:{peer.Port}")) || reserved.Contains(remote.ToString()))
+        );
+
     private string NormalizeMember(string text) =>
         HostPort.ParseOrGetError(text, out var host, out var port) is null
             ? $"{host}:{port}"

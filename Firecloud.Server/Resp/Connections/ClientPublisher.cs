@@ -42,7 +42,9 @@ internal sealed class ClientPublisher(RespConnection connection)
             var bytes = 0L;
             for (end = start; end < messages.Count && bytes < GroupBytes; end++)
                 bytes += messages[end].Message.Size;
-            cpu.ChargeForwarding(bytes * (server.Node.Configuration.Members.Count - 1));
+            var configuration = server.Node.Configuration;
+            var nodes = configuration.Placement?.Map.LiveCells.Sum(cell => cell.Members.Count()) ?? configuration.Members.Count;
+            cpu.ChargeForwarding(bytes * (nodes - 1));
             var flow = connection.Session.Flow;
             await server.PublishReservations.TryAcquireAsync(flow, bytes, Timeout.InfiniteTimeSpan, connection.Terminated);
             await SendGroupAsync(messages[start..end], flow.Principal, bytes).WaitAsync(connection.Terminated);

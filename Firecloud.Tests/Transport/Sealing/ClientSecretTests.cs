@@ -192,6 +192,25 @@ public class ClientSecretTests(ITestOutputHelper output)
         Assert.Equal(1, (await node.GetPeerStatistics(other)).Sessions);
     }
 
+    [Fact]
+    public async Task Transport_admits_only_the_members_secret_at_a_reserved_host_name()
+    {
+        await using var node = UdpSystem.Start(hocon: NodeHocon(("billing", TestSecrets.Old)));
+        await using var early = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Old, "localhost"));
+        await using var late = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Old, "localhost"));
+        await using var genuine = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Members, "localhost"));
+        await AssertServed(early, node);
+        await node.Manage(new ReserveAddresses(new[] { early, late, genuine }.Select(p => $"localhost:{p.Address.Port}").ToHashSet()));
+        Assert.DoesNotContain((await node.Statistics()).Peers, p => p.Connected);
+
+        await early.Manage(new Crash());
+        var refused = (await node.Statistics()).MessagesRefused;
+        ResolveEcho(late, node).Tell(Message);
+        await UdpSystem.Until(() => node.Statistics().Result.MessagesRefused > refused, "the claim is rejected");
+        await AssertServed(genuine, node);
+        Assert.Single((await node.Statistics()).Peers, p => p.Connected);
+    }
+
     internal static Frame Message => new((byte[])[7]);
 
     internal static Task AssertServed(UdpSystem client, UdpSystem node) =>

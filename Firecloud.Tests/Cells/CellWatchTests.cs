@@ -1,0 +1,153 @@
+// Tests the parts of watches and published messages that concern several cells, on virtual time.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.PubSub;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Watch;
+using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Protocol;
+using Firecloud.TestSupport.Data;
+using Xunit;
+using Record = Firecloud.Protocol.Model.Record;
+
+namespace Firecloud.Tests.Cells;
+
+public sealed class CellWatchTests
+{
+    private const int Shards = 2;
+    private static readonly Configuration Home = Make.Configuration(Shards);
+    private static readonly Configuration Other = new([new("other", 1), new("other", 2)], new Votes([2, 1]), Shards);
+    private static readonly ClusterMap Unmoved = ClusterMap.Create(7, 0, Home).With(new Cell(1, CellState.Active, Other));
+    private static readonly ClusterMap Sealed = Unmoved.Seal([1], target: 1, epoch: 2);
+    private static readonly Key Staying = FindKey(0);
+    private static readonly Key Moving = FindKey(1);
+    private static readonly WatchToken Token = new([new LogPosition(0, 10, 3)]);
+
+    [Fact]
+    public void Fingerprint_changes_only_when_a_watched_shard_moves_or_finishes_its_import()
+    {
+        Assert.Equal(WatchedShards.GetFingerprints(null, null), WatchedShards.GetFingerprints(Unmoved, null));
+        Assert.Equal(WatchedShards.GetFingerprints(null, Staying), WatchedShards.GetFingerprints(Sealed, Staying));
+        Assert.Equal([1], WatchedShards.GetFingerprints(Sealed, Moving).Keys);
+        var released = Sealed.Release(0);
+        var returned = released.Seal([1], target: 0, epoch: 4).Release(1);
+        Assert.Equal(Fingerprint(Sealed, 0), Fingerprint(released, 0));
+        Assert.Distinct([Fingerprint(Unmoved, 0), Fingerprint(Sealed, 0), Fingerprint(returned, 0)]);
+        Assert.Distinct([Fingerprint(Unmoved, 1), Fingerprint(Sealed, 1), Fingerprint(released, 1)]);
+    }
+
+    [Fact]
+    public void Coverage_delays_the_full_read_after_the_first_seal_until_both_cells_have_confirmed_it()
+    {
+        var coverage = StartWatch(map: null);
+        coverage.OnResponse(0, Fingerprint(Sealed, 0), hasGap: false);
+        Assert.True(coverage is { NeedsFullRead: true, HasConflict: true, IsCovered: false });
+        Assert.False(coverage.MayRead(0));
+        Assert.Null(coverage.CreateResumeToken());
+
+        coverage.SetMap(Sealed);
+        coverage.OnResponse(1, Fingerprint(Unmoved, 1), hasGap: true);
+        Assert.False(coverage.IsCovered);
+        Assert.True(coverage.MayReport(0, Staying) && coverage.MayRead(0));
+        Assert.False(coverage.MayReport(0, Moving) || coverage.MayReport(1, Moving));
+
+        coverage.OnResponse(1, Fingerprint(Sealed, 1), hasGap: false);
+        Assert.True(coverage is { NeedsFullRead: true, HasMoved: true, IsCovered: true });
+        coverage.OnFullRead();
+        Assert.True(coverage.MayReport(1, Moving) && !coverage.MayReport(0, Moving) && !coverage.NeedsFullRead);
+    }
+
+    [Fact]
+    public void Coverage_resumes_without_a_full_read_only_if_no_shard_has_moved()
+    {
+        var text = WatchTokens.Format(StartWatch(Sealed).CreateResumeToken()!);
+        var resumed = new WatchCoverage(null, Sealed, WatchTokens.Parse(text));
+        Assert.False(resumed.NeedsFullRead);
+        Assert.Equal(Token.Positions, resumed.GetToken(1)!.Positions);
+        Assert.True(new WatchCoverage(null, Sealed.Release(0), WatchTokens.Parse(text)).NeedsFullRead);
+        Assert.Throws<ArgumentException>(() => WatchTokens.Parse(text[..^4]));
+        Assert.Throws<ArgumentException>(() => WatchTokens.Parse(WatchTokens.Format([new(1, 1, Token), new(1, 1, Token)])));
+
+        var single = WatchTokens.Format(StartWatch(Unmoved).CreateResumeToken()!);
+        Assert.Equal("AQAKAAAAAAAAAAM", single);
+        Assert.True(new WatchCoverage(null, Sealed, WatchTokens.Parse(single)).NeedsFullRead);
+    }
+
+    [Fact]
+    public void Hub_wakes_its_watcher_and_stops_reading_a_sealed_shard()
+    {
+        var harness = new WatchHubHarness(Rules.Protocol);
+        harness.Hub.SetConfiguration(Home, harness.NowMs);
+        var started = harness.StartWatch();
+        Assert.Null(harness.SendNext(started));
+        harness.RespondWithChanges(0, 10, after: 0, ageMs: 5000, new Change(Moving, Make.Version(1, 1)));
+
+        harness.Hub.SetConfiguration(InEpoch2(new Placement(0, Sealed)), harness.NowMs);
+        harness.RespondWithChanges(1, 11, after: 0, ageMs: 5000, new Change(Moving, Make.Version(1, 2)));
+        Assert.Empty(harness.Gets);
+        Assert.Equal(Fingerprint(Sealed, 0), harness.TakeResponse()!.Fingerprint);
+
+        harness.RespondWithChanges(1, 11, after: 1, ageMs: 5000, new Change(Staying, Make.Version(1, 3)));
+        Assert.Equal([Staying], harness.Gets);
+    }
+
+    [Fact]
+    public void ChangeLog_omits_the_rewrites_of_a_move_but_not_the_writes_that_follow()
+    {
+        var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits(), Rules.Protocol);
+        log.StartEpoch(new Placement(1, Sealed));
+        RecordVersion InTarget(ulong sequence) => new(new Ballot(2, 1, 0, 1), sequence);
+        log.Add(Moving, Make.BlindWriteRecord(Make.Version(1, 1), "value").WithVersion(InTarget(1)));
+        log.Add(Moving, new Record { Version = Make.Version(1, 2) }.WithVersion(InTarget(2)));
+        log.Add(Moving, Make.BlindWriteRecord(InTarget(3), "new value"));
+
+        var outbox = new ReplicaOutbox(4, 0, 1024);
+        log.OnRequest(new ChangesRequest(0, 2, 0, 0, 1, RespondImmediately: true));
+        log.SendDueResponses(outbox, 2);
+        var output = new List<ReplicaMessage>();
+        outbox.MoveTo(output);
+        Assert.Equal([new Change(Moving, InTarget(3))], ((ChangesResponse)Assert.Single(output).Message).Changes);
+    }
+
+    [Fact]
+    public async Task Publication_waits_for_the_responsive_members_of_other_cells_and_counts_their_receivers()
+    {
+        var router = new PublishRouter(self: 0, boot: 1, maxBatchBytes: 1024, (_, _, _) => throw new NotSupportedException());
+        router.SetConfiguration(Home.WithPlacement(new Placement(0, Unmoved)));
+        router.SetLinkStates(isReachable: _ => true, isSuspected: _ => false, nowMs: 0);
+        var publication = new Publication("ann", [new ChannelMessage([1], [2])]);
+        router.Publish(publication, nowMs: 0);
+        var outbox = router.FindOther(Other.Members[0])!.Outbox;
+        Assert.Equal([0, 1], outbox.Output.Select(sent => sent.Member));
+
+        outbox.OnAck(new PublishAck(0, outbox.Output[0].Batch.Id, [5]), nowMs: 1);
+        Assert.False(publication.Task.IsCompleted);
+        router.SetLinkStates(isReachable: _ => true, isSuspected: Other.Members[1].HasSameAddress, nowMs: 2);
+        Assert.True(publication.Task.IsCompleted);
+        Assert.Equal(5, Assert.Single(await publication.Task));
+
+        router.SetConfiguration(Home.WithPlacement(new Placement(0, Unmoved.With(new Cell(1, CellState.Removed, Other)))));
+        Assert.Null(router.FindOther(Other.Members[0]));
+        Assert.Equal(1, router.Dropped);
+    }
+
+    private static ulong Fingerprint(ClusterMap? map, int cell) => WatchedShards.GetFingerprint(map, cell, null);
+
+    private static Key FindKey(int shard) =>
+        Enumerable.Range(0, 100).Select(i => new Key($"key {i}")).First(key => key.Shard(Shards) == shard);
+
+    private static Configuration InEpoch2(Placement placement) =>
+        new Configuration(Home.Members, Home.Votes, Shards, epoch: 2).WithPlacement(placement);
+
+    private static WatchCoverage StartWatch(ClusterMap? map)
+    {
+        var coverage = new WatchCoverage(null, map, []);
+        foreach (var cell in coverage.Cells)
+            coverage.OnResponse(cell, Fingerprint(map, cell), hasGap: true);
+        coverage.OnFullRead();
+        foreach (var cell in coverage.Cells)
+            coverage.SetToken(cell, Token);
+        return coverage;
+    }
+}
