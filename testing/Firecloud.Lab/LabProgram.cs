@@ -87,7 +87,6 @@ internal static class LabProgram
     private static async Task<int> RunCellsAsync(LabArguments arguments, CancellationToken stop)
     {
         var report = await CellScenarios.RunAsync(CellScenarios.Select([.. arguments.Names.Skip(1)]), arguments, stop);
-        await File.WriteAllTextAsync(Path.Combine(arguments.Out, "cells.md"), report.Table, stop);
         Console.WriteLine($"\n{report.Table}\nLogs and results: {arguments.Out}");
         foreach (var line in report.Failures.Select(f => $"FAILED {f}").Concat(report.MissedTargets.Select(m => $"missed {m}")))
             Console.WriteLine(line);

@@ -104,7 +104,7 @@ internal sealed class CellLab
             .. scenario.RedisNodes.SelectMany((node, group) => (CellClient[])[new(group, null), new(group, node)]),
         ];
         // All .NET callers share one client, so that requests for an unavailable cell could delay the others.
-        var library = await cells.ConnectAsync();
+        var library = cells.Client;
         await using var load = new LabLoad(
             [.. clients.Select(ILabClient (c) => c.Node is { } node ? Connect(node) : new LibraryLabClient(library))],
             supportsIncrement: true,
@@ -120,7 +120,7 @@ internal sealed class CellLab
         );
         await using var ledger = new Ledger(library);
         await ledger.StartAsync(OperationTimeout);
-        await using var bank = await LabBank.CreateAsync(await cells.ConnectAsync(), [.. scenario.RedisNodes.Skip(1).Take(2).Select(Connect)], Accounts, OperationTimeout);
+        await using var bank = await LabBank.CreateAsync(library, [.. scenario.RedisNodes.Skip(1).Take(2).Select(Connect)], Accounts, OperationTimeout);
         (bank.OperationInterval, bank.BackupInterval) = (4 * OperationInterval, TimeSpan.FromSeconds(8));
         load.Start();
         bank.Start(seed);

@@ -36,7 +36,8 @@ internal static class CellScenarios
 
     // These settings shorten only the pauses between the steps. The timeouts that decide availability keep their defaults.
     private const string FastMoves = "firecloud.coordinator.tombstone-purge-delay = 500 ms";
-    private const string FastBalancer = FastMoves + "\nfirecloud.control { move-interval = 1 s, replace-after = 20 s }";
+    private const string FastBalancer = FastMoves + "\nfirecloud.control { move-interval = 1 s, replace-after = 10 s }";
+    private const string NoBalancer = FastMoves + "\nfirecloud.control.enabled = off";
 
     // An outage of a cell lasts longer than the three seconds after which a gateway gives up on the cell.
     private static readonly TimeSpan OutageDuration = TimeSpan.FromSeconds(3.5);
@@ -71,7 +72,7 @@ internal static class CellScenarios
         names = names.Count > 0 ? names : valid;
         List<CellScenario> scenarios = [];
         if (names.Any(name => name != Growth))
-            scenarios.Add(new("moves", CellCount, FastMoves, [3, 7, 11, 2], DistributeAsync, lab => InterruptMovesAsync(lab, names)));
+            scenarios.Add(new("moves", CellCount, NoBalancer, [3, 7, 11, 2], DistributeAsync, lab => InterruptMovesAsync(lab, names)));
         if (names.Contains(Growth))
             scenarios.Add(new(Growth, 1, FastBalancer, [0, 1, 2, 3], cells => UntilSparesAsync(cells, 2 * CellSize), GrowAndShrinkAsync));
         return scenarios;
@@ -90,6 +91,11 @@ internal static class CellScenarios
             catch (Exception e) when (e is InvalidOperationException or TimeoutException or SetupException or FirecloudException)
             {
                 report.Failures.Add($"{scenario.Name}: could not be completed: {e.Message}");
+            }
+            finally
+            {
+                // The results of the finished trials are kept even if the run is interrupted.
+                await File.WriteAllTextAsync(Path.Combine(arguments.Out, "cells.md"), report.Table, CancellationToken.None);
             }
         }
         return report;
@@ -122,9 +128,11 @@ internal static class CellScenarios
                     await lab.Cells.StartMoveAsync(move);
                     await InjectAtAsync(lab, step, move.Source * CellSize, outage);
                     // If both cells keep their quorums, the move must finish without the killed nodes.
-                    await (outage.UnavailableGroups.Count > 0 ? Task.Delay(OutageDuration, lab.Cells.Stop) : lab.Cells.UntilMovesFinishedAsync());
+                    await (outage.UnavailableGroups.Count > 0 ? Task.Delay(OutageDuration, lab.Cells.Stop) : UntilFinishedAsync());
                     await lab.HealAsync();
-                    await lab.Cells.UntilMovesFinishedAsync();
+                    await UntilFinishedAsync();
+
+                    Task UntilFinishedAsync() => lab.Cells.UntilExportedAsync(move.Source, ShardGroups.GetShards(move.Source).Length);
                 });
             }
         }
@@ -160,7 +168,7 @@ internal static class CellScenarios
             {
                 var master = source.Members.Zip(source.Votes).MaxBy(member => member.Second).First;
                 await InjectAtAsync(lab, step.Value, cells.IndexOf(master), new Outage([cells.IndexOf(control.BalancerNode!)], []));
-                await cells.UntilMovesFinishedAsync();
+                await cells.UntilExportedAsync(source.Id, source.Shards);
                 await lab.HealAsync();
             }
         }

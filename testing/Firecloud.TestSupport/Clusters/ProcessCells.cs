@@ -57,7 +57,7 @@ internal sealed class ProcessCells : IAsyncDisposable
     /// <summary>Gets the addresses (host:port) of the initial members of cell 0.</summary>
     public string[] Seeds { get; }
 
-    /// <summary>Gets the client that sends the commands, which is available after <see cref="StartAsync"/>.</summary>
+    /// <summary>Gets a client of the cluster, which is available after <see cref="StartAsync"/>.</summary>
     public FirecloudClient Client => _client ?? throw new InvalidOperationException($"Call {nameof(StartAsync)} first.");
 
     /// <summary>Gets a token that cancels all waits.</summary>
@@ -72,9 +72,6 @@ internal sealed class ProcessCells : IAsyncDisposable
         for (var node = 0; node < _cells * CellSize; node++)
             await UntilAsync(node, "sees all members vote", IsCellComplete);
     }
-
-    /// <summary>Connects another client, which the caller must dispose.</summary>
-    public Task<FirecloudClient> ConnectAsync() => FirecloudClient.ConnectAsync(Seeds, _clientOptions, Stop);
 
     /// <summary>Pauses the balancer and adds the other initial cells to the cluster. They receive no shards.</summary>
     public async Task AddCellsAsync()
@@ -145,6 +142,10 @@ internal sealed class ProcessCells : IAsyncDisposable
     /// <summary>Waits until the running members know of no unfinished move, and returns their map.</summary>
     public Task<ClusterMap> UntilMovesFinishedAsync() =>
         UntilMapAsync("all moves are finished", map => map.Shards.All(shard => shard.Source is null));
+
+    /// <summary>Waits until the running members know that a cell has finished its move and has at most so many shards.</summary>
+    public Task UntilExportedAsync(int cell, int remainingShards) =>
+        UntilMapAsync($"cell {cell} has finished its move", map => map.GetShards(cell).Count() <= remainingShards && !map.IsMoving(cell));
 
     /// <summary>Waits until every member votes and reaches the members of all cells.</summary>
     public async Task UntilHealthyAsync()
