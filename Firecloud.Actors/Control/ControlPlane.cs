@@ -80,7 +80,8 @@ internal sealed class ControlPlane
                 var error = e.GetBaseException().Message;
                 if (!_stop.Task.IsCompleted && error != lastError)
                     _log.Warning(
-                        "F262 The control plane (firecloud.control.port = {Port}) has failed and is retried. Requests are not affected. Cause: {Error}",
+                        "F262 The control plane (firecloud.control.port = {Port}) has failed and is retried. "
+                            + "Requests are not affected. Cause: {Error}",
                         _settings.Control.Port,
                         error
                     );

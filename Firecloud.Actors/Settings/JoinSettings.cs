@@ -28,7 +28,8 @@ internal sealed record JoinSettings(Member Address, IReadOnlyList<Member> Seeds,
             throw reader.InvalidSetting(
                 "join.address",
                 address,
-                "cannot be combined with firecloud.members. A spare receives its members from the cluster, so remove one of the settings."
+                "cannot be combined with firecloud.members. A spare receives its members from the cluster, "
+                    + "so remove one of the settings."
             );
         if (!hasSeeds)
             throw reader.InvalidSetting(

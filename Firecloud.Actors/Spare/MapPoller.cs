@@ -36,7 +36,8 @@ internal sealed class MapPoller
         catch (Exception e)
         {
             throw new ConfigurationException(
-                $"firecloud.join.discovery = {settings.Discovery}: cannot be loaded. Use dns, config, or a method that is defined under akka.discovery. Cause: {e.Message}",
+                $"firecloud.join.discovery = {settings.Discovery}: cannot be loaded. Use dns, config, "
+                    + $"or a method that is defined under akka.discovery. Cause: {e.Message}",
                 e
             );
         }
@@ -112,8 +113,8 @@ internal sealed class MapPoller
             _contact = node;
             return null;
         }
-        return problem
-            ?? $"No seed responds ({string.Join(", ", seeds.Select(seed => $"{seed}").Order(StringComparer.Ordinal))}). Check the addresses, and that this node has the members' secret.";
+        var list = string.Join(", ", seeds.Select(seed => $"{seed}").Order(StringComparer.Ordinal));
+        return problem ?? $"No seed responds ({list}). Check the addresses, and that this node has the members' secret.";
     }
 
     private async Task<string?> DiscoverSeedsAsync(List<Member> seeds)

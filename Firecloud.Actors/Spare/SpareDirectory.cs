@@ -33,14 +33,16 @@ internal sealed class SpareDirectory(StorageSettings storage)
             File.Delete(FilePath + ".new");
             return Directory.Exists(storage.DataDirectory) && Directory.EnumerateFileSystemEntries(storage.DataDirectory).Any()
                 ? throw new StoreRefusedException(
-                    $"The data directory {storage.DataDirectory} is not empty, and {FilePath} does not exist. Start a spare with an empty data directory."
+                    $"The data directory {storage.DataDirectory} is not empty, and {FilePath} does not exist. "
+                        + "Start a spare with an empty data directory."
                 )
                 : null;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or MalformedBytesException)
         {
             throw new StoreRefusedException(
-                $"{FilePath} cannot be used: {e.Message} Make its directory writable. If the file is corrupt, delete it and the data directory.",
+                $"{FilePath} cannot be used: {e.Message} Make its directory writable. If the file is corrupt, "
+                    + "delete it and the data directory.",
                 e
             );
         }

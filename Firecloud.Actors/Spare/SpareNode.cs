@@ -95,7 +95,7 @@ internal sealed class SpareNode : IAsyncDisposable
             if (!await ServeAsync(assignment, cancellationToken).ConfigureAwait(false))
                 return;
             _log.Info(
-                "F268 Cell {Cell} has been removed or has replaced this node. The node deletes its data and becomes a spare again.",
+                "F268 Cell {Cell} has been removed or has replaced this node, which deletes its data and becomes a spare again.",
                 assignment.Placement.Cell
             );
             _directory.Clear();

@@ -33,7 +33,9 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
         if (settings.Join is not null)
         {
             _spare = new SpareNode(config, StartServersAsync);
-            _ = _spare.Completion.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default);
+            // Stopping during the startup would look like a termination signal, and hide the spare's error.
+            var completion = _spare.Completion;
+            host.ApplicationStarted.Register(() => completion.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default));
             return;
         }
         _system = AkkaOverUdp.CreateSystem("firecloud", config);

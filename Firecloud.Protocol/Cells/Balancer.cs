@@ -63,7 +63,8 @@ internal static class Balancer
             if (failed is null)
             {
                 notes.Add(
-                    $"{missing[0]} of cell {cell.Id} does not respond, and is replaced if it stays away for firecloud.control.replace-after."
+                    $"{missing[0]} of cell {cell.Id} does not respond, "
+                        + "and is replaced if it stays away for firecloud.control.replace-after."
                 );
                 continue;
             }
@@ -119,7 +120,8 @@ internal static class Balancer
             ? (best, null)
             : (
                 null,
-                $"zone {FindCriticalZone(largeEnough[0].Zone)} would then hold a quorum of the cell. Start a spare in another zone."
+                $"zone {FindCriticalZone(largeEnough[0].Zone)} would then hold a quorum of the cell. "
+                    + "Start a spare in another zone."
             );
 
         string? FindCriticalZone(string? spareZone) =>
@@ -156,7 +158,8 @@ internal static class Balancer
         )
         {
             notes.Add(
-                $"Cell {move.Target} cannot receive {move.Shards.Count} shards, because {member} has no free disk space for twice their data. Enlarge its disk."
+                $"Cell {move.Target} cannot receive {move.Shards.Count} shards, "
+                    + $"because {member} has no free disk space for twice their data. Enlarge its disk."
             );
             ready.Remove(move.Target);
             moves = ShardBalance.Plan(map, ready.Contains);
@@ -174,7 +177,8 @@ internal static class Balancer
     {
         var statuses = survey.GetStatuses(cell.Id);
         if (cell.Members.FirstOrDefault(member => !statuses.Any(s => s.Address == $"{member}" && IsHealthy(s))) is { } unhealthy)
-            return $"Cell {cell.Id} takes part in no move until {unhealthy} is voting, reaches all members and has no membership change in progress.";
+            return $"Cell {cell.Id} takes part in no move until {unhealthy} is voting, "
+                + "reaches all members and has no membership change in progress.";
         // The cell's own members know best which shards it has. A plan from an older map would move too many or too few.
         var shards = survey.Map.GetShards(cell.Id).Count();
         var isSettled = statuses.All(status =>

@@ -1,6 +1,7 @@
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Spare;
+using Firecloud.Host.Commands;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
 using Xunit;
@@ -23,6 +24,17 @@ public sealed class SpareTests
     [InlineData("firecloud.zone = \"a b\"", "firecloud.zone")]
     public void Invalid_setting_is_refused_with_the_remedy(string setting, string message) =>
         Assert.Contains(message, Assert.Throws<ConfigurationException>(() => NodeSettings.From(Join + setting)).Message);
+
+    [Fact]
+    public void Serve_options_configure_a_spare_without_a_file()
+    {
+        var arguments = ServeCommand.Create().Parse("--address 127.0.0.1:9 --join a:1,b:2 --join c:3 --zone east");
+
+        var settings = NodeSettings.From(ServeCommand.BuildConfig(NodeOptions.Read(arguments, file: null, [])));
+
+        Assert.Equal(("127.0.0.1:9", "east"), ($"{settings.Address}", settings.Control.Zone));
+        Assert.Equal("a:1 b:2 c:3", string.Join(' ', settings.Join!.Seeds));
+    }
 
     [Fact]
     public void Assignment_yields_the_settings_of_the_member_and_keeps_the_data_directory()

@@ -11,6 +11,7 @@ internal sealed class TestSpares(InProcessCluster cluster) : IAsyncDisposable
     /// <summary>The settings that enable the control plane and make it react within seconds.</summary>
     public const string Settings = $$"""
         firecloud.control { enabled = on, interval = 100 ms, replace-after = 1 s, move-interval = 0 s }
+        firecloud.cluster = off
         {{TestCells.FastMoves}}
         """;
 
@@ -31,7 +32,7 @@ internal sealed class TestSpares(InProcessCluster cluster) : IAsyncDisposable
             firecloud.join { address = "{{cluster.GetEndpoint(node)}}", seeds = ["{{cluster.GetEndpoint(1)}}"] }
             firecloud.storage { {{storage}}, block-cache = 4 MiB, write-buffer = 4 MiB }
             akka.loglevel = ERROR
-            akka.coordinated-shutdown { run-by-clr-shutdown-hook = off, phases.cluster-leave.enabled = off, phases.cluster-exiting.enabled = off }
+            akka.coordinated-shutdown.run-by-clr-shutdown-hook = off
             {{overrides}}
             """
         );
