@@ -169,6 +169,8 @@ public partial class RepositoryConventionTests
     {
         var read = Read("NodeSettings", "firecloud.")
             .Where(r => r is not ("firecloud.storage" or "firecloud.resp"))
+            .Concat(Read("ControlSettings", "firecloud."))
+            .Concat(Read("JoinSettings", "firecloud."))
             .Concat(Read("StorageSettings", "firecloud.storage."))
             .Concat(Read("RespSettings", "firecloud.resp."))
             .Distinct()
