@@ -43,7 +43,12 @@ internal sealed partial class ClientLog(ILoggerFactory? factory)
             if (!Interlocked.Exchange(ref _hasNoQuorum, true))
                 LogQuorumLost(_logger, result.VotesReachable, result.VotesNeeded);
         }
-        else if (_hasNoQuorum && result.Kind == ResultKind.Done && MayEndOutage() && Interlocked.Exchange(ref _hasNoQuorum, false))
+        else if (
+            _hasNoQuorum
+            && result.Kind == ResultKind.Done
+            && MayEndOutage()
+            && Interlocked.Exchange(ref _hasNoQuorum, false)
+        )
             LogQuorumRestored(_logger);
 
         bool MayEndOutage() =>
@@ -109,7 +114,11 @@ internal sealed partial class ClientLog(ILoggerFactory? factory)
     [LoggerMessage(6, LogLevel.Information, "Connected to Firecloud cell {Cell}.")]
     private static partial void LogCellReachable(ILogger logger, int cell);
 
-    [LoggerMessage(7, LogLevel.Warning, "No member of Firecloud cell {Cell} is reachable. The keys of that cell are unavailable.")]
+    [LoggerMessage(
+        7,
+        LogLevel.Warning,
+        "No member of Firecloud cell {Cell} is reachable. The keys of that cell are unavailable."
+    )]
     private static partial void LogCellUnreachable(ILogger logger, int cell);
 
     [LoggerMessage(

@@ -106,7 +106,7 @@ internal static class FirecloudWatches
 
     // The resume token of gap events and of the events that list existing keys. Resuming from this token always produces a gap
     // event, so a caller that was interrupted during the listing cannot silently miss keys.
-    private static readonly string GapToken = WatchTokens.Format(new WatchToken([]));
+    private static readonly string GapToken = WatchTokens.Format([new CellToken(0, WatchedShards.Unmoved, new WatchToken([]))]);
 
     public static IAsyncEnumerable<WatchEvent> WatchPrefixAsync(
         FirecloudClient client,
@@ -178,7 +178,10 @@ internal static class FirecloudWatches
         {
             FollowCells();
             // A listing needs all cells, so it would stop the events of the available cells until the last one has returned.
-            if (coverage is { NeedsFullRead: true, IsCovered: true } && (options.OnlyChanges || !cells.Exists(cell => cell.IsFailing)))
+            if (
+                coverage is { NeedsFullRead: true, IsCovered: true }
+                && (options.OnlyChanges || !cells.Exists(cell => cell.IsFailing))
+            )
             {
                 wait?.End.SetResult(true);
                 wait = null;
@@ -252,9 +255,8 @@ internal static class FirecloudWatches
         (TaskCompletionSource<bool>, Task) StartWait()
         {
             var end = new TaskCompletionSource<bool>();
-            var stall = new StallMonitor(client, request, options.OnStall).WaitAsync(
-                end.Task.WaitAsync(stop),
-                () => "A cell that serves watched keys is unavailable or has not received its shards. Run 'firecloud status'."
+            var stall = new StallMonitor(client, request, options.OnStall).WaitAsync(end.Task.WaitAsync(stop), () =>
+                "A cell that serves watched keys is unavailable or has not received its shards. Run 'firecloud status'."
             );
             CellWatch.Abandon(stall);
             return (end, stall);

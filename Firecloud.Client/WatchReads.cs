@@ -44,7 +44,9 @@ internal static class WatchReads
         var watched = KeyInterval.ForPrefix(watch.Prefix);
         return watch.IsExactKey
             ? ReadKeyAsync()
-            : (scope?.GetParts(watched) ?? [watched]).ToAsyncEnumerable().SelectMany(part => ListAsync(client, monitor, part, stop));
+            : (scope?.GetParts(watched) ?? [watched])
+                .ToAsyncEnumerable()
+                .SelectMany(part => ListAsync(client, monitor, part, stop));
 
         async IAsyncEnumerable<(Key Key, OperationResult Result)> ReadKeyAsync()
         {

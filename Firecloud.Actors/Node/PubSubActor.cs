@@ -32,12 +32,8 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     public PubSubActor(NodeContext node)
     {
         (_node, _startedMs) = (node, node.Time.MonotonicMs());
-        _router = new PublishRouter(
-            node.Self,
-            node.Boot,
-            node.Settings.FrameSize,
-            (user, messages, followsLoss) =>
-                node.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
+        _router = new PublishRouter(node.Self, node.Boot, node.Settings.FrameSize, (user, messages, followsLoss) =>
+            node.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
         );
     }
 
@@ -91,7 +87,9 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         foreach (var cell in _router.Others)
         {
             foreach (var (member, batch) in cell.Outbox.Output)
-                _otherCells.Get(cell.Members[member].Host, cell.Members[member].Port).Tell(_node.EncodeWithoutClusterId(batch), Self);
+                _otherCells
+                    .Get(cell.Members[member].Host, cell.Members[member].Port)
+                    .Tell(_node.EncodeWithoutClusterId(batch), Self);
             cell.Outbox.Output.Clear();
         }
     }
@@ -121,7 +119,11 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     }
 
     private void UpdateLinkStates(long now) =>
-        _router.SetLinkStates(m => _otherCells.IsLinkUp(m.Host, m.Port), m => _suspected.Contains(new Member(m.Host, m.Port)), now);
+        _router.SetLinkStates(
+            m => _otherCells.IsLinkUp(m.Host, m.Port),
+            m => _suspected.Contains(new Member(m.Host, m.Port)),
+            now
+        );
 
     private void StartTicking()
     {

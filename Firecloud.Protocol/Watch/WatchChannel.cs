@@ -155,7 +155,10 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
             states.Add(state);
             bytes += state.SizeInBytes;
         }
-        return new WatchResponse(Id, position, position == Next ? token : null, IsNewChannel: false, null, states) { Fingerprint = Fingerprint };
+        return new WatchResponse(Id, position, position == Next ? token : null, IsNewChannel: false, null, states)
+        {
+            Fingerprint = Fingerprint,
+        };
     }
 
     private bool PassesFilter(Key key)

@@ -393,7 +393,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             var missed = start.Token is null ? null : FindMissedKeys(channel, start, responded & WatchQuorumMembers);
             _channels.Reply(
                 start.Watcher,
-                new WatchResponse(channel.Id, channel.Next, CreateToken(), IsNewChannel: true, missed, []) { Fingerprint = channel.Fingerprint }
+                new WatchResponse(channel.Id, channel.Next, CreateToken(), IsNewChannel: true, missed, [])
+                {
+                    Fingerprint = channel.Fingerprint,
+                }
             );
         }
     }

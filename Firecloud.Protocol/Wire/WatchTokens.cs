@@ -22,9 +22,6 @@ internal static class WatchTokens
         return Base64Url.EncodeToString(writer.WrittenSpan);
     }
 
-    /// <summary>Formats the resume token of a watch whose shards have never moved.</summary>
-    public static string Format(WatchToken token) => Format([new CellToken(0, 0, token)]);
-
     /// <summary>Parses a resume token into its parts, which are empty if <paramref name="text"/> is null.</summary>
     /// <exception cref="ArgumentException">The text is not a valid resume token.</exception>
     public static CellToken[] Parse(string? text)

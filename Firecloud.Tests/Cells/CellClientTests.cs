@@ -3,6 +3,7 @@ using Firecloud.Client;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.PubSub;
 using Firecloud.Protocol.Watch;
 using Firecloud.Protocol.Wire;
 using Firecloud.Server.Kv739;
@@ -53,10 +54,10 @@ public sealed class CellClientTests(ITestOutputHelper output)
         await using var held = await client.LockAsync(lockName, new LockOptions { Lease = TimeSpan.FromMinutes(5) });
 
         var values = await WriteDuringAsync(client, recorder, async () =>
-            {
-                await cluster.AddCellAsync(1);
-                await MoveAsync(cluster, source: 0, target: 1);
-            });
+        {
+            await cluster.AddCellAsync(1);
+            await MoveAsync(cluster, source: 0, target: 1);
+        });
 
         foreach (var watch in new[] { remote, local })
         {
@@ -83,9 +84,15 @@ public sealed class CellClientTests(ITestOutputHelper output)
     [Fact]
     public async Task Client_uses_other_cells_when_the_cell_of_its_seed_is_empty_unreachable_or_replaced()
     {
-        const string Secrets =
-            $"akka.remote.firecloud-udp {{ secrets = [\"{TestSecrets.Members}\"], client-secrets = [\"{TestSecrets.Clients}\"] }}";
-        await using var cluster = await InProcessCluster.StartAsync(settings: $"{TestCells.FastMoves}\n{Secrets}", spares: 4);
+        const string Secrets = $"""
+            akka.remote.firecloud-udp.secrets = ["{TestSecrets.Members}"]
+            akka.remote.firecloud-udp.client-secrets = ["{TestSecrets.Clients}"]
+            """;
+        await using var cluster = await InProcessCluster.StartAsync(
+            settings: $"{TestCells.FastMoves}\n{Secrets}",
+            host: "localhost",
+            spares: 4
+        );
         await cluster.AddCellAsync(1);
         var options = new FirecloudClientOptions { Secret = TestSecrets.Clients, OperationTimeout = Timeout };
         await using var client = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(5)], options);
@@ -96,6 +103,7 @@ public sealed class CellClientTests(ITestOutputHelper output)
         await MoveAsync(cluster, source: 0, target: 1);
         await AssertServedAsync("two cells", moving);
 
+        await AssertPublishedAsync(cluster, publisher: 2, subscriber: 7);
         await AssertMasterIsSuspectedAsync(cluster);
         await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Drain) { Cell = 1 });
         await MoveAsync(cluster, source: 1, target: 0);
@@ -111,6 +119,7 @@ public sealed class CellClientTests(ITestOutputHelper output)
         await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Add) { Members = addresses });
         await MoveAsync(cluster, source: 0, target: 2);
         await AssertServedAsync("reused", moving);
+        await AssertPublishedAsync(cluster, publisher: 6, subscriber: 3);
         Assert.Equal(1, (await client.StatusAsync(cluster.GetEndpoint(5), Timeout)).Node);
 
         await using var stranded = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(5)], options);
@@ -220,15 +229,32 @@ public sealed class CellClientTests(ITestOutputHelper output)
         Assert.Equal("OK [1] [4]", await text.RequestAsync(cluster.Ports[3], $"PUT [{moving}] [5] [1]"));
     }
 
+    private static async Task AssertPublishedAsync(InProcessCluster cluster, int publisher, int subscriber)
+    {
+        var delivered = new TaskCompletionSource<string>();
+        cluster.Node(subscriber).SetSubscribers(DeliverAsync);
+        cluster.Node(publisher).Publish(new Publication($"user {publisher}", [new ChannelMessage([1], [2])]));
+        Assert.Equal($"user {publisher}", await delivered.Task.WaitAsync(Timeout));
+
+        Task<int[]> DeliverAsync(string user, IReadOnlyList<ChannelMessage> messages, bool followsLoss)
+        {
+            delivered.TrySetResult(user);
+            return Task.FromResult(new int[messages.Count]);
+        }
+    }
+
     // A partition looks like a paused process, because it causes no port-unreachable errors.
     private async Task AssertMasterIsSuspectedAsync(InProcessCluster cluster)
     {
         var (master, before) = (cluster.Node(4).Address, (await UdpTransport.GetStatisticsAsync(cluster.System(1)))!.Suspicions);
+        await UdpSystem.Until(IsMasterUsed, "the master is responsive");
         await cluster.PartitionAsync([1], [4]);
         var clock = Stopwatch.StartNew();
-        await UdpSystem.Until(() => !cluster.Node(1).Cells!.Responsive[1].Any(master.HasSameAddress), "the master is avoided");
+        await UdpSystem.Until(() => !IsMasterUsed(), "the master is avoided");
         output.WriteLine($"The master of the other cell was avoided after {clock.ElapsedMilliseconds} ms.");
         Assert.True((await UdpTransport.GetStatisticsAsync(cluster.System(1)))!.Suspicions > before);
         await cluster.PartitionAsync([1], [4], heal: true);
+
+        bool IsMasterUsed() => cluster.Node(1).Cells!.Responsive[1].Any(master.HasSameAddress);
     }
 }

@@ -200,7 +200,9 @@ public class ClientSecretTests(ITestOutputHelper output)
         await using var late = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Old, "localhost"));
         await using var genuine = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Members, "localhost"));
         await AssertServed(early, node);
-        await node.Manage(new ReserveAddresses(new[] { early, late, genuine }.Select(p => $"localhost:{p.Address.Port}").ToHashSet()));
+        await node.Manage(
+            new ReserveAddresses(new[] { early, late, genuine }.Select(p => $"localhost:{p.Address.Port}").ToHashSet())
+        );
         Assert.DoesNotContain((await node.Statistics()).Peers, p => p.Connected);
 
         await early.Manage(new Crash());
