@@ -50,15 +50,15 @@ internal sealed class CellWatch : IDisposable
     }
 
     /// <summary>Ends the completed step, and returns the events to deliver. An error of the step is rethrown.</summary>
-    public List<WatchEvent> EndStep(WatchCoverage coverage)
+    public async ValueTask<List<WatchEvent>> EndStepAsync(WatchCoverage coverage)
     {
         var (request, read, nowMs) = (_request, _read, _client.Time.MonotonicMs());
         (_request, _read) = (null, null);
         List<WatchEvent> events = _heldBack is { } first ? [first] : [];
         _heldBack = null;
         if (request is not null)
-            OnResponse(request.GetAwaiter().GetResult(), coverage, events, nowMs);
-        foreach (var (key, result) in read?.GetAwaiter().GetResult() ?? [])
+            OnResponse(await request.ConfigureAwait(false), coverage, events, nowMs);
+        foreach (var (key, result) in read is null ? [] : await read.ConfigureAwait(false))
         {
             _reader.OnRead(key, result.Value is null ? result.Chosen : result.Version, nowMs);
             events.Add(WatchReads.CreateEvent(key, result));

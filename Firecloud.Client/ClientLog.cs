@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Timing;
 using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Client;
@@ -23,6 +24,9 @@ internal sealed partial class ClientLog(ILoggerFactory? factory)
     /// <summary>Gets a function that returns true if the cluster has a map, and may therefore have several cells.</summary>
     public Func<bool>? HasCells { get; init; }
 
+    /// <summary>Gets the clock that measures outages. Tests replace the clock.</summary>
+    public TimeProvider Time { get; init; } = TimeProvider.System;
+
     /// <summary>Logs an error that no operation reports to its caller. This method is thread-safe.</summary>
     public void ReportError(string message, Exception? cause = null)
     {
@@ -39,7 +43,7 @@ internal sealed partial class ClientLog(ILoggerFactory? factory)
             return;
         if (result.Reason == RefusalCode.NoQuorum)
         {
-            Volatile.Write(ref _lastNoQuorumMs, Environment.TickCount64);
+            Volatile.Write(ref _lastNoQuorumMs, Time.MonotonicMs());
             if (!Interlocked.Exchange(ref _hasNoQuorum, true))
                 LogQuorumLost(_logger, result.VotesReachable, result.VotesNeeded);
         }
@@ -52,7 +56,7 @@ internal sealed partial class ClientLog(ILoggerFactory? factory)
             LogQuorumRestored(_logger);
 
         bool MayEndOutage() =>
-            HasCells?.Invoke() != true || Environment.TickCount64 - Volatile.Read(ref _lastNoQuorumMs) >= CellOutageEndsAfterMs;
+            HasCells?.Invoke() != true || Time.MonotonicMs() - Volatile.Read(ref _lastNoQuorumMs) >= CellOutageEndsAfterMs;
     }
 
     /// <summary>Logs the cells whose reachability has changed. Only the client actor may call this method.</summary>

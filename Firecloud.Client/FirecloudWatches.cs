@@ -193,7 +193,7 @@ internal static class FirecloudWatches
             await WaitForStepAsync().ConfigureAwait(false);
             foreach (var cell in cells.FindAll(cell => cell.Step!.IsCompleted))
             {
-                foreach (var next in cell.EndStep(coverage))
+                foreach (var next in await cell.EndStepAsync(coverage).ConfigureAwait(false))
                     yield return next;
                 if (!coverage.NeedsFullRead)
                     await ReportProgressAsync().ConfigureAwait(false);

@@ -2,6 +2,7 @@ using Firecloud.Client;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Data;
 using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Time.Testing;
 using Xunit;
 
 namespace Firecloud.Tests.Cells;
@@ -10,16 +11,19 @@ public sealed class CellClientLogTests
 {
     [Theory]
     [InlineData(false, "4 5 4 5")]
-    [InlineData(true, "4")]
+    [InlineData(true, "4 5")]
     public void ClientLog_reports_an_outage_once_while_other_cells_keep_serving(bool hasCells, string expected)
     {
         using var recorder = new EventRecorder();
-        var log = new ClientLog(recorder) { HasCells = () => hasCells };
+        var time = new FakeTimeProvider();
+        var log = new ClientLog(recorder) { HasCells = () => hasCells, Time = time };
         for (var i = 0; i < 2; i++)
         {
             log.OnResult(OperationResult.Refused(RefusalCode.NoQuorum, "The cell has no quorum."));
             log.OnResult(new OperationResult(ResultKind.Done));
         }
+        time.Advance(TimeSpan.FromSeconds(10));
+        log.OnResult(new OperationResult(ResultKind.Done));
         Assert.Equal(expected, string.Join(' ', recorder.Ids));
     }
 
