@@ -270,7 +270,8 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             var frame = await client
                 .Nodes.RequestFrameAsync(node, ActorNames.Scans, request, RequestTimeout, stop)
                 .ConfigureAwait(false);
-            var response = new Codec(configuration.Members.Count, configuration.Shards).Decode(frame.Bytes.Span);
+            var codec = new Codec(configuration.Members.Count, configuration.Shards) { AllowsForeignBallots = true };
+            var response = codec.Decode(frame.Bytes.Span);
             if (response is AdminReply { Done: false } refusal)
                 return (null, refusal.Message);
             var error = ValidateClusterId(node, Codec.PeekClusterId(frame.Bytes.Span));

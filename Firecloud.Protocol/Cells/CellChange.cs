@@ -77,7 +77,7 @@ internal static class CellChange
             return (null, "The command lists no shards.");
         foreach (var shard in shards)
         {
-            if (shard >= map.Shards.Count || map.Shards[shard].Cell != own)
+            if (shard < 0 || shard >= map.Shards.Count || map.Shards[shard].Cell != own)
                 return (null, $"Cell {own} does not serve shard {shard}. Send the command to the cell that does.");
             if (shard == map.PinnedShard)
                 return (null, $"Shard {shard} stores the configuration of each cell and cannot move. Choose another shard.");

@@ -15,6 +15,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator)
     private const int RetryIntervalMs = 100;
     private const int MaxFastRetries = 50;
     private const int SlowRetryIntervalMs = 1000;
+    private const uint MaxCounter = Epochs.MaxRestored + (1 << 30);
 
     // A cell that is up to date is contacted again after this time, because a forced recovery can make it lose a map.
     private const int RefreshIntervalMs = 30_000;
@@ -75,7 +76,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator)
         }
     }
 
-    // Returns null if the map belongs to another cluster. A new cell belongs to the first cluster whose map lists its members.
+    // Returns null if the map must be ignored. A new cell belongs to the first cluster whose map lists its members.
     private static ClusterMap? Merge(Placement own, ClusterMap map)
     {
         var isFirstMap =
@@ -83,8 +84,14 @@ internal sealed class MapExchange(Reconfigurator reconfigurator)
             && map.FindCell(own.Cell) is { } listed
             && listed.Members.Any(member => own.Map.FindCell(member) is not null);
         var current = isFirstMap ? own.Map with { ClusterId = map.ClusterId } : own.Map;
-        return map.ClusterId != 0 && current.IsOfSameCluster(map) ? current.Merge(map) : null;
+        return map.ClusterId != 0 && current.IsOfSameCluster(map) && HasRoomToGrow(map) ? current.Merge(map) : null;
     }
+
+    // No cluster reaches these numbers. After a merge of such a map, the next change would overflow them.
+    private static bool HasRoomToGrow(ClusterMap map) =>
+        map.Balancer.Revision <= MaxCounter
+        && map.Shards.All(shard => shard.Epoch <= MaxCounter)
+        && map.Cells.All(cell => cell.Id <= int.MaxValue / 2 && cell.Configuration.Epoch <= MaxCounter);
 
     // A draining cell can be removed when no cell can move a shard to it any more. This holds if every cell with data has
     // confirmed that the cell is draining, and the given map includes all moves that those cells had started by then.

@@ -18,6 +18,9 @@ internal static class MapChange
         var configuration = record.Configuration;
         var previous = configuration.Placement ?? new Placement(0, ClusterMap.Create(map.ClusterId, 0, configuration));
         var placement = previous with { Map = map };
+        // After a forced recovery, another cell can report members that this cell has forgotten. Its own record overrules them.
+        if (map.FindCell(placement.Cell)!.Configuration.Epoch < configuration.Epoch)
+            placement = placement.WithMembersOf(configuration);
         var next = record with { Configuration = configuration.WithPlacement(placement), Revision = record.Revision + 1 };
         if (placement.HasSameRoles(previous))
             return next;

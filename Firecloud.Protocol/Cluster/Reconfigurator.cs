@@ -95,7 +95,10 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         if (!IsPreferredMember)
         {
             _reReplication = null;
-            if (!_isRequestInFlight && _record.HasUnfinishedWork && nowMs - _lastPollMs >= FollowerPollIntervalMs)
+            // A change of the map need not start an epoch, and heartbeats do not reveal that such a change was missed.
+            var mustPoll = _record.HasUnfinishedWork || _record.Configuration.Placement is not null;
+            var intervalMs = _record.HasUnfinishedWork ? FollowerPollIntervalMs : IdlePollIntervalMs;
+            if (!_isRequestInFlight && mustPoll && nowMs - _lastPollMs >= intervalMs)
                 PollConfiguration();
             return;
         }

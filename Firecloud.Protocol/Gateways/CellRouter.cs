@@ -35,6 +35,15 @@ internal sealed class CellRouter(CellRoute home, Func<Configuration, CellRoute> 
         Placement = placement;
         foreach (var removed in placement.Map.Cells.Where(cell => cell.State == CellState.Removed))
             _others.Remove(removed.Id);
+        // A cell assigns only versions above the arrival of a shard. Without this floor, a retry for a key without a record would
+        // have an unknown outcome until the gateway has seen a write to the shard.
+        for (var shard = 0; shard < placement.Map.Shards.Count; shard++)
+        {
+            var location = placement.Map.Shards[shard];
+            var route = location.Cell == placement.Cell ? home : _others.GetValueOrDefault(location.Cell);
+            if (location.Epoch > 0)
+                route?.Shards.RaiseFloor(shard, new RecordVersion(new Ballot(location.Epoch, 0, 0, 0), 0));
+        }
     }
 
     /// <summary>Returns the route to the cell that must receive the next attempt of a request.</summary>

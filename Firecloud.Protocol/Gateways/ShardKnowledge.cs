@@ -53,7 +53,7 @@ internal sealed class ShardKnowledge(int shards)
             RaiseFloor(shard, floor);
     }
 
-    private void RaiseFloor(int shard, RecordVersion chosen)
+    public void RaiseFloor(int shard, RecordVersion chosen)
     {
         if (_floors[shard] < chosen)
             _floors[shard] = chosen;

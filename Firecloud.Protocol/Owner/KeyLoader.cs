@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -18,8 +19,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         state.Waiting.Add(pendingOperation);
         if (state.PendingPrepare is null)
             Start(state, pendingOperation.Request);
-        if (!state.PendingPrepare!.IsDone)
-            context.Calls.ReserveMemory(state.PendingPrepare, pendingOperation.Request);
+        context.Calls.ReserveMemory(state.PendingPrepare!, pendingOperation.Request);
     }
 
     public void OnPrepared(RecordCall call)
@@ -33,6 +33,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         var newest = call.GetNewest(votes, rules).Record;
         if (!newest.Exists && state.Latest is null && owner.Role == ShardRole.Importing)
         {
+            context.Calls.RetainMemory(call);
             context.Outbox.Pulls.Add(new PendingPull(call, context.Configuration.Placement!.GetArrivalEpoch(owner.Shard)));
             return;
         }
@@ -52,16 +53,21 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         owner.OnLoaded(state, call.Initiator);
     }
 
-    /// <summary>Handles the result of a pull, which is null if the source cell is unavailable.</summary>
-    public void OnPulled(RecordCall prepare, (Record Record, RecordVersion PurgeWatermark)? result)
+    /// <summary>Handles the result of the pull that followed a Prepare call.</summary>
+    public void OnPulled(RecordCall prepare, in OperationResult result)
     {
+        context.Calls.ReleaseMemory(prepare);
         if (keys.Find(prepare.Key) is not { } state || state.PendingPrepare != prepare)
             return;
         state.PendingPrepare = null;
-        if (result is not var (pulled, purgeWatermark))
+        if (result.Kind != ResultKind.Done || CellCodec.DecodePulled(result.Value) is not var (pulled, purgeWatermark))
         {
+            // A pull that was lost or delayed does not show that the source is unavailable, so the gateways must try again.
+            var status = result.Reason is RefusalCode.TimedOut or RefusalCode.Busy
+                ? ReplyStatus.Busy
+                : ReplyStatus.SourceUnavailable;
             foreach (var waiting in state.TakeWaiting())
-                context.Outbox.Reply(waiting.Origin, owner.Replies.NotExecuted(waiting.Request, ReplyStatus.SourceUnavailable));
+                context.Outbox.Reply(waiting.Origin, owner.Replies.NotExecuted(waiting.Request, status));
             return;
         }
         var rules = context.Rules.Moves;

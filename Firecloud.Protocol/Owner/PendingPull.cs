@@ -1,7 +1,6 @@
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -25,6 +24,5 @@ internal sealed class PendingPull : PendingRequest
         : base(prepare.Key, Operation.Pull(moveEpoch), PullTimeoutMs) =>
         (_prepare, Flow, IsInternal, IsUrgent) = (prepare, Pulls, true, true);
 
-    public override void Complete(in OperationResult result) =>
-        _prepare.Owner!.Loader.OnPulled(_prepare, result.Kind == ResultKind.Done ? CellCodec.DecodePulled(result.Value) : null);
+    public override void Complete(in OperationResult result) => _prepare.Owner!.Loader.OnPulled(_prepare, result);
 }

@@ -123,6 +123,12 @@ internal sealed class QuorumCallTable(
     /// <summary>Counts a client request towards the memory limit while it waits for a quorum call to complete.</summary>
     public void ReserveMemory(QuorumCall call, Request request) => ReserveMemory(call, request.Operation.SizeInBytes);
 
+    /// <summary>Counts the memory of a removed call again, because its requests now wait for a pull.</summary>
+    public void RetainMemory(RecordCall call) => Bytes += call.SizeInBytes;
+
+    /// <summary>Releases the memory of a call that was passed to <see cref="RetainMemory"/>.</summary>
+    public void ReleaseMemory(RecordCall call) => Bytes -= call.SizeInBytes;
+
     /// <summary>
     /// Returns true if the call is still in the table. This includes completed writes that are kept for retransmission.
     /// </summary>

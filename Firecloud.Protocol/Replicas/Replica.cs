@@ -25,8 +25,7 @@ internal sealed class Replica
     private readonly ReplicaLimits _limits;
     private readonly Random _random;
     private readonly Rules _rules;
-    private readonly TombstoneScanner _tombstoneScanner;
-    private readonly ExpirationScanner _expirationScanner;
+    private readonly RefreshScanner _refreshScanner;
     private readonly ChangeLog _changeLog;
     private readonly ReplicaOutput _output = new();
 
@@ -72,8 +71,7 @@ internal sealed class Replica
     {
         (_configuration, _self, _store) = (configuration, self, store);
         (_limits, _random, _rules) = (limits, random, rules ?? Rules.Protocol);
-        _tombstoneScanner = new TombstoneScanner(store, limits.KeysPerScan);
-        _expirationScanner = new ExpirationScanner(store, limits.KeysPerScan);
+        _refreshScanner = new RefreshScanner(store, self, limits.KeysPerScan);
         _changeLog = new ChangeLog(random, self, limits.ChangeLog, _rules);
         StartEpoch(configuration);
         _member = address is null ? SlotOccupant : address with { JoinedInEpoch = SlotOccupant.JoinedInEpoch };
@@ -102,15 +100,10 @@ internal sealed class Replica
     /// <summary>Gets the epoch of the installed configuration.</summary>
     public uint Epoch => _configuration.Epoch;
 
-    /// <summary>
-    /// Gets a value indicating whether state transfer requests are queued or records must be erased. The hosting actor
-    /// should then tick more often.
-    /// </summary>
+    /// <summary>Gets a value indicating whether a state transfer or the erasing of records needs frequent ticks.</summary>
     public bool HasBackgroundWork => _stateQueue.HasPendingRequests || _eraser is { IsDone: false };
 
-    /// <summary>
-    /// Gets the recovery in progress, for status reports and logging, or null if the replica is not recovering.
-    /// </summary>
+    /// <summary>Gets the recovery in progress, or null if the replica is not recovering.</summary>
     public Recovery? Recovery { get; private set; }
 
     /// <summary>Gets the anti-entropy state, for status reports and logging.</summary>
@@ -300,19 +293,15 @@ internal sealed class Replica
         if (CanVote)
         {
             _antiEntropy.OnTick(nowMs);
-            SendRefreshRequests(
-                [.. _antiEntropy.TooOldKeys],
-                _tombstoneScanner.FindOldTombstones(nowMs),
-                _expirationScanner.FindExpiredKeys(nowMs, wallMs)
-            );
+            var refresh = _refreshScanner.Scan(_antiEntropy.TooOldKeys, nowMs, wallMs);
+            foreach (var (owner, request) in refresh?.SplitByOwner(GetPreferredOwner) ?? [])
+                _afterSync.Add(ReplicaReceiver.Coordinator, owner, request);
             _antiEntropy.TooOldKeys.Clear();
         }
         CollectOutput();
     }
 
-    /// <summary>
-    /// Forces the running recovery to continue without the unresponsive members. See <see cref="Recovery.Force"/>.
-    /// </summary>
+    /// <summary>Continues the running recovery without the unresponsive members. See <see cref="Recovery.Force"/>.</summary>
     public void ForceRecovery()
     {
         Recovery?.Force();
@@ -409,8 +398,10 @@ internal sealed class Replica
             return;
         }
         _eraser.Run(ErasedKeysPerTick);
-        if (wasBlocked && CanVote)
-            SetView(_view, _nowMs);
+        if (!wasBlocked || !CanVote)
+            return;
+        SendPromisesToCoordinator();
+        SetView(_view, _nowMs);
     }
 
     private bool IsSameStoreInSlot(Configuration configuration) =>
@@ -467,18 +458,7 @@ internal sealed class Replica
         _immediate.Add(ReplicaReceiver.Coordinator, _self, new PromisedBallots(promised));
     }
 
-    // Asks the shard owners to purge old tombstones, delete expired values, and rewrite the records that anti-entropy refused to
-    // copy because they may predate a purge. Each key is sent to the preferred owner of its shard.
-    private void SendRefreshRequests(IReadOnlyList<Key> tooOld, IReadOnlyList<Key> tombstones, IReadOnlyList<Key> expired)
-    {
-        if (tooOld.Count + tombstones.Count + expired.Count == 0)
-            return;
-        var all = new RefreshRequest(_self, tooOld, tombstones) { Expired = expired };
-        foreach (var (owner, request) in all.SplitByOwner(OwnerOf))
-            _afterSync.Add(ReplicaReceiver.Coordinator, owner, request);
-
-        int OwnerOf(Key key) => _configuration.GetPreferredOwner(key.Shard(_configuration.Shards), _view.Usable);
-    }
+    private int GetPreferredOwner(Key key) => _configuration.GetPreferredOwner(key.Shard(_configuration.Shards), _view.Usable);
 
     private void SendToReplica(int member, object message) => _afterSync.Add(ReplicaReceiver.Replica, member, message);
 

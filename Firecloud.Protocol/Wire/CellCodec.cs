@@ -62,16 +62,20 @@ internal static class CellCodec
             cells[i] = new Cell(id, state, ConfigurationCodec.ReadMembers(ref reader, shards.Length, epoch));
         }
         var ids = cells.Select(cell => cell.Id).ToHashSet();
-        // The map of a new cell does not list cell 0 until the cell has received the cluster's map.
+        var map = new ClusterMap(clusterId, cells, shards) { Balancer = balancer };
+        // The map of a new cell does not list cell 0 until the cell has received the cluster's map. A move of the pinned shard
+        // would make the replicas erase their configuration record.
         var isValid =
-            ids.Count == cells.Length
+            cells.Zip(cells.Skip(1)).All(pair => pair.First.Id < pair.Second.Id)
             && ids.Contains(own)
+            && (clusterId == 0 || cells[0] is { Id: 0, State: CellState.Active })
+            && shards[map.PinnedShard] == ShardLocation.Initial
             && shards.Length == (shardCount ?? shards.Length)
             && shards.All(shard => shard == ShardLocation.Initial || IsValidLocation(shard, ids));
         return isValid
-            ? new Placement(own, new ClusterMap(clusterId, cells, shards) { Balancer = balancer })
+            ? new Placement(own, map)
             : throw new MalformedBytesException(
-                "The cluster map has the wrong number of shards, or an unknown or duplicate cell."
+                "The cluster map has the wrong number of shards, an invalid list of cells or an invalid shard location."
             );
     }
 
@@ -143,6 +147,7 @@ internal static class CellCodec
 
     private static bool IsValidLocation(ShardLocation shard, HashSet<int> cells) =>
         cells.Contains(shard.Cell)
+        && shard.Epoch > 0
         && (
             shard.Source is not { } source
             || (cells.Contains(source.Cell) && source.Cell != shard.Cell && source.Epoch < shard.Epoch)

@@ -14,16 +14,19 @@ namespace Firecloud.Tests.Protocol;
 internal sealed class Replicas
 {
     public Replicas(int shards = 1, params int[] votes)
+        : this(Make.Configuration(shards, votes)) { }
+
+    public Replicas(Configuration configuration)
     {
-        Configuration = Make.Configuration(shards, votes);
+        Configuration = configuration;
         Stores =
         [
-            .. Configuration.Members.Select(_ => new MemoryRecordStore(shards, Configuration.Members.Count)
+            .. Configuration.Members.Select(_ => new MemoryRecordStore(configuration.Shards, Configuration.Members.Count)
             {
                 AllowsBallotAbovePromise = true,
             }),
         ];
-        Acceptors = [.. Stores.Select((s, i) => new Acceptor(s, i, Configuration.Epoch))];
+        Acceptors = [.. Stores.Select((s, i) => new Acceptor(s, i, Configuration.Epoch) { Placement = configuration.Placement })];
     }
 
     public Configuration Configuration { get; }

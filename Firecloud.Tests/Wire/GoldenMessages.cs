@@ -505,6 +505,7 @@ internal static class GoldenMessages
         ),
         .. GoldenRangeMessages.Create(Key, Version),
         .. PublishMessageSamples.Golden,
+        .. CellMessageSamples.Golden,
         .. GoldenTransactionMessages.Create(Key, Version),
         ("changes request", new ChangesRequest(2, 1, 7, 300, 5, true), "0125000000000000000002010700000000000000AC020501"),
         (

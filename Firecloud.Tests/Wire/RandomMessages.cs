@@ -89,7 +89,7 @@ internal sealed class RandomMessages(Random random)
                 IsUnknown = NextBool(),
                 IsRetryable = NextBool(),
                 IsDenied = NextBool(),
-                Committed = NextBool() ? ConfigurationRecord() : null,
+                Committed = NextBool() ? RandomConfigurations.Next(random, Epoch) : null,
             },
             MessageKind.ScanRequest => new ScanRequest(Epoch(), NextUInt64(), Position(), NextBool(), (ScanOrder)random.Next(2)),
             MessageKind.ScanResponse => new ScanResponse(
@@ -171,16 +171,8 @@ internal sealed class RandomMessages(Random random)
                     return new CompletedRequest(kind, result, reason, random.Next());
                 })
             ),
-            MessageKind.CellRequest => new CellRequest((CellCommand)random.Next(1, 6))
-            {
-                Cell = random.Next(100),
-                Members = RandomArray(() => new Member($"host{random.Next(9)}", random.Next(1, 65536))),
-                Shards = RandomArray(() => random.Next(65536)),
-                Mode = (BalancerMode)random.Next(1, 4),
-                IsDryRun = NextBool(),
-            },
-            MessageKind.MapUpdate => new MapUpdate(Placement(), NextBool()),
-            MessageKind.ConfigurationUpdate => new ConfigurationUpdate(ConfigurationRecord()),
+            MessageKind.CellRequest or MessageKind.MapUpdate => CellMessageSamples.Next(kind, random),
+            MessageKind.ConfigurationUpdate => new ConfigurationUpdate(RandomConfigurations.Next(random, Epoch)),
             MessageKind.ConfigurationUpdateRequest => new ConfigurationUpdateRequest(Epoch(), (uint)random.Next()),
             MessageKind.MemberRequest => new MemberRequest(
                 (MembershipCommand)random.Next(1, 7),
@@ -196,14 +188,6 @@ internal sealed class RandomMessages(Random random)
                 "RandomMessages has no generator for this message kind. Add one."
             ),
         };
-
-    private Placement Placement()
-    {
-        var members = new Configuration([new Member("a", 1), new Member("b", 1)], new Votes([2, 1]), shards: 4);
-        var map = ClusterMap.Create(NextUInt64(), 0, members).With(new Cell(3, (CellState)random.Next(1, 4), members));
-        var sealedMap = map.Seal([random.Next(4)], target: 3, epoch: (uint)random.Next(1, 1000));
-        return new Placement(NextBool() ? 0 : 3, NextBool() ? sealedMap : sealedMap.Release(source: 0));
-    }
 
     private static RangeEntry RangeEntry(ScanEntry e) => new(e.Key, e.Version, e.ValueKind, e.Value, e.ExpiresAt, e.LeaseMs);
 
@@ -225,29 +209,6 @@ internal sealed class RandomMessages(Random random)
         {
             ValueKind = exists ? Kind() : ValueKind.String,
         };
-    }
-
-    private ConfigurationRecord ConfigurationRecord()
-    {
-        var epoch = Epoch();
-        return new ConfigurationRecord(Configuration(epoch))
-        {
-            Revision = (uint)random.Next(100),
-            Unsettled = RandomArray(() => new Votes([2, random.Next(3), 1])),
-            Goal = NextBool() ? Configuration(epoch) : null,
-        };
-    }
-
-    private Configuration Configuration(uint epoch)
-    {
-        Firecloud.Protocol.Model.Member[] members =
-        [
-            new("a", 1),
-            NextBool() ? Firecloud.Protocol.Model.Member.Vacant : new("b", 2),
-            new("c", 3) { JoinedInEpoch = Epoch() },
-        ];
-        var isVacant = members[1] == Firecloud.Protocol.Model.Member.Vacant;
-        return new Configuration(members, new Votes([2, isVacant ? 0 : 1, 1], isVacant ? [0, 2] : [0, 1, 2]), Shards, epoch);
     }
 
     private HeartbeatResponse HeartbeatResponse() =>

@@ -1,0 +1,193 @@
+using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+using Firecloud.Tests.Protocol;
+using Firecloud.TestSupport.Data;
+using Xunit;
+using static Firecloud.Tests.Cells.SampleMaps;
+
+namespace Firecloud.Tests.Cells;
+
+/// <summary>Tests a client's gateway together with its links to the other cells. The home cell is cell 0.</summary>
+public sealed class CellRoutingTests
+{
+    private static readonly Member OtherMaster = GetMembers(1)[0];
+
+    private readonly Gateway _gateway;
+    private readonly CellLinks _links;
+
+    public CellRoutingTests()
+    {
+        // The window has room for only a few requests.
+        var limits = GatewayHarness.Limits with { WindowBytes = 4096, ReserveBytes = 0 };
+        _gateway = new Gateway(CreateMap().Cells[0].Configuration, self: -1, gatewayId: 7, limits, new Random(1));
+        _links = new CellLinks(_gateway, frameBytes: 1 << 16, _ => true);
+        _links.OnHomePlacement(new Placement(0, CreateMap()));
+    }
+
+    [Fact]
+    public void Retry_keeps_its_identity_when_it_follows_the_shard_to_another_cell()
+    {
+        Confirm(CreateMap());
+        _gateway.OnAnnouncement(0, new Announcement(MovedShard, Make.Ballot(4), Make.Version(4, 9)));
+        var call = Submit(MovedKey);
+        _gateway.OnReply(0, CreateReply(TakeHomeRequest(), ReplyStatus.Deposed));
+        var retry = TakeHomeRequest();
+
+        _gateway.OnReply(0, CreateReply(retry, ReplyStatus.Moved));
+        _links.OnHomePlacement(new Placement(0, CreateSealedMap()));
+
+        var (to, sent) = Assert.Single(TakeOtherRequests());
+        Assert.Equal(
+            (OtherMaster, retry.Id, 2, Make.Ballot(4), Make.Version(4, 9)),
+            (to, sent.Id, sent.Attempt, sent.FirstAttemptBallot, sent.Floor)
+        );
+        _links.TryHandle(to, new ReplyBatch(0, [CreateReply(sent, ReplyStatus.Done)]));
+        Assert.Equal(ResultKind.Done, GatewayHarness.GetResult(call).Kind);
+    }
+
+    [Fact]
+    public void First_attempt_has_a_floor_that_covers_the_purge_watermark_of_the_arrival()
+    {
+        Confirm(CreateSealedMap().Release(source: 0));
+
+        Submit(MovedKey);
+
+        Assert.Equal(Rules.Protocol.Moves.GetArrivalWatermark(5), Assert.Single(TakeOtherRequests()).Request.Floor);
+    }
+
+    [Fact]
+    public void Gateway_sends_a_pull_to_the_source_of_the_move()
+    {
+        Confirm(CreateSealedMap());
+
+        _gateway.Submit(new PendingCall(MovedKey, Operation.Pull(5), 5000));
+
+        Assert.Equal(OperationKind.Pull, TakeHomeRequest().Operation.Kind);
+    }
+
+    [Fact]
+    public void Gateway_requests_the_map_of_a_cell_that_reports_a_moved_key()
+    {
+        var there = CreateSealedMap().Release(source: 0);
+        Confirm(there);
+        Submit(MovedKey);
+
+        _links.TryHandle(OtherMaster, new ReplyBatch(0, [CreateReply(TakeOtherRequests()[0].Request, ReplyStatus.Moved)]));
+        Assert.IsType<ConfigurationRequest>(Assert.Single(_links.Outbox).Message);
+        Confirm(there.Seal([MovedShard], target: 0, epoch: 6));
+
+        Assert.Equal(1, TakeHomeRequest().Attempt);
+    }
+
+    [Theory]
+    [InlineData(false, ResultKind.Refused)]
+    [InlineData(true, null)]
+    public void Unavailable_source_refuses_a_write_only_if_no_attempt_may_have_run(bool mayHaveRun, object? expected)
+    {
+        var call = Submit(MovedKey);
+        if (mayHaveRun)
+            _gateway.OnReply(0, CreateReply(TakeHomeRequest(), ReplyStatus.Deposed));
+
+        _gateway.OnReply(0, CreateReply(TakeHomeRequest(), ReplyStatus.SourceUnavailable));
+
+        Assert.Equal(expected, call.Task.IsCompleted ? GatewayHarness.GetResult(call).Kind : null);
+    }
+
+    [Fact]
+    public void Member_is_not_used_if_it_reports_another_cluster_cell_or_slot()
+    {
+        _links.OnHomePlacement(new Placement(0, CreateSealedMap()));
+
+        _links.TryHandle(GetMembers(1)[0], CreateConfiguration(0, new Placement(1, CreateMap() with { ClusterId = 8 })));
+        _links.TryHandle(GetMembers(1)[1], CreateConfiguration(1, new Placement(0, CreateMap())));
+        _links.TryHandle(GetMembers(1)[2], CreateConfiguration(3, new Placement(1, CreateMap())));
+        _links.TryHandle(GetMembers(1)[3], CreateConfiguration(3, placement: null));
+        Submit(MovedKey);
+
+        Assert.Empty(TakeOtherRequests());
+        Assert.Empty(_links.CreateView()!.Responsive[1]);
+    }
+
+    [Fact]
+    public void Requests_for_an_unreachable_cell_leave_the_window_to_other_cells_and_are_refused()
+    {
+        _links.OnHomePlacement(new Placement(0, CreateSealedMap()));
+        PendingCall[] calls = [.. Enumerable.Range(0, 50).Select(_ => Submit(MovedKey))];
+
+        Submit(GetKeys(PinnedShard).First());
+        TakeHomeRequest();
+        _gateway.OnTick(3001);
+
+        Assert.All(calls, call => GatewayHarness.AssertRefused(call, RefusalCode.NoQuorum));
+    }
+
+    [Fact]
+    public void Write_is_unknown_and_not_refused_if_its_cell_fails_after_it_was_sent()
+    {
+        Confirm(CreateSealedMap());
+        var call = Submit(MovedKey);
+        Assert.Single(TakeOtherRequests());
+
+        foreach (var member in GetMembers(1))
+            _links.OnLinkChanged(member, isUp: false);
+        _gateway.OnTick(4000);
+        _gateway.OnTick(5000);
+
+        GatewayHarness.AssertUnknown(call);
+        Assert.True(_gateway.Queue.IsIdle);
+    }
+
+    [Fact]
+    public void Request_for_a_removed_cell_is_retried_in_the_cell_that_has_the_shard()
+    {
+        var there = CreateSealedMap().Release(source: 0);
+        Confirm(there);
+        Submit(MovedKey);
+
+        var back = there.Seal([MovedShard], target: 0, epoch: 6).Release(source: 1);
+        _links.OnHomePlacement(new Placement(0, back.WithState(1, CellState.Removed)));
+
+        Assert.Equal(2, TakeHomeRequest().Attempt);
+        Assert.False(_links.Contains(OtherMaster));
+    }
+
+    private static Reply CreateReply(Request request, ReplyStatus status) =>
+        new()
+        {
+            Id = request.Id,
+            Attempt = request.Attempt,
+            Status = status,
+            Shard = MovedShard,
+            Outcome = Outcome.Applied,
+        };
+
+    private static ConfigurationReply CreateConfiguration(int from, Placement? placement) =>
+        new(from, 1, Shards, [], [], 100, 100, Ready: true) { Placement = placement };
+
+    // Makes all members of cell 1 respond to a heartbeat with the given map.
+    private void Confirm(ClusterMap map)
+    {
+        foreach (var (index, member) in GetMembers(1).Index())
+            Assert.True(_links.TryHandle(member, CreateConfiguration(index, new Placement(1, map))));
+    }
+
+    private PendingCall Submit(Key key)
+    {
+        var call = new PendingCall(key, Operation.Put(new byte[1000]), 5000);
+        _gateway.Submit(call);
+        return call;
+    }
+
+    private Request TakeHomeRequest() => Assert.Single(_gateway.TakeBatch(0, 0));
+
+    private (Member To, Request Request)[] TakeOtherRequests()
+    {
+        _links.Flush(0);
+        var sent = _links.Outbox.SelectMany(m => ((m.Message as RequestBatch)?.Requests ?? []).Select(r => (m.To, r))).ToArray();
+        _links.Outbox.Clear();
+        return sent;
+    }
+}

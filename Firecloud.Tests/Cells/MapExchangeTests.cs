@@ -1,0 +1,214 @@
+using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+using Firecloud.TestSupport.Data;
+using Xunit;
+using static Firecloud.Tests.Cells.SampleMaps;
+
+namespace Firecloud.Tests.Cells;
+
+/// <summary>Tests the exchange of maps on virtual time. Each member has its own reconfigurator and its own exchange.</summary>
+public sealed class MapExchangeTests
+{
+    private readonly List<TestCell> _cells = [];
+    private long _nowMs;
+    private int _sent;
+    private int _messagesToLose;
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(5)]
+    [InlineData(60)]
+    public void Map_reaches_the_other_cell_and_the_exchange_stops_although_messages_are_lost(int lost)
+    {
+        Start(CreateSealedMap(), CreateMap());
+        _messagesToLose = lost;
+
+        Run(seconds: 8);
+        var sent = _sent;
+        Run(seconds: 10);
+
+        Assert.Equal(ShardRole.Importing, _cells[1].Record.Configuration.GetRole(MovedShard));
+        Assert.Equal(sent, _sent);
+    }
+
+    [Fact]
+    public void Map_reaches_the_other_cell_when_both_preferred_members_have_failed()
+    {
+        Start(CreateSealedMap(), CreateMap());
+        _cells.ForEach(cell => cell.Running = [1, 2, 3]);
+
+        Run(seconds: 1);
+
+        Assert.Equal(5u, _cells[1].Record.Configuration.Epoch);
+    }
+
+    [Fact]
+    public void Every_member_learns_of_a_new_cell_although_the_broadcast_of_the_record_is_lost()
+    {
+        Start(CreateMap(), CreateMap());
+        Run(seconds: 1);
+
+        _cells[0].Record = MapChange.Apply(_cells[0].Record, CreateMap(cells: 3));
+        _cells.ForEach(cell => cell.LosesBroadcasts = true);
+        Run(seconds: 21);
+
+        Assert.All(_cells.SelectMany(cell => cell.Members), member =>
+            Assert.Equal(3, member.Reconfigurator.LatestRecord.Configuration.Placement!.Map.Cells.Count)
+        );
+    }
+
+    [Fact]
+    public void New_cell_adopts_only_a_map_that_lists_its_members()
+    {
+        var initial = ClusterMap.Create(0, 1, CreateMap().Cells[1].Configuration);
+        Start(CreateMap(cells: 1), initial);
+
+        Assert.False(IsAnswered(CreateMap(cells: 1)));
+        Assert.False(IsAnswered(CreateMap().With(CreateMap(cells: 3).Cells[2] with { Id = 1 })));
+        Assert.True(IsAnswered(CreateMap()));
+        Assert.Equal(ClusterId, _cells[1].Map.ClusterId);
+    }
+
+    [Fact]
+    public void Cell_ignores_a_map_of_another_cluster_or_with_exhausted_numbers()
+    {
+        var map = CreateMap();
+        Start(map, map);
+        ClusterMap[] ignored =
+        [
+            CreateSealedMap() with
+            {
+                ClusterId = 8,
+            },
+            CreateMap(shards: 8),
+            map.Seal([MovedShard], target: 1, epoch: uint.MaxValue),
+            map.With(map.Cells[1] with { Id = int.MaxValue }),
+            map with
+            {
+                Balancer = (uint.MaxValue, BalancerMode.Paused),
+            },
+        ];
+
+        Assert.All(ignored, each => Assert.False(IsAnswered(each)));
+        Assert.Same(map, _cells[1].Map);
+    }
+
+    [Fact]
+    public void Drained_cell_is_removed_only_after_every_cell_with_data_has_confirmed_the_drain()
+    {
+        var map = CreateMap(cells: 3).Merge(CreateSealedMap().Release(source: 0));
+        Start(map.WithState(2, CellState.Draining), map, map);
+        _cells[1].Running = [];
+
+        Run(seconds: 2);
+        Assert.Equal(CellState.Draining, _cells[0].Map.Cells[2].State);
+        _cells[1].Running = [0, 1, 2, 3];
+        Run(seconds: 2);
+
+        Assert.Equal(CellState.Removed, _cells[1].Map.Cells[2].State);
+    }
+
+    [Fact]
+    public void Draining_cell_is_not_removed_if_another_cell_has_already_sealed_a_shard_for_it()
+    {
+        var map = CreateMap(cells: 3).Merge(CreateSealedMap().Release(source: 0));
+        Start(map.WithState(2, CellState.Draining), map.Seal([MovedShard], target: 2, epoch: 6), map);
+
+        Run(seconds: 2);
+
+        Assert.All(_cells, cell =>
+            Assert.Equal((CellState.Draining, 2), (cell.Map.Cells[2].State, cell.Map.Shards[MovedShard].Cell))
+        );
+    }
+
+    private void Start(params ClusterMap[] maps) => _cells.AddRange(maps.Select((map, id) => new TestCell(map.ToRecord(id))));
+
+    private bool IsAnswered(ClusterMap map)
+    {
+        var isAnswered = false;
+        _cells[1].Members[0].Exchange.OnUpdate(new MapUpdate(new Placement(0, map), false), _ => isAnswered = true);
+        _cells[1].ExecuteRequests();
+        return isAnswered;
+    }
+
+    private void Run(int seconds)
+    {
+        for (var end = _nowMs + (1000 * seconds); _nowMs < end; _nowMs += 50)
+        {
+            foreach (var cell in _cells)
+            {
+                foreach (var (reconfigurator, exchange) in cell.Running.Select(member => cell.Members[member]))
+                {
+                    reconfigurator.OnTick(_nowMs, cell.Running);
+                    exchange.OnTick(_nowMs);
+                    exchange.Outbox.ForEach(message => Deliver(exchange, message.To, message.Update));
+                    exchange.Outbox.Clear();
+                }
+                cell.ExecuteRequests();
+            }
+        }
+    }
+
+    private void Deliver(MapExchange sender, Member to, MapUpdate update)
+    {
+        var cell = _cells.Find(each => each.Record.Configuration.Members.Contains(to));
+        if (IsLost() || cell?.Running.Contains(to.Port - 1) != true)
+            return;
+        cell.Members[to.Port - 1]
+            .Exchange.OnUpdate(update, response =>
+            {
+                if (!IsLost())
+                    sender.OnUpdate(response, _ => Assert.Fail("A response must not be answered."));
+            });
+    }
+
+    private bool IsLost() => ++_sent <= _messagesToLose;
+
+    // The members of a cell, and the key that stores their configuration record.
+    private sealed class TestCell(ConfigurationRecord initial)
+    {
+        public (Reconfigurator Reconfigurator, MapExchange Exchange)[] Members { get; } =
+        [.. Enumerable.Range(0, 4).Select(i => new Reconfigurator(i, initial)).Select(r => (r, new MapExchange(r)))];
+
+        public ConfigurationRecord Record { get; set; } = initial;
+
+        public ClusterMap Map => Record.Configuration.Placement!.Map;
+
+        public MemberSet Running { get; set; } = [0, 1, 2, 3];
+
+        public bool LosesBroadcasts { get; set; }
+
+        private RecordVersion Version => Make.Version(Record.Configuration.Epoch, Record.Revision + 1);
+
+        public void ExecuteRequests()
+        {
+            foreach (var (reconfigurator, _) in Members)
+            {
+                while (reconfigurator.Requests is [var request, ..])
+                {
+                    reconfigurator.Requests.RemoveAt(0);
+                    request.Complete(Execute(request.Operation));
+                }
+                if (reconfigurator.PendingUpdate is not { } update)
+                    continue;
+                foreach (
+                    var (receiver, _) in Members.Where(member => !LosesBroadcasts || member.Reconfigurator == reconfigurator)
+                )
+                    receiver.OnConfigurationInstalled(update);
+            }
+        }
+
+        private OperationResult Execute(Operation operation)
+        {
+            if (operation.IsGet)
+                return new OperationResult(ResultKind.Done) { Value = ConfigurationCodec.Encode(Record), Version = Version };
+            if (operation.ExpectedVersion != Version)
+                return new OperationResult(ResultKind.Done) { Outcome = Outcome.NotMatched };
+            Record = ConfigurationCodec.Decode(operation.Value);
+            return new OperationResult(ResultKind.Done) { Outcome = Outcome.Applied };
+        }
+    }
+}

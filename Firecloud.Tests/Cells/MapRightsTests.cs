@@ -1,0 +1,48 @@
+using Firecloud.Client;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Cells;
+
+public sealed class MapRightsTests
+{
+    [Fact]
+    public async Task Only_a_peer_with_the_secret_of_the_members_can_change_the_map()
+    {
+        // The settings let clients reach the master actor, so that the test exercises the actor's own checks.
+        await using var cluster = await InProcessCluster.StartAsync(
+            [1],
+            $"""
+            firecloud.cluster = off
+            akka.remote.firecloud-udp.secrets = ["{TestSecrets.Members}"]
+            akka.remote.firecloud-udp.client-secrets = ["{TestSecrets.Clients}"]
+            akka.remote.firecloud-udp.client-paths = ["/user/firecloud/clients", "/user/firecloud/master"]
+            """
+        );
+        await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));
+        var (node, timeout, map) = (cluster.GetEndpoint(0), TimeSpan.FromSeconds(30), cluster.GetMap());
+        await using var client = await ConnectAsync(TestSecrets.Clients);
+        await using var member = await ConnectAsync(TestSecrets.Members);
+
+        _ = SendMapAsync(client, revision: 9).ContinueWith(ignored => ignored.Exception, TaskScheduler.Default);
+        var command = await client.Nodes.ExecuteCommandAsync(node, new CellRequest(CellCommand.SetBalancer), timeout);
+        var response = await SendMapAsync(member, revision: 5);
+
+        Assert.True(command.IsDenied, command.Message);
+        Assert.Equal(5u, response.Sender.Map.Balancer.Revision);
+
+        Task<FirecloudClient> ConnectAsync(string secret) =>
+            FirecloudClient.ConnectAsync([node], new FirecloudClientOptions { Secret = secret });
+
+        async Task<MapUpdate> SendMapAsync(FirecloudClient sender, uint revision)
+        {
+            var update = new MapUpdate(new Placement(0, map with { Balancer = (revision, BalancerMode.Paused) }), false);
+            var frame = await sender.Nodes.RequestFrameAsync(node, ActorNames.Master, update, timeout);
+            return (MapUpdate)new Codec(1, map.Shards.Count).Decode(frame.Bytes.Span);
+        }
+    }
+}

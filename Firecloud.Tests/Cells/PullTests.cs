@@ -1,0 +1,175 @@
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Tests.Protocol;
+using Firecloud.TestSupport.Data;
+using Xunit;
+using static Firecloud.Tests.Cells.SampleMaps;
+using Record = Firecloud.Protocol.Model.Record;
+
+namespace Firecloud.Tests.Cells;
+
+/// <summary>Tests the owners of the source and the target while a shard is being moved.</summary>
+public sealed class PullTests
+{
+    // The value is larger than the values that an ordinary quorum read returns to another member.
+    private static readonly string Value = new('v', 5000);
+    private static readonly Record Stored = Make.BlindWriteRecord(CreateVersion(epoch: 1), Value, number: 9);
+
+    private readonly OwnerHarness _source = CreateOwner(CreateSealedMap(), cell: 0);
+    private readonly OwnerHarness _target = CreateOwner(CreateSealedMap(), cell: 1);
+
+    [Fact]
+    public void Get_returns_a_pulled_record_with_its_old_version_after_a_quorum_of_the_target_has_accepted_it()
+    {
+        _source.Replicas.Stores[1].StoreRecord(MovedShard, MovedKey, new StoredRecord(Stored, IsUnaccepted: false));
+        Submit(1, Operation.Get);
+
+        CompletePull();
+        Assert.Null(_target.ReplyTo(1));
+        _target.DeliverAll();
+
+        Assert.Equal((Value, Stored.Version), (Make.Text(_target.ReplyTo(1)!.Value), _target.ReplyTo(1)!.VisibleVersion));
+        Assert.All(_target.Replicas.Stores, store =>
+            Assert.Equal(5u, store.Get(MovedShard, MovedKey).Record.Version.Ballot.Epoch)
+        );
+    }
+
+    [Fact]
+    public void Retry_finds_its_first_attempt_in_the_pulled_record()
+    {
+        _source.Replicas.Stores[1].StoreRecord(MovedShard, MovedKey, new StoredRecord(Stored, IsUnaccepted: false));
+        Submit(9, Make.Put(Value));
+
+        CompletePull();
+        _target.DeliverAll();
+
+        Assert.Equal((ReplyStatus.Done, Stored.Version), (_target.ReplyTo(9)!.Status, _target.ReplyTo(9)!.VisibleVersion));
+    }
+
+    [Fact]
+    public void Retry_is_unknown_if_the_source_may_have_purged_its_first_attempt()
+    {
+        _source.Replicas.Stores[0].RaisePurgeWatermark(MovedShard, Stored.Version);
+        Submit(9, Make.Put(Value));
+
+        CompletePull();
+
+        Assert.Equal(ReplyStatus.Unknown, _target.ReplyTo(9)!.Status);
+    }
+
+    [Fact]
+    public void Importing_shard_redirects_a_quorum_read_without_a_record_and_writes_nothing_blindly()
+    {
+        _target.Submit(1, Operation.Get, MovedKey);
+        _target.DeliverAll();
+        var owner = _target.Proposer.GetOwner(MovedShard);
+        owner.BecomeOwner();
+
+        var sent = _target.Submit(Make.Request(2, Make.Put("v"), owner.Ballot, key: MovedKey));
+
+        Assert.Equal(ReplyStatus.Redirect, _target.ReplyTo(1)!.Status);
+        Assert.Equal(ReplicaOperation.Prepare, Assert.Single(sent).Operation);
+    }
+
+    [Fact]
+    public void Source_rejects_ordinary_requests_and_the_pulls_that_do_not_belong_to_its_export()
+    {
+        (OwnerHarness Cell, Operation Operation)[] rejected =
+        [
+            (_source, Operation.Get),
+            (_source, Make.Put("v")),
+            (_source, Operation.Pull(4)),
+            (CreateOwner(CreateMap(), cell: 0), Operation.Pull(0)),
+            (CreateOwner(CreateSealedMap().Release(source: 0), cell: 0), Operation.Pull(5)),
+            (new OwnerHarness(), Operation.Pull(5)),
+        ];
+
+        Assert.All(rejected, each =>
+        {
+            Assert.Empty(each.Cell.Submit(1, each.Operation, MovedKey));
+            Assert.Equal(ReplyStatus.Moved, each.Cell.Replies[^1].Status);
+        });
+    }
+
+    [Theory]
+    [InlineData(RefusalCode.NoQuorum, ReplyStatus.SourceUnavailable)]
+    [InlineData(RefusalCode.TimedOut, ReplyStatus.Busy)]
+    [InlineData(RefusalCode.Busy, ReplyStatus.Busy)]
+    public void Failed_pull_makes_the_gateway_try_again_unless_the_source_is_unavailable(object reason, object status)
+    {
+        Submit(1, Make.Put("v"));
+
+        Assert.Single(_target.Proposer.Outbox.Pulls).Complete(OperationResult.Refused((RefusalCode)reason, "Refused."));
+
+        Assert.Empty(_target.Flush());
+        Assert.Equal(status, _target.ReplyTo(1)!.Status);
+    }
+
+    [Fact]
+    public void Malformed_pull_result_counts_as_an_unavailable_source()
+    {
+        Submit(1, Operation.Get);
+
+        Assert.Single(_target.Proposer.Outbox.Pulls).Complete(new OperationResult(ResultKind.Done) { Value = [0xFF] });
+
+        Assert.Empty(_target.Flush());
+        Assert.Equal(ReplyStatus.SourceUnavailable, _target.ReplyTo(1)!.Status);
+    }
+
+    [Fact]
+    public void Requests_that_wait_for_a_pull_count_towards_the_memory_limit_until_the_pull_ends()
+    {
+        for (var number = 1ul; number <= 20; number++)
+            Submit(number, Make.Put(Value));
+        Assert.Equal(ReplyStatus.Busy, _target.ReplyTo(20)?.Status);
+
+        _target.Proposer.StepDownAll();
+        CompletePull();
+
+        Assert.Equal(0, _target.Proposer.Context.Calls.Bytes);
+    }
+
+    [Fact]
+    public void Owner_ignores_the_round_of_a_ballot_from_the_previous_cell()
+    {
+        _target.Submit(Make.Request(1, Make.Put("v"), Make.Ballot(1_000_000, node: 7), attempt: 2, key: MovedKey));
+
+        Assert.Equal(new Ballot(5, 1, 0, 100), _target.Proposer.GetOwner(MovedShard).Ballot);
+    }
+
+    [Fact]
+    public void Pull_requires_the_secret_of_the_members()
+    {
+        var pull = Make.Request(1, Operation.Pull(5));
+
+        Assert.NotNull(new Caller(new Principal("user", AccessLevel.Write, []), default).GetDenial(pull));
+        Assert.Null(new Caller(AccessPolicy.Member, default).GetDenial(pull));
+    }
+
+    private static OwnerHarness CreateOwner(ClusterMap map, int cell) =>
+        new(
+            new Replicas(map.ToRecord(cell, epoch: 5).Configuration),
+            limits: OwnerHarness.Limits with
+            {
+                MaxMemoryBytes = 100_000,
+            }
+        );
+
+    // Submits a retry to the target, and completes the Prepare call.
+    private void Submit(ulong number, Operation operation)
+    {
+        _target.Submit(Make.Request(number, operation, Make.Ballot(1), attempt: 2, mode: RequestMode.MustOwn, key: MovedKey));
+        _target.DeliverAll();
+    }
+
+    private void CompletePull()
+    {
+        var pull = Assert.Single(_target.Proposer.Outbox.Pulls);
+        _source.Submit(100, pull.Operation, pull.Key);
+        _source.Deliver(0, 1);
+        pull.Complete(_source.ReplyTo(100)!.ToResult());
+        _target.Flush();
+    }
+}

@@ -1,0 +1,103 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
+using Firecloud.TestSupport.Data;
+using Xunit;
+using static Firecloud.Tests.Cells.SampleMaps;
+
+namespace Firecloud.Tests.Cells;
+
+/// <summary>Tests that a replica erases exactly the obsolete records of a shard that has moved away.</summary>
+public sealed class ShardEraserTests : IDisposable
+{
+    private static readonly ClusterMap Released = CreateSealedMap().Release(source: 0);
+    private static readonly ClusterMap Returned = Released.Seal([MovedShard], target: 0, epoch: 8);
+
+    private readonly StoreFixture _fixture = new();
+
+    public void Dispose() => _fixture.Dispose();
+
+    [Theory]
+    [InlineData("memory")]
+    [InlineData("disk")]
+    public void Eraser_removes_a_shard_only_after_its_release(string kind)
+    {
+        var store = _fixture.Open(kind);
+        // One leaf has more keys than the eraser reads at a time.
+        Fill(store, GetKeys(MovedShard).Where(key => key.Leaf == 3).Take(300).Concat(GetKeys(MovedShard).Take(100)));
+        var count = store.Count;
+        Fill(store, GetKeys(PinnedShard).Take(5));
+
+        Erase(store, new Placement(0, CreateSealedMap()));
+        Assert.Equal(count + 5, store.Count);
+        Erase(store, new Placement(0, Released));
+
+        Assert.Equal(5, store.Count);
+        Assert.Empty(store.GetTombstones(100));
+        Assert.Equal(5, store.GetRange(KeyInterval.All, false, 1000).Count());
+    }
+
+    [Theory]
+    [InlineData("memory")]
+    [InlineData("disk")]
+    public void Eraser_discards_only_the_records_from_before_the_return_of_a_shard(string kind)
+    {
+        var store = _fixture.Open(kind);
+        Fill(store, GetKeys(MovedShard).Take(10));
+        StoreFixture.Put(
+            store,
+            MovedKey,
+            Make.BlindWriteRecord(CreateVersion(epoch: 1, node: 7), "v").WithVersion(CreateVersion(8))
+        );
+
+        Erase(store, new Placement(0, Returned));
+
+        Assert.Equal([MovedKey], store.GetKeys(MovedShard));
+        Assert.Equal(8u, store.GetPurgeWatermark(MovedShard).Ballot.Epoch);
+        Assert.False(new ShardEraser(store, new Placement(0, Returned), Rules.Protocol).BlocksVoting);
+    }
+
+    [Fact]
+    public void Eraser_keeps_the_configuration_key_of_a_cell_without_shards()
+    {
+        var store = _fixture.Open("memory");
+        StoreFixture.Put(store, ConfigurationRecord.Key, StoreFixture.Value(1, "v"));
+
+        Erase(store, new Placement(1, CreateMap()));
+
+        Assert.Equal(1, store.Count);
+    }
+
+    [Fact]
+    public void Replica_that_missed_the_departure_of_a_shard_votes_only_after_it_has_erased_the_old_records()
+    {
+        var store = _fixture.Open("memory");
+        store.Identity = new StoreIdentity(1) { ClusterId = 1 };
+        Fill(store, GetKeys(MovedShard).Take(1500));
+        var limits = new ReplicaLimits(1000, new AntiEntropyLimits(100, 10, 1000));
+        var replica = new Replica(Returned.ToRecord(0, epoch: 8).Configuration, 2, store, limits, new Random(1));
+        replica.SetView(new ReplicaView(NodeState.Voting, [0, 1, 2, 3], [0, 1, 2, 3], []) { ClusterId = 1 }, 0);
+
+        replica.OnTick(10, 0);
+        Assert.True(!replica.CanVote && replica.HasBackgroundWork);
+        replica.OnTick(20, 0);
+
+        Assert.Equal((true, 0), (replica.CanVote, store.Count));
+        Assert.Contains(replica.Flush().Immediate, message => message.Message is PromisedBallots);
+    }
+
+    // Every tenth record is a tombstone.
+    private static void Fill(IRecordStore store, IEnumerable<Key> keys)
+    {
+        foreach (var (index, key) in keys.Index())
+            StoreFixture.Put(store, key, StoreFixture.Value((ulong)index + 1, index % 10 == 9 ? null : "v"));
+    }
+
+    private static void Erase(IRecordStore store, Placement placement)
+    {
+        var eraser = new ShardEraser(store, placement, Rules.Protocol);
+        while (!eraser.IsDone)
+            eraser.Run(maxKeys: 50);
+    }
+}

@@ -1,0 +1,95 @@
+// The expected encodings of the messages about cells, and random instances of them. The rules in the header of GoldenMessages.cs
+// apply.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Tests.Wire;
+
+internal static class CellMessageSamples
+{
+    private const string NoCluster = "0000000000000000";
+    private const string MembersHex = "01 0161 01 01 01";
+    private const string MapHex = $"03 0700000000000000 0503 04 {ShardsHex} 02 000101 {MembersHex} 030201 {MembersHex}";
+    private const string ShardsHex = "0309010000 000000 000000 000000";
+
+    private static readonly Configuration Members = new([new Member("a", 1)], new Votes([1]), shards: 4);
+
+    public static (string Name, object Message, string Hex)[] Golden =>
+        [
+            (
+                "cell request",
+                new CellRequest(CellCommand.Move)
+                {
+                    Cell = 3,
+                    Members = new Member[] { new("a", 1) },
+                    Shards = [1, 300],
+                    IsDryRun = true,
+                },
+                $"0131 {NoCluster} 04 03 01 01 01 016101 02 01AC02"
+            ),
+            ("map update", new MapUpdate(Placement(), IsResponse: true), $"0132 {NoCluster} 01 {MapHex}"),
+            (
+                "configuration update with a map",
+                new ConfigurationUpdate(new ConfigurationRecord(Members.WithPlacement(Placement()))),
+                $"0120 {NoCluster} 01 01 00 04 {MembersHex} 00 02 {MapHex}"
+            ),
+            (
+                "configuration reply with a map",
+                new ConfigurationReply(0, 1, 4, ["a:1"], [1], 5, 6, Ready: true) { Placement = Placement() },
+                $"010B {NoCluster} 00 01 04 05 06 09 01 03613A31 01 {MapHex}"
+            ),
+            (
+                "pull request",
+                new RequestBatch(
+                    7,
+                    1,
+                    [new Request(new RequestId(7, 2), new Key("k"), Operation.Pull(300), 1, default, default, 0)]
+                ),
+                $"0103 {NoCluster} 0700000000000000 01 01 0700000000000000 02 01 00 00 00 016B 0C 00 00 AC02"
+            ),
+            ("moved reply", CreateReply(ReplyStatus.Moved), $"0104 {NoCluster} 00 01 0D 0700000000000000 02 01 00 00 00"),
+            (
+                "source unavailable reply",
+                CreateReply(ReplyStatus.SourceUnavailable),
+                $"0104 {NoCluster} 00 01 0E 0700000000000000 02 01 00 00 00"
+            ),
+        ];
+
+    public static object Next(MessageKind kind, Random random)
+    {
+        if (kind == MessageKind.MapUpdate)
+        {
+            var placement = Placement((uint)random.Next(1, 1000), (CellState)random.Next(1, 4));
+            var map = random.Next(2) == 0 ? placement.Map : placement.Map.Release(source: 0);
+            return new MapUpdate(new Placement(3 * random.Next(2), map), random.Next(2) == 0);
+        }
+        return new CellRequest((CellCommand)random.Next(1, 6))
+        {
+            Cell = random.Next(100),
+            Members = [.. Enumerable.Range(0, random.Next(5)).Select(i => new Member($"host{i}", random.Next(1, 65536)))],
+            Shards = [.. Enumerable.Range(0, random.Next(5)).Select(_ => random.Next(65536))],
+            Mode = (BalancerMode)random.Next(1, 4),
+            IsDryRun = random.Next(2) == 0,
+        };
+    }
+
+    private static ReplyBatch CreateReply(ReplyStatus status) =>
+        new(
+            0,
+            [
+                new Reply
+                {
+                    Id = new RequestId(7, 2),
+                    Attempt = 1,
+                    Status = status,
+                },
+            ]
+        );
+
+    private static Placement Placement(uint epoch = 9, CellState state = CellState.Draining)
+    {
+        var map = ClusterMap.Create(7, 0, Members).With(new Cell(3, state, Members));
+        return new Placement(3, map.Seal([(map.PinnedShard + 1) % 4], 3, epoch) with { Balancer = (5, BalancerMode.Paused) });
+    }
+}
