@@ -145,7 +145,7 @@ public sealed class ModelCheckerTests
 
     private static (SearchResult Result, string Trace) Explore(string flags, ModelRules rules, SearchLimits limits)
     {
-        var search = new StateSpaceSearch(new Scope(flags), rules, limits);
+        var search = new StateSpaceSearch(new QuorumStateSpace(new Scope(flags), rules), limits);
         var result = search.Run();
         return (result, string.Concat(search.Trace().Select(line => Environment.NewLine + line)));
     }

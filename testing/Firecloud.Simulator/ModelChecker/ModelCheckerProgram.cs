@@ -1,6 +1,7 @@
 // The entry point of "scripts/sim.sh --model-check". Runs the model checker on predefined scopes (bounded models) or on a scope
 // that command-line options define.
 using System.Globalization;
+using Firecloud.Simulator.ModelChecker.HandOver;
 
 namespace Firecloud.Simulator.ModelChecker;
 
@@ -9,6 +10,7 @@ internal static class ModelCheckerProgram
     private const string Help = """
         usage: scripts/sim.sh --model-check                   check the small scopes that every build checks
                scripts/sim.sh --model-check NAME …            check scopes defined in ModelChecker/Scopes.cs; 'large' selects all slow scopes
+               scripts/sim.sh --model-check moves             check the small scopes of ModelChecker/HandOver/HandOverScope.cs, which also have names
                scripts/sim.sh --model-check --calls … …       check a custom scope, defined by these options:
         """;
 
@@ -31,13 +33,13 @@ internal static class ModelCheckerProgram
                 args.TakeWhile(a => !a.StartsWith("--", StringComparison.Ordinal)).ToList(),
                 new List<string>()
             );
-            var (rules, limits) = (ModelRules.Protocol, new SearchLimits { Bytes = 4L << 30 });
+            var (mutant, limits) = (default(string), new SearchLimits { Bytes = 4L << 30 });
             for (var k = names.Count; k < args.Length; k += 2)
             {
                 var hasValue = k + 1 < args.Length && !args[k + 1].StartsWith("--", StringComparison.Ordinal);
                 var value = hasValue ? args[k + 1] : throw new ArgumentException($"Option {args[k]} requires a value.");
                 if (args[k] == "--mutant")
-                    rules = ModelRules.ForMutant(value);
+                    mutant = value;
                 else if (args[k] == "--threads")
                     limits = limits with { Threads = (int)ParseNumber(args[k], value) };
                 else if (args[k] == "--memory")
@@ -49,8 +51,14 @@ internal static class ModelCheckerProgram
             }
             if (names.Count > 0 && flags.Count > 0)
                 throw new ArgumentException($"Option {flags[0]} defines a custom scope and cannot be combined with scope names.");
+            if (HandOverScope.Resolve(names) is { } moves)
+            {
+                var moveRules = HandOverMutant.Create(mutant);
+                return moves.Max(s => CheckScope(s.ToString(), new HandOverStateSpace(s, moveRules), limits));
+            }
+            var rules = mutant is null ? ModelRules.Protocol : ModelRules.ForMutant(mutant);
             var scopes = flags.Count > 0 ? [new NamedScope("custom", string.Join(' ', flags))] : NamedScope.Resolve(names);
-            return scopes.Select(s => CheckScope(s, rules, limits)).Max();
+            return scopes.Max(s => CheckScope($"{s.Name}: {s.Flags}", new QuorumStateSpace(new Scope(s.Flags), rules), limits));
         }
         catch (ArgumentException e)
         {
@@ -59,12 +67,11 @@ internal static class ModelCheckerProgram
         }
     }
 
-    private static int CheckScope(NamedScope named, ModelRules rules, SearchLimits limits)
+    private static int CheckScope(string title, IStateSpace space, SearchLimits limits)
     {
         var lastReportTime = TimeSpan.Zero;
-        var scope = new Scope(named.Flags);
-        Console.WriteLine($"{named.Name}: {named.Flags}");
-        var search = new StateSpaceSearch(scope, rules, limits)
+        Console.WriteLine(title);
+        var search = new StateSpaceSearch(space, limits)
         {
             Progress = (states, depth, time) =>
             {

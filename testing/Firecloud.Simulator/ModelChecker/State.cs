@@ -60,12 +60,15 @@ internal sealed class State(Layout layout)
     }
 
     /// <summary>Returns the 64-bit hash that identifies this state in <see cref="VisitedStates"/>.</summary>
-    public ulong Hash()
+    public ulong Hash() => Hash(Body, History);
+
+    /// <summary>Returns the 64-bit hash of two sequences of words.</summary>
+    public static ulong Hash(ReadOnlySpan<long> first, ReadOnlySpan<long> second)
     {
         var hash = 0x9E3779B97F4A7C15;
-        foreach (var word in Body)
+        foreach (var word in first)
             hash = Mix(hash, (ulong)word);
-        foreach (var word in History)
+        foreach (var word in second)
             hash = Mix(hash, (ulong)word);
         hash ^= hash >> 29;
         hash *= 0xBF58476D1CE4E5B9;

@@ -5,7 +5,7 @@ using System.Buffers.Binary;
 namespace Firecloud.Simulator.ModelChecker;
 
 /// <summary>Serializes model states into a page of bytes.</summary>
-internal sealed class StateWriter(Layout layout)
+internal sealed class StateWriter
 {
     private const int MaxBytesPerWord = 9;
 
@@ -13,15 +13,11 @@ internal sealed class StateWriter(Layout layout)
 
     public int Length { get; private set; }
 
-    public void Write(int number, State state)
+    public void WriteIndex(int number)
     {
-        if (Length + 8 + layout.Size * MaxBytesPerWord > _bytes.Length)
-            Array.Resize(ref _bytes, _bytes.Length * 2);
+        Reserve(4);
         BinaryPrimitives.WriteInt32LittleEndian(_bytes.AsSpan(Length), number);
         Length += 4;
-        Write(state.Words.AsSpan(0, layout.Messages));
-        Write(state.Body[layout.Messages..]);
-        Write(state.History);
     }
 
     /// <summary>
@@ -36,8 +32,9 @@ internal sealed class StateWriter(Layout layout)
         return page;
     }
 
-    private void Write(ReadOnlySpan<long> words)
+    public void Write(ReadOnlySpan<long> words)
     {
+        Reserve(words.Length * MaxBytesPerWord);
         var (bytes, position) = (_bytes, Length);
         for (var k = 0; k < words.Length; k += 2)
         {
@@ -47,6 +44,12 @@ internal sealed class StateWriter(Layout layout)
             bytes[lengths] = (byte)(first << 4 | second);
         }
         Length = position;
+    }
+
+    private void Reserve(int count)
+    {
+        if (Length + count > _bytes.Length)
+            Array.Resize(ref _bytes, 2 * (Length + count));
     }
 
     private static int Write(byte[] bytes, ref int position, ulong word)
@@ -59,24 +62,20 @@ internal sealed class StateWriter(Layout layout)
 }
 
 /// <summary>Deserializes the model states in a page that <see cref="StateWriter"/> produced.</summary>
-internal sealed class StateReader(Layout layout, byte[] page)
+internal sealed class StateReader(byte[] page)
 {
     private int _position;
 
     public bool IsAtEnd => _position == page.Length;
 
-    /// <summary>Reads the next state into <paramref name="state"/> and returns the state's index.</summary>
-    public int Read(State state)
+    /// <summary>Reads the index of the next state. The state's words must then be read in the order of writing.</summary>
+    public int ReadIndex()
     {
-        var number = BinaryPrimitives.ReadInt32LittleEndian(page.AsSpan(_position));
         _position += 4;
-        Read(state.Words.AsSpan(0, layout.Messages));
-        Read(state.Body[layout.Messages..]);
-        Read(state.History);
-        return number;
+        return BinaryPrimitives.ReadInt32LittleEndian(page.AsSpan(_position - 4));
     }
 
-    private void Read(Span<long> words)
+    public void Read(Span<long> words)
     {
         for (var k = 0; k < words.Length; k += 2)
         {

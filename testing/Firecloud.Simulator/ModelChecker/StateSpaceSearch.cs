@@ -48,11 +48,10 @@ internal sealed record SearchResult(
 );
 
 /// <summary>An exhaustive breadth-first search of one bounded model under one set of protocol rules.</summary>
-internal sealed class StateSpaceSearch(Scope scope, ModelRules rules, SearchLimits limits)
+internal sealed class StateSpaceSearch(IStateSpace space, SearchLimits limits)
 {
     private const int PageBytes = 1 << 16;
 
-    private readonly Layout _layout = new(scope);
     private readonly VisitedStates _seen = new();
     private readonly Lock _violationLock = new();
     private readonly Stopwatch _stopwatch = new();
@@ -71,10 +70,8 @@ internal sealed class StateSpaceSearch(Scope scope, ModelRules rules, SearchLimi
     public SearchResult Run()
     {
         _stopwatch.Restart();
-        var writer = new StateWriter(_layout);
-        var initial = Model.Initial(scope);
-        _seen.Add(initial.Hash());
-        writer.Write(_seen.AssignIndex(0, 0), initial);
+        var writer = new StateWriter();
+        AddState(space.CreateExplorer(_ => { }), parent: 0, writer);
         var level = new ConcurrentQueue<byte[]>();
         FlushPage(writer, level);
         var depth = 0;
@@ -109,42 +106,7 @@ internal sealed class StateSpaceSearch(Scope scope, ModelRules rules, SearchLimi
     /// Returns a shortest counterexample as lines of text. The lines describe each state transition and the resulting state of
     /// the replicas.
     /// </summary>
-    public IEnumerable<string> Trace()
-    {
-        if (_violation is null)
-            yield break;
-        var (wantedStep, note) = (0, "");
-        int[] names = [.. Enumerable.Range(0, scope.Members)];
-        int[] nextNames = [];
-        var state = Model.Initial(scope);
-        var after = new State(_layout);
-        var model = new Model(scope, rules, m =>
-        {
-            if (m.Step.Index != wantedStep)
-                return;
-            after.CopyFrom(m.Step.After);
-            note = m.Step.Description + (m.Step.Violation is null ? "" : $"  <-- {m.Step.Violation}");
-            nextNames = [.. m.Names];
-        });
-        model.Step.IsTracing = true;
-        var count = 0;
-        foreach (var step in _seen.GetPathTo(_violatingState))
-        {
-            wantedStep = step;
-            names.CopyTo(model.Step.Names, 0);
-            model.Step.Before.CopyFrom(state);
-            model.Expand();
-            state.CopyFrom(after);
-            names = nextNames;
-            yield return $"{++count, 3}. {note}";
-            var replicas = Enumerable
-                .Range(0, scope.Members)
-                .OrderBy(i => names[i])
-                .Select(i => FormatReplica(state, i, names[i]));
-            yield return $"       [{string.Join("  ", replicas)}]";
-        }
-        yield return $"Calls: {string.Join(", ", scope.Calls.Select((c, k) => $"{k + 1} is {c.Describe(k + 1)}"))}.";
-    }
+    public IEnumerable<string> Trace() => _violation is null ? [] : space.Trace(_seen.GetPathTo(_violatingState));
 
     private bool IsLimitReached
     {
@@ -158,31 +120,39 @@ internal sealed class StateSpaceSearch(Scope scope, ModelRules rules, SearchLimi
 
     private void Expand(ConcurrentQueue<byte[]> from, ConcurrentQueue<byte[]> to)
     {
-        var (writer, parent, steps) = (new StateWriter(_layout), 0, 0L);
-        var model = new Model(scope, rules, m =>
+        var (writer, parent, steps) = (new StateWriter(), 0, 0L);
+        var explorer = space.CreateExplorer(successor =>
         {
             steps++;
-            if (m.Step.Violation is { } violation)
-                RecordViolation(violation, parent, m.Step.Index);
-            else if (_seen.Add(m.Step.After.Hash()))
-                writer.Write(_seen.AssignIndex(parent, m.Step.Index), m.Step.After);
+            if (successor.Violation is { } violation)
+                RecordViolation(violation, parent, successor.StepIndex);
+            else
+                AddState(successor, parent, writer);
         });
         while (_violation is null && !IsLimitReached && !_seen.IsHalfFull && from.TryDequeue(out var page))
         {
             Interlocked.Add(ref _queuedBytes, -page.Length);
-            var reader = new StateReader(_layout, page);
+            var reader = new StateReader(page);
             while (!reader.IsAtEnd && _violation is null)
             {
-                parent = reader.Read(model.Step.Before);
-                model.Expand();
+                parent = reader.ReadIndex();
+                explorer.Expand(reader);
                 if (writer.Length > PageBytes)
                     FlushPage(writer, to);
             }
         }
         FlushPage(writer, to);
         Interlocked.Add(ref _steps, steps);
-        if (model.Step.ExceededMessageLimit)
+        if (explorer.ExceededMessageLimit)
             _exceededMessageLimit = true;
+    }
+
+    private void AddState(IExplorer successor, int parent, StateWriter writer)
+    {
+        if (!_seen.Add(successor.Hash()))
+            return;
+        writer.WriteIndex(_seen.AssignIndex(parent, successor.StepIndex));
+        successor.Write(writer);
     }
 
     private void RecordViolation(string violation, int parent, int step)
@@ -202,25 +172,5 @@ internal sealed class StateSpaceSearch(Scope scope, ModelRules rules, SearchLimi
             return;
         Interlocked.Add(ref _queuedBytes, page.Length);
         to.Enqueue(page);
-    }
-
-    private string FormatReplica(State state, int replica, int name)
-    {
-        var (record, promised) = (
-            state.Replica(replica, ReplicaField.Record),
-            (int)state.Replica(replica, ReplicaField.Promised)
-        );
-        var text = $"{name}: {scope.FormatRecord(record)}, promised {scope.FormatBallot(promised)}";
-        if (state.Replica(replica, ReplicaField.PurgeWatermark) is > 0 and var purgeWatermark)
-            text += $", purge watermark {scope.FormatVersion(purgeWatermark)}";
-        if (scope.Configurations.Count > 1)
-            text += $", epoch {state.Replica(replica, ReplicaField.Epoch) + 1}";
-        if (!scope.CanLoseState)
-            return text;
-        var crashVector = state.Replica(replica, ReplicaField.CrashVector);
-        var crashVectorText = string.Concat(
-            Enumerable.Range(0, scope.Members).Select(k => Quorums.GetIncarnation(crashVector, k))
-        );
-        return $"{text}, crash vector {crashVectorText}{(state.Replica(replica, ReplicaField.Phase) != 0 ? " recovering" : "")}";
     }
 }

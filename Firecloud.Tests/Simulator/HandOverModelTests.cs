@@ -1,0 +1,39 @@
+using Firecloud.Simulator.ModelChecker;
+using Firecloud.Simulator.ModelChecker.HandOver;
+using Xunit;
+
+namespace Firecloud.Tests.Simulator;
+
+/// <summary>Tests that the model of a shard's move has no violation, and that each of its mutants has one.</summary>
+public sealed class HandOverModelTests
+{
+    private static readonly SearchLimits Limits = new() { Bytes = 2L << 30, Threads = 1 };
+
+    public static TheoryData<string> SmallScopes => [.. HandOverScope.Small.Select(scope => scope.Name)];
+
+    public static TheoryData<string> LargeScopes => [.. HandOverScope.Large.Select(scope => scope.Name)];
+
+    public static TheoryData<string> Mutants => [.. HandOverScope.ByMutant.Keys];
+
+    [Theory, MemberData(nameof(SmallScopes))]
+    public void ModelChecker_finds_no_violation_in_a_small_scope_of_a_move(string scope) =>
+        AssertOutcome(SearchOutcome.Exhausted, scope, mutant: null);
+
+    [Theory, MemberData(nameof(LargeScopes)), Trait("Category", "Soak")]
+    public void ModelChecker_finds_no_violation_in_a_large_scope_of_a_move(string scope) =>
+        AssertOutcome(SearchOutcome.Exhausted, scope, mutant: null);
+
+    [Theory, MemberData(nameof(Mutants))]
+    public void ModelChecker_finds_a_violation_when_a_rule_of_a_move_is_disabled(string mutant) =>
+        AssertOutcome(SearchOutcome.Violation, HandOverScope.ByMutant[mutant], mutant);
+
+    private static void AssertOutcome(SearchOutcome expected, string scope, string? mutant)
+    {
+        var space = new HandOverStateSpace(HandOverScope.Resolve([scope])![0], HandOverMutant.Create(mutant));
+        var search = new StateSpaceSearch(space, Limits);
+        var result = search.Run();
+        var trace = string.Concat(search.Trace().Select(line => Environment.NewLine + line));
+        Assert.True(result.Outcome == expected, $"{result}{trace}");
+        Assert.Contains(result.Violation ?? "", trace, StringComparison.Ordinal);
+    }
+}

@@ -1,0 +1,50 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Simulator.ModelChecker.HandOver;
+
+/// <summary>The rules of a move without the one rule that a mutant of the given name disables.</summary>
+internal sealed class HandOverMutant(string name) : MoveRules
+{
+    public override bool RewritesPulledRecord => name != "PullWithoutWriteBack";
+
+    /// <summary>Returns the rules of a mutant, or the unmodified rules if the name is null.</summary>
+    /// <exception cref="ArgumentException">The model has no mutant with this name.</exception>
+    public static MoveRules Create(string? name) =>
+        name is null ? new MoveRules()
+        : HandOverScope.ByMutant.ContainsKey(name) ? new HandOverMutant(name)
+        : throw new ArgumentException(
+            $"The hand-over model has no mutant named '{name}'. Valid names: {string.Join(", ", HandOverScope.ByMutant.Keys)}."
+        );
+
+    public override bool Serves(Placement placement, Key key, int shard) =>
+        base.Serves(placement, key, shard) || (name == "ServeSealedShard" && placement.IsExporting);
+
+    public override bool AnswersPull(Placement placement, int shard, uint moveEpoch) =>
+        base.AnswersPull(placement, shard, moveEpoch)
+        || (name == "PullBeforeSeal" && placement.Map.Shards[shard].Epoch < moveEpoch)
+        || (name == "PullAfterRelease" && placement.Map.Shards[shard].Epoch == moveEpoch);
+
+    public override Record AdoptPulled(Record pulled, RecordVersion purgeWatermark) =>
+        name == "PullDropsDedupList"
+            ? base.AdoptPulled(new Record { Version = pulled.Version, Value = pulled.Value }, purgeWatermark)
+            : base.AdoptPulled(pulled, name == "PullDropsPurgeWatermark" ? RecordVersion.None : purgeWatermark);
+
+    public override bool AllowsBlindWrites(ShardRole role) => name == "BlindWriteWhileImporting" || base.AllowsBlindWrites(role);
+
+    public override bool ProvesAbsence(ShardRole role) => name == "ReadWithoutPull" || base.ProvesAbsence(role);
+
+    public override bool AllowsPurge(ShardRole role) => name == "PurgeWhileImporting" || base.AllowsPurge(role);
+
+    public override uint GetNextEpoch(uint current, uint highestArrival) =>
+        base.GetNextEpoch(current, name == "ImportInLowerEpoch" ? 0 : highestArrival);
+
+    public override bool IsFromEarlierMove(RecordVersion version, uint arrivalEpoch) =>
+        name != "KeepRecordFromEarlierMove" && base.IsFromEarlierMove(version, arrivalEpoch);
+
+    public override RecordVersion GetArrivalWatermark(uint arrivalEpoch) =>
+        name == "ArrivalWithoutPurgeWatermark" ? RecordVersion.None : base.GetArrivalWatermark(arrivalEpoch);
+
+    public override bool IsUndecidedInPage(ShardRole role, Record record) =>
+        name != "SealedRecordIsDecided" && base.IsUndecidedInPage(role, record);
+}
