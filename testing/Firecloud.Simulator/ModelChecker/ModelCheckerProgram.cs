@@ -10,7 +10,7 @@ internal static class ModelCheckerProgram
     private const string Help = """
         usage: scripts/sim.sh --model-check                   check the small scopes that every build checks
                scripts/sim.sh --model-check NAME …            check scopes defined in ModelChecker/Scopes.cs; 'large' selects all slow scopes
-               scripts/sim.sh --model-check moves             check the small scopes of ModelChecker/HandOver/HandOverScope.cs, which also have names
+               scripts/sim.sh --model-check moves             check the move of a shard; 'large-moves' or the names in HandOverScope.cs select other scopes
                scripts/sim.sh --model-check --calls … …       check a custom scope, defined by these options:
         """;
 

@@ -25,15 +25,15 @@ internal sealed record HandOverScope(string Name, int Moves, string Script)
         new("move-read", 1, "i,r:1"),
         new("move-retry", 1, "i*") { HasValue = true },
         new("move-delete", 1, "d,g:1") { HasValue = true, Purges = true },
-        new("move-two-gets", 1, "i,g,g:2") { HasValue = true },
+        new("move-back", 2, "d,g:1") { HasValue = true, Purges = true },
     ];
 
     /// <summary>Gets the scopes that are checked only on request.</summary>
     public static IReadOnlyList<HandOverScope> Large { get; } =
     [
+        new("move-two-gets", 1, "i,g,g:2") { HasValue = true },
         new("move-race", 1, "p,i,g:1") { HasValue = true },
         new("move-retry-purge", 1, "i*,d,g:1") { Purges = true },
-        new("move-back", 2, "d,g:1") { HasValue = true, Purges = true },
         new("move-back-retry", 2, "i*,g:1"),
     ];
 
