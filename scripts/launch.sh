@@ -7,6 +7,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 
 started=()
 status_pid=""
+added_before=$((${#servers[@]} - ${#initial_servers[@]}))
 
 write_config() {
     local i list=() counts=("${votes[@]}")
@@ -70,6 +71,11 @@ abort_launch() {
         if [[ -n "$(pid_of "$i")" ]]; then kill -9 "$(pid_of "$i")"; fi
         rm -f "$(pid_file "$i")"
     done
+    # Forget the servers that this run has added. Otherwise, a port that is in use would also make every later launch fail.
+    if ((${#servers[@]} > ${#initial_servers[@]} + added_before)); then
+        awk -v count="$added_before" 'NR <= count' "$added_servers_file" > "$added_servers_file.new"
+        mv "$added_servers_file.new" "$added_servers_file"
+    fi
     fail "$*"
 }
 

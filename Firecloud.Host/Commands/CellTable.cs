@@ -17,7 +17,7 @@ internal static class CellTable
             ("balanced", cluster.IsBalanced),
             ("balancer", cluster.BalancerMode),
             ("balancerNode", cluster.ControlPlane?.BalancerNode),
-            ("decision", cluster.ControlPlane?.Decision),
+            ("decision", cluster.Decision),
             ("spares", new JsonArray([.. cluster.Spares.Select(spare => (JsonNode)spare.Address)]))
         );
 

@@ -68,7 +68,8 @@ internal static class StatusTable
             : $"[red]{status.State.EscapeMarkup()}, not serving[/]";
         yield return $"{status.VotesReachable} (quorum: {status.VotesNeeded})";
         yield return $"{status.Counters["keys"]}";
-        yield return $"{status.Counters["shardsOwned"]} of {status.Shards}";
+        var ownCell = status.ScaleOut?.Cells.FirstOrDefault(cell => cell.Id == status.ScaleOut.Cell);
+        yield return $"{status.Counters["shardsOwned"]} of {ownCell?.Shards ?? status.Shards}";
         foreach (var member in members)
             yield return status.Members.FirstOrDefault(m => m.Node == member.Node) is { } memberStatus
                 ? FormatRoute(status, memberStatus)

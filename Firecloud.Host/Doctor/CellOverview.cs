@@ -58,6 +58,9 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
             .FirstOrDefault()
             .Control;
 
+    /// <summary>Gets the balancer's latest report, or null if there is none or the cells have nothing left to do.</summary>
+    public string? Decision => IsBalanced && Cells.All(cell => cell.Fault is null) ? null : ControlPlane?.Decision;
+
     public IReadOnlyList<InventoryNode> Inventory => ControlPlane?.Nodes ?? [];
 
     public IReadOnlyList<InventoryNode> Spares => CellPlanner.FindSpares(Cells.Select(cell => cell.Status), Inventory);
@@ -127,8 +130,8 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
             yield return $"The balancer starts no moves in the mode '{BalancerMode}'. Run 'firecloud cell balancer run'.";
         else if (BalancerMode is not null && ControlPlane?.BalancerNode is null)
             yield return "No node runs the balancer.";
-        if (ControlPlane?.Decision is { } decision)
-            yield return $"Balancer: {decision}";
+        if (Decision is { } decision)
+            yield return decision;
     }
 
     private static CellStatus DescribeOnlyCell(NodeStatus status) =>

@@ -39,6 +39,24 @@ public sealed class ScriptTests : IAsyncLifetime
         Directory.Delete(_stateDirectory, recursive: true);
     }
 
+    [Fact, Trait("Category", "Soak")]
+    public async Task Launch_grows_the_cluster_by_a_cell_that_survives_a_restart_and_reuses_its_servers()
+    {
+        // The added servers take the ports after the highest one, which other tests do not use on this loopback address.
+        _servers = [.. FreePorts.Udp(4).Select(p => $"127.0.44.1:{p}")];
+        AssertOutput(0, "cell 1: active, serving, 128 shards", await RunAsync("launch.sh", "grow"));
+        AssertOutput(0, "done", await RunAsync("firecloud", "put", "greeting", "hello"));
+        AssertOutput(0, "Server 7 (127.0.44.1:", await RunAsync("kill.sh"));
+        AssertOutput(0, "8 servers are running", await RunAsync("launch.sh"));
+        AssertOutput(0, "cell 0: active, serving, 256 shards", await RunAsync("firecloud", "cell", "remove", "1"));
+
+        var again = await RunAsync("launch.sh", "grow");
+
+        AssertOutput(0, "cell 2: active, serving, 128 shards", again);
+        Assert.Equal(4, (await File.ReadAllLinesAsync(Path.Combine(_stateDirectory, "added-servers"))).Length);
+        AssertOutput(0, "hello", await RunAsync("firecloud", "get", "greeting"));
+    }
+
     [Fact]
     public async Task Scripts_manage_the_lifecycle_of_a_four_node_cluster()
     {

@@ -1,6 +1,7 @@
 // Tests the web UI in a real browser. Screenshots are saved in TestResults/page.
 using Deque.AxeCore.Playwright;
 using Firecloud.IntegrationTests.Resp;
+using Firecloud.Protocol.Messages;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
@@ -65,6 +66,11 @@ public sealed class PageTests : IAsyncLifetime
         await Task.Delay(1000);
         await page.ClickAsync("#key-delete");
         await WaitForValueAsync(null);
+
+        Assert.False(await page.IsVisibleAsync("#cells"));
+        await _cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));
+        await WaitForTextAsync(page, "#cells", "256");
+        await WaitForTextAsync(page, "#balancer", "Spares: none.");
 
         await _cluster.PartitionAsync([0], [2]);
         await page.Locator("#links [data-from='0'][data-to='2'][data-route='via']").WaitForAsync();

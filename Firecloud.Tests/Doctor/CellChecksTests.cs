@@ -93,9 +93,10 @@ public sealed class CellChecksTests
         var stuck = Empty with { Balancer = "paused", ControlPlane = Control with { Decision = "It waits." } };
 
         Assert.Matches(
-            "^Cell 1 serves 0 of 4 shards.*Cell 1 is not healthy, because z:1 is not responding.*'paused'.*Balancer: It waits.$",
+            "^Cell 1 serves 0 of 4 shards.*Cell 1 is not healthy, because z:1 is not responding.*'paused'.*It waits.$",
             Evaluate(CreateProgress(isRemoval: false), stuck, down: "z").Detail
         );
+        Assert.Empty(Survey(Healthy with { ControlPlane = stuck.ControlPlane }).Cells!.DescribeActivity());
     }
 
     [Fact]

@@ -287,7 +287,8 @@ function showNodes() {
                 n === localNode && h("span", { class: "soft" }, " · this node")),
             reason && h("p", { class: "soft" }, reason),
             h("dl", null, detailRow("Votes", n.votes),
-                detailRow("Shards owned", s && c.shardsOwned !== undefined ? `${c.shardsOwned} of ${s.shards}` : null),
+                detailRow("Shards owned", s && c.shardsOwned !== undefined
+                    ? `${c.shardsOwned} of ${s.scaleOut?.cells.find(cell => cell.id === s.scaleOut.cell)?.shards ?? s.shards}` : null),
                 detailRow("Keys", c.keys?.toLocaleString("en")),
                 detailRow("Records behind", c.behind?.toLocaleString("en"), c.behind > 0),
                 detailRow("Memory", s?.memoryBytes ? formatBytes(s.memoryBytes) : null),
