@@ -27,7 +27,8 @@ internal static class CellCommands
     {
         var spares = new Argument<string[]>("SPARE")
         {
-            Description = "The addresses (host:port) of four spares, starting with the master. By default, the command selects them.",
+            Description =
+                "The addresses (host:port) of four spares, starting with the master. By default, the command selects them.",
             Arity = ArgumentArity.ZeroOrMore,
         };
         spares.Validators.Add(result =>
@@ -48,7 +49,10 @@ internal static class CellCommands
         var mode = new Argument<string>("MODE") { Description = "The new mode: run, dry-run or pause." };
         mode.AcceptOnlyFromAmong([.. Modes.Keys]);
         Option[] changeOptions = [MemberCommands.DryRun, MemberCommands.NoWait, ChangeTracker.WaitOption];
-        return new Command("cell", "List, add or remove the cells of a cluster. Each cell is a group of nodes that stores part of the keys.")
+        return new Command(
+            "cell",
+            "List, add or remove the cells of a cluster. Each cell is a group of nodes that stores part of the keys."
+        )
         {
             Define("list", "List the cells, their members and shards, the spares and the state of the balancer.", null, [], null),
             Define(
@@ -89,7 +93,8 @@ internal static class CellCommands
                 command.Options.Add(option);
             SecretOptions.AddTo(command);
             command.SetAction(
-                (r, stop) => ChangeTracker.RunAsync(r.GetValue(json), () => RunAsync(r, r.GetValue(nodes)!, plan, r.GetValue(json), stop))
+                (r, stop) =>
+                    ChangeTracker.RunAsync(r.GetValue(json), () => RunAsync(r, r.GetValue(nodes)!, plan, r.GetValue(json), stop))
             );
             return command;
         }
@@ -121,8 +126,7 @@ internal static class CellCommands
     {
         var options = SecretOptions.ApplyTo(parseResult, new FirecloudClientOptions());
         await using var client = await FirecloudClient.ConnectAsync(nodes, options, cancellationToken);
-        var cluster =
-            await SurveyAsync(client, nodes, cancellationToken)
+        var cluster = await SurveyAsync(client, nodes, cancellationToken)
             ?? throw new FirecloudRefusedException("No member returned its status. Run 'firecloud doctor' for a diagnosis.");
         if (plan is null)
             return CellTable.Print(cluster, json);

@@ -33,6 +33,7 @@ internal sealed class CellProgress(int cellId, bool isRemoval, ConfigurationReco
             : cluster.IsBalanced ? new ChangeProgress(ChangeState.Completed)
             : Pending($"Cell {cellId} serves {cell.Shards} of {reference.Shards} shards.");
 
-        ChangeProgress Pending(string state) => new(ChangeState.Pending, string.Join(' ', [state, .. cluster.DescribeActivity()]));
+        ChangeProgress Pending(string state) =>
+            new(ChangeState.Pending, string.Join(' ', [state, .. cluster.DescribeActivity()]));
     }
 }

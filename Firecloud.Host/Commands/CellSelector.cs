@@ -19,7 +19,9 @@ internal sealed class CellSelector(FirecloudClient client, IReadOnlyList<string>
     private static readonly TimeSpan ServingTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>Returns the status of a serving member of the cell.</summary>
-    /// <remarks>The search is repeated for a while, because nodes briefly stop serving when they install a configuration.</remarks>
+    /// <remarks>
+    /// The search is repeated for a while, because nodes briefly stop serving when they install a configuration.
+    /// </remarks>
     /// <exception cref="FirecloudRefusedException">No member of the cell is serving requests.</exception>
     public async Task<NodeStatus> FindServingNodeAsync(CancellationToken cancellationToken)
     {
@@ -30,7 +32,8 @@ internal sealed class CellSelector(FirecloudClient client, IReadOnlyList<string>
                 return serving;
             if (stopwatch.Elapsed < ServingTimeout)
                 continue;
-            var cell = survey.Cells is { } cluster && selectCell(cluster.Reference.ScaleOut!) is { } id ? cluster.FindCell(id) : null;
+            var cell =
+                survey.Cells is { } cluster && selectCell(cluster.Reference.ScaleOut!) is { } id ? cluster.FindCell(id) : null;
             var states = (cell?.Nodes ?? survey.Nodes).Select(n =>
                 n.Status is { } status
                     ? $"{n.Node} is not serving requests. {status.NotVotingReason}".TrimEnd()

@@ -46,7 +46,10 @@ internal static class CellTable
         var zones = CellPlanner.GetZones(cell.Status, cluster.Inventory);
         foreach (var (node, (zone, votes)) in cell.Nodes.Zip(zones))
         {
-            var state = node.Status is null ? ", not responding" : node.Status.State == "voting" ? "" : $", {node.Status.State}";
+            var state =
+                node.Status is null ? ", not responding"
+                : node.Status.State == "voting" ? ""
+                : $", {node.Status.State}";
             yield return $"  {node.Node}  {Printer.FormatCount(votes, "vote")}{FormatZone(zone)}{state}";
         }
     }

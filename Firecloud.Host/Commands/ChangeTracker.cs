@@ -31,8 +31,8 @@ internal enum ChangeState
 internal readonly record struct ChangeProgress(ChangeState State, string? Detail = null);
 
 /// <summary>
-/// Waits for a change of the cluster or a forced recovery to complete. If the wait fails, the outcome is reported as unknown, because
-/// the operation may still complete.
+/// Waits for a change of the cluster or a forced recovery to complete. If the wait fails, the outcome is reported as unknown,
+/// because the operation may still complete.
 /// </summary>
 internal static class ChangeTracker
 {
@@ -48,7 +48,9 @@ internal static class ChangeTracker
             defaultValue: 86_400
         );
 
-    /// <summary>Gets a value indicating whether the output goes to a terminal, on which the progress is updated in place.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the output goes to a terminal, on which the progress is updated in place.
+    /// </summary>
     public static bool IsInteractive => !Console.IsErrorRedirected && !Console.IsOutputRedirected;
 
     /// <summary>Determines the progress of a membership change by comparing a node's status with the target membership.</summary>
@@ -108,7 +110,14 @@ internal static class ChangeTracker
 
         async Task<NodeStatus?> PollAsync(Action<string> report, CancellationToken stop)
         {
-            var survey = await ClusterSurvey.RunAsync(client, nodes, ClusterSurvey.DefaultTimeout, IsFinal, includesOtherCells: false, stop);
+            var survey = await ClusterSurvey.RunAsync(
+                client,
+                nodes,
+                ClusterSurvey.DefaultTimeout,
+                IsFinal,
+                includesOtherCells: false,
+                stop
+            );
             foreach (var status in survey.Statuses)
             {
                 var (state, detail) = evaluate(status);
@@ -132,7 +141,9 @@ internal static class ChangeTracker
     }
 
     /// <summary>Repeats a poll until it returns a result, and shows the progress on a terminal.</summary>
-    /// <param name="poll">A function that passes the progress to its callback, and returns null while the change is pending.</param>
+    /// <param name="poll">
+    /// A function that passes the progress to its callback, and returns null while the change is pending.
+    /// </param>
     /// <param name="interval">The pause between two polls.</param>
     /// <param name="parseResult">The command line, which contains <see cref="WaitOption"/>.</param>
     /// <param name="json">True if the output is JSON, which shows no progress.</param>

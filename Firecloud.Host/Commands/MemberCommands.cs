@@ -15,7 +15,8 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static class MemberCommands
 {
-    public static Option<bool> DryRun { get; } = new("--dry-run") { Description = "Print the planned steps without applying them." };
+    public static Option<bool> DryRun { get; } =
+        new("--dry-run") { Description = "Print the planned steps without applying them." };
 
     public static Option<bool> NoWait { get; } =
         new("--no-wait") { Description = "Return as soon as the change is accepted, without waiting for it to complete." };
@@ -227,7 +228,9 @@ internal static class MemberCommands
     }
 
     private static int? SelectCell(ScaleOutStatus map, int? cell, string? member) =>
-        map.Cells.FirstOrDefault(c => cell is null ? c.Members.Contains(member, StringComparer.OrdinalIgnoreCase) : c.Id == cell)?.Id;
+        map
+            .Cells.FirstOrDefault(c => cell is null ? c.Members.Contains(member, StringComparer.OrdinalIgnoreCase) : c.Id == cell)
+            ?.Id;
 
     // A command that names neither a member nor a cell must not change whichever cell happens to respond first.
     private static string? CheckCell(NodeStatus status, int? cell, MemberRequest? request)

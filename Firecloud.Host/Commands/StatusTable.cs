@@ -37,7 +37,11 @@ internal static class StatusTable
             AnsiConsole.WriteLine(line);
     }
 
-    private static void PrintCell(IEnumerable<NodeProbeResult> nodes, IReadOnlyList<MemberStatus> members, IEnumerable<Finding> faults)
+    private static void PrintCell(
+        IEnumerable<NodeProbeResult> nodes,
+        IReadOnlyList<MemberStatus> members,
+        IEnumerable<Finding> faults
+    )
     {
         var table = new Table().Border(TableBorder.None).AddColumns("node", "state", "reachable votes", "keys", "shards owned");
         foreach (var member in members)

@@ -33,7 +33,8 @@ internal static class CellChecks
     public static IEnumerable<Finding> FindRisks(CellOverview cluster) =>
         [.. cluster.Cells.SelectMany(cell => FindCellRisks(cluster, cell)), .. FindControlPlaneRisks(cluster)];
 
-    private static Finding Report(SurveyedCell cell, string problem, string remedy) => new(cell.Status.Members[0], problem, remedy);
+    private static Finding Report(SurveyedCell cell, string problem, string remedy) =>
+        new(cell.Status.Members[0], problem, remedy);
 
     private static string[] FindIsolatedNodes(CellOverview cluster, SurveyedCell target) =>
         [
@@ -78,7 +79,10 @@ internal static class CellChecks
             var shares = string.Join(", ", cluster.Cells.Select(c => $"cell {c.Id} ({c.Status.State}) has {c.Status.Shards}"));
             yield return new Finding(
                 address,
-                string.Join(' ', [$"The shards are not balanced, and no move is running: {shares}.", .. cluster.DescribeActivity()]),
+                string.Join(
+                    ' ',
+                    [$"The shards are not balanced, and no move is running: {shares}.", .. cluster.DescribeActivity()]
+                ),
                 "The balancer pauses between moves, and moves shards only between healthy cells. Check again with 'firecloud cell list'."
             );
         }

@@ -48,7 +48,9 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
     /// <summary>Gets the mode of the balancer, or null if the cluster has no map.</summary>
     public string? BalancerMode => Reference.ScaleOut?.Balancer;
 
-    /// <summary>Gets the status of the control plane, preferably from the balancer's node. Null if no node has joined it.</summary>
+    /// <summary>
+    /// Gets the status of the control plane, preferably from the balancer's node. Null if no node has joined it.
+    /// </summary>
     public ControlPlaneStatus? ControlPlane =>
         Cells
             .SelectMany(cell => cell.Statuses)

@@ -8,7 +8,8 @@ namespace Firecloud.Host.Doctor;
 
 /// <summary>The statuses of all members of a cluster, discovered from the member lists of the specified nodes.</summary>
 /// <param name="Nodes">
-/// The status result of each member, ordered by cell and member. Nodes that the user specified but that are not members come last.
+/// The status result of each member, ordered by cell and member. Nodes that the user specified but that are not members come
+/// last.
 /// </param>
 /// <param name="Members">The newest member list of the specified nodes' cell. The list is empty if no node responded.</param>
 internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IReadOnlyList<MemberStatus> Members)
@@ -48,7 +49,9 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
         CancellationToken cancellationToken
     ) => RunAsync(client, seeds, timeout, isSufficient, includesOtherCells: true, cancellationToken);
 
-    /// <summary>Runs a survey that can be limited to the cells of the specified nodes. Other members then count as silent.</summary>
+    /// <summary>
+    /// Runs a survey that can be limited to the cells of the specified nodes. Other members then count as silent.
+    /// </summary>
     public static async Task<ClusterSurvey> RunAsync(
         FirecloudClient client,
         IReadOnlyList<string> seeds,
@@ -107,7 +110,11 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
         var cells = newest?.ScaleOut is null ? null : CellOverview.Create(newest, results);
         var listed = cells?.Cells.SelectMany(cell => cell.Status.Members) ?? [];
         var addresses = listed.Concat(members.Select(m => m.Address)).Concat(seeds).Distinct(AddressComparer);
-        return new ClusterSurvey([.. addresses.Select(a => NodeProbeResult.Find(results, a))], members) { Newest = newest, Cells = cells };
+        return new ClusterSurvey([.. addresses.Select(a => NodeProbeResult.Find(results, a))], members)
+        {
+            Newest = newest,
+            Cells = cells,
+        };
     }
 
     private static async Task<NodeProbeResult> ProbeAsync(FirecloudClient client, string node, TimeSpan timeout)

@@ -33,7 +33,9 @@ public sealed class CellCommandTests(ITestOutputHelper output) : IAsyncLifetime
             spares.Start(node, $"firecloud.zone = {"aabc"[node - 4]}");
         var (first, second) = (_cluster.GetEndpoint(1), _cluster.GetEndpoint(5));
         foreach (var node in TestCells.GetNodes(0))
-            await _cluster.UntilAsync(node, s => s.ScaleOut?.ControlPlane?.Nodes.Count(n => n is { Spare: true, Reachable: true }) == 4);
+            await _cluster.UntilAsync(node, s =>
+                s.ScaleOut?.ControlPlane?.Nodes.Count(n => n is { Spare: true, Reachable: true }) == 4
+            );
 
         await ExpectAsync(0, "(?s)cell 1: active, serving, 128 shards\n[^\n]*2 votes, zone [bc]", 1, "cell", "add");
 
@@ -47,7 +49,10 @@ public sealed class CellCommandTests(ITestOutputHelper output) : IAsyncLifetime
             ExpectAsync(0, "dry run, so nothing was changed", 6, "cell", "remove", "1", "--dry-run"),
             ExpectAsync(0, "The balancer is paused", 6, "cell", "balancer", "pause")
         );
-        Assert.Equal((BalancerMode.Paused, CellState.Active), (_cluster.GetMap().Balancer.Mode, _cluster.GetMap().Cells[1].State));
+        Assert.Equal(
+            (BalancerMode.Paused, CellState.Active),
+            (_cluster.GetMap().Balancer.Mode, _cluster.GetMap().Cells[1].State)
+        );
 
         var removal = ExpectAsync(0, "\"balanced\":true", 6, "cell", "remove", "1", "--json");
         await _cluster.UntilAsync(0, status => !status.ScaleOut!.Cells[1].IsActive);
@@ -60,7 +65,10 @@ public sealed class CellCommandTests(ITestOutputHelper output) : IAsyncLifetime
     [Fact]
     public async Task Health_checks_and_metrics_report_the_failure_of_another_cell()
     {
-        _cluster = await InProcessCluster.StartAsync(settings: $"{TestCells.FastMoves}\nfirecloud.http.listen = \"127.0.0.1:0\"", spares: 4);
+        _cluster = await InProcessCluster.StartAsync(
+            settings: $"{TestCells.FastMoves}\nfirecloud.http.listen = \"127.0.0.1:0\"",
+            spares: 4
+        );
         await _cluster.AddCellAsync(1);
         await _cluster.BalanceAsync();
         using var http = new HttpClient { BaseAddress = new Uri($"http://{(await _cluster.StartWebServerAsync(0)).Address}") };

@@ -181,7 +181,10 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         for (var start = DateTime.UtcNow; ; await Polling.DelayAsync(DateTime.UtcNow - start))
         {
             var text = (await GetAsync("/metrics")).Text;
-            if (text.Contains("\nfirecloud_cell_local{", StringComparison.Ordinal) && text.Contains("\nfirecloud_spares{", StringComparison.Ordinal))
+            if (
+                text.Contains("\nfirecloud_cell_local{", StringComparison.Ordinal)
+                && text.Contains("\nfirecloud_spares{", StringComparison.Ordinal)
+            )
                 return text;
             Assert.True(DateTime.UtcNow - start < TimeSpan.FromSeconds(30), text);
         }
@@ -210,8 +213,8 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         return (response.StatusCode, await response.Content.ReadAsStringAsync());
     }
 
-    // Matches metric names. The lookbehind excludes the labels firecloud_cell, firecloud_member and firecloud_outcome, which have the same prefix
-    // as the metrics.
+    // Matches metric names. The lookbehind excludes the labels firecloud_cell, firecloud_member and firecloud_outcome, which have
+    // the same prefix as the metrics.
     [GeneratedRegex("(?:firecloud|dotnet)_\\w+(?=[\\[{ )]|\\\\?\")(?<!firecloud_(?:cell|member|outcome))")]
     private static partial Regex ReferencedMetricName();
 

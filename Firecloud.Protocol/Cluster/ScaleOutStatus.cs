@@ -23,8 +23,11 @@ internal sealed record CellStatus(
     int Exporting
 )
 {
-    /// <summary>Gets a value indicating whether the members that respond to the reporting node hold a quorum of the votes.</summary>
-    public bool QuorumReachable => 2 * Members.Zip(Votes).Where(m => Responsive.Contains(m.First)).Sum(m => m.Second) > Votes.Sum();
+    /// <summary>
+    /// Gets a value indicating whether the members that respond to the reporting node hold a quorum of the votes.
+    /// </summary>
+    public bool QuorumReachable =>
+        2 * Members.Zip(Votes).Where(m => Responsive.Contains(m.First)).Sum(m => m.Second) > Votes.Sum();
 
     /// <summary>Gets a value indicating whether the cell may receive shards.</summary>
     [JsonIgnore]

@@ -27,7 +27,9 @@ internal sealed record AdminReply(bool Done, string Message)
     /// <summary>True if the command may have taken effect although <see cref="Done"/> is false.</summary>
     public bool IsUnknown { get; init; }
 
-    /// <summary>True if the command was refused only for lack of a quorum or because of a concurrent change. A retry may succeed.</summary>
+    /// <summary>
+    /// True if the command was refused only for lack of a quorum or because of a concurrent change. A retry may succeed.
+    /// </summary>
     public bool IsRetryable { get; init; }
 
     /// <summary>True if the request was refused because the client lacks the rights. A retry will also fail.</summary>

@@ -265,22 +265,67 @@ internal sealed class NodeMetrics : IDisposable
     // These metrics have no series in a cluster without a cluster map.
     private void AddScaleOutMetrics()
     {
-        AddCellGauge("firecloud.cell.local", "{cell}", "1 if this node is a member of the cell, otherwise 0.", (s, c) => c.Id == s.Cell ? 1 : 0);
-        AddCellGauge("firecloud.cell.quorum_reachable", "{cell}", "1 if the members of the cell that respond to this node hold a quorum, otherwise 0.", (_, c) => c.QuorumReachable ? 1 : 0);
-        AddCellGauge("firecloud.cell.draining", "{cell}", "1 if the cell is being removed, otherwise 0.", (_, c) => c.IsActive ? 0 : 1);
-        AddCellGauge("firecloud.cell.shards", "{shard}", "The number of shards that the cell serves, including those that it is importing.", (_, c) => c.Shards);
-        AddCellGauge("firecloud.cell.shards.importing", "{shard}", "The number of shards whose records are still being copied to the cell.", (_, c) => c.Importing);
-        AddCellGauge("firecloud.cell.shards.exporting", "{shard}", "The number of shards whose records are still being copied from the cell.", (_, c) => c.Exporting);
-        AddScaleOutGauge("firecloud.balancer.running", "{balancer}", "1 if this node knows of a balancer that is neither paused nor in a dry run, otherwise 0.", s => [new(s is { Balancer: "running", ControlPlane.BalancerNode: not null } ? 1 : 0)]);
-        AddScaleOutGauge("firecloud.spares", "{node}", "The number of reachable spare nodes that this node knows of.", s => [new(CellPlanner.FindSpares(s.Cells, s.ControlPlane?.Nodes ?? []).Count)]);
+        AddCellGauge("firecloud.cell.local", "{cell}", "1 if this node is a member of the cell, otherwise 0.", (s, c) =>
+            c.Id == s.Cell ? 1 : 0
+        );
+        AddCellGauge(
+            "firecloud.cell.quorum_reachable",
+            "{cell}",
+            "1 if the members of the cell that respond to this node hold a quorum, otherwise 0.",
+            (_, c) => c.QuorumReachable ? 1 : 0
+        );
+        AddCellGauge("firecloud.cell.draining", "{cell}", "1 if the cell is being removed, otherwise 0.", (_, c) =>
+            c.IsActive ? 0 : 1
+        );
+        AddCellGauge(
+            "firecloud.cell.shards",
+            "{shard}",
+            "The number of shards that the cell serves, including those that it is importing.",
+            (_, c) => c.Shards
+        );
+        AddCellGauge(
+            "firecloud.cell.shards.importing",
+            "{shard}",
+            "The number of shards whose records are still being copied to the cell.",
+            (_, c) => c.Importing
+        );
+        AddCellGauge(
+            "firecloud.cell.shards.exporting",
+            "{shard}",
+            "The number of shards whose records are still being copied from the cell.",
+            (_, c) => c.Exporting
+        );
+        AddScaleOutGauge(
+            "firecloud.balancer.running",
+            "{balancer}",
+            "1 if this node knows of a balancer that is neither paused nor in a dry run, otherwise 0.",
+            s => [new(s is { Balancer: "running", ControlPlane.BalancerNode: not null } ? 1 : 0)]
+        );
+        AddScaleOutGauge("firecloud.spares", "{node}", "The number of reachable spare nodes that this node knows of.", s =>
+            [new(CellPlanner.FindSpares(s.Cells, s.ControlPlane?.Nodes ?? []).Count)]
+        );
     }
 
-    private void AddScaleOutGauge(string name, string unit, string description, Func<ScaleOutStatus, IEnumerable<Measurement<long>>> values) =>
-        _meter.CreateObservableGauge(name, () => Measure(status => status.ScaleOut is { } cells ? values(cells) : []), unit, description);
+    private void AddScaleOutGauge(
+        string name,
+        string unit,
+        string description,
+        Func<ScaleOutStatus, IEnumerable<Measurement<long>>> values
+    ) =>
+        _meter.CreateObservableGauge(
+            name,
+            () => Measure(status => status.ScaleOut is { } cells ? values(cells) : []),
+            unit,
+            description
+        );
 
     private void AddCellGauge(string name, string unit, string description, Func<ScaleOutStatus, CellStatus, long> value) =>
         AddScaleOutGauge(name, unit, description, status =>
-            status.Cells.Select(cell => new Measurement<long>(value(status, cell), new KeyValuePair<string, object?>("firecloud.cell", cell.Id))));
+            status.Cells.Select(cell => new Measurement<long>(
+                value(status, cell),
+                new KeyValuePair<string, object?>("firecloud.cell", cell.Id)
+            ))
+        );
 
     private async Task<NodeStatus?> TryGetStatusAsync()
     {

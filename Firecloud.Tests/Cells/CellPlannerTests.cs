@@ -46,7 +46,10 @@ public sealed class CellPlannerTests
     {
         var spares = "x:1 x:2 y:1 y:2 z:1 w:1".Split(' ').Select(address => new InventoryNode(address, null, true, true, null));
 
-        Assert.Equal(["w:1", "x:1", "y:1", "z:1"], CellPlanner.PlanAddition([CreateCell(0, 256)], [.. spares], [], false).Members);
+        Assert.Equal(
+            ["w:1", "x:1", "y:1", "z:1"],
+            CellPlanner.PlanAddition([CreateCell(0, 256)], [.. spares], [], false).Members
+        );
     }
 
     [Theory]
@@ -94,7 +97,12 @@ public sealed class CellPlannerTests
     [InlineData(127, "Cell 2 cannot store its share of cell 1. Each member needs 128 MiB")]
     public void CheckRemoval_refuses_only_when_a_remaining_member_has_too_little_space(long freeMiB, string? reason)
     {
-        CellUsage[] cells = [CreateCell(0, 128, 128 * MiB, 0), CreateCell(1, 64, 64 * MiB, 0), CreateCell(2, 64, 64 * MiB, freeMiB * MiB)];
+        CellUsage[] cells =
+        [
+            CreateCell(0, 128, 128 * MiB, 0),
+            CreateCell(1, 64, 64 * MiB, 0),
+            CreateCell(2, 64, 64 * MiB, freeMiB * MiB),
+        ];
 
         Assert.Equal(reason, CellPlanner.CheckRemoval(cells, removed: 1)?[..(reason?.Length ?? 1)]);
     }

@@ -15,13 +15,22 @@ public sealed class CellChecksTests
     private static readonly ControlPlaneStatus Control = new("a:2", true, [new("s:1", null, true, true, null)], "y:1", null);
     private static readonly ScaleOutStatus Healthy = new(0, [Zero, One], "running", null, Control);
     private static readonly ScaleOutStatus Empty = Healthy with { Cells = [Zero with { Shards = 4 }, One with { Shards = 0 }] };
-    private static readonly ScaleOutStatus Moving = Healthy with { Cells = [Zero with { Exporting = 2 }, One with { Importing = 2 }] };
+    private static readonly ScaleOutStatus Moving = Healthy with
+    {
+        Cells = [Zero with { Exporting = 2 }, One with { Importing = 2 }],
+    };
 
     private static readonly Dictionary<string, (ScaleOutStatus Map, string Down)> Cases = new()
     {
         ["z:1 The node does not respond"] = (Healthy, "z"),
         ["x:1 No member of cell 1 is serving requests, so its 2 shards"] = (Healthy, "xyz"),
-        ["x:1 No member of cell 1 is reachable from a:1, b:1, c:1."] = (Healthy with { Cells = [Zero, One with { Responsive = [] }] }, ""),
+        ["x:1 No member of cell 1 is reachable from a:1, b:1, c:1."] = (
+            Healthy with
+            {
+                Cells = [Zero, One with { Responsive = [] }],
+            },
+            ""
+        ),
         ["x:1 A move of 2 shards in which cell 1 takes part may be stuck"] = (Moving, "xyz"),
         ["a:1 The shards are not balanced"] = (Empty, ""),
         ["a:1 The balancer is in the mode 'paused'"] = (Healthy with { Balancer = "paused" }, ""),
@@ -29,7 +38,10 @@ public sealed class CellChecksTests
         ["a:1 No node runs the balancer"] = (Healthy with { ControlPlane = Control with { BalancerNode = null } }, ""),
         ["a:1 The cluster has no reachable spare"] = (Healthy with { ControlPlane = Control with { Nodes = [] } }, ""),
         ["x:1 Cell 1 loses its quorum if zone 'east' fails."] = (
-            Healthy with { ControlPlane = Control with { Nodes = [new("x:1", "east", false, true, 0), new("y:1", "east", false, true, 0)] } },
+            Healthy with
+            {
+                ControlPlane = Control with { Nodes = [new("x:1", "east", false, true, 0), new("y:1", "east", false, true, 0)] },
+            },
             ""
         ),
     };
@@ -42,15 +54,16 @@ public sealed class CellChecksTests
     {
         var survey = Survey(Cases[expected].Map, Cases[expected].Down);
 
-        Assert.Contains(
-            ClusterChecks.FindProblems(survey.Nodes, survey.Cells),
-            finding => $"{finding.Address} {finding.Problem}".StartsWith(expected, StringComparison.Ordinal)
+        Assert.Contains(ClusterChecks.FindProblems(survey.Nodes, survey.Cells), finding =>
+            $"{finding.Address} {finding.Problem}".StartsWith(expected, StringComparison.Ordinal)
         );
     }
 
     [Fact]
     public void Doctor_reports_nothing_for_healthy_cells_even_during_a_move() =>
-        Assert.All([Survey(Healthy), Survey(Moving)], survey => Assert.Empty(ClusterChecks.FindProblems(survey.Nodes, survey.Cells)));
+        Assert.All([Survey(Healthy), Survey(Moving)], survey =>
+            Assert.Empty(ClusterChecks.FindProblems(survey.Nodes, survey.Cells))
+        );
 
     [Fact]
     public void Survey_ignores_the_map_of_a_node_of_another_cluster()
@@ -71,10 +84,17 @@ public sealed class CellChecksTests
 
         Assert.Equal(ChangeState.Pending, Evaluate(progress, Healthy with { Cells = [Zero with { Shards = 4 }] }).State);
         Assert.Equal(ChangeState.Pending, Evaluate(progress, Empty).State);
-        Assert.Contains("Cell 0 has copied 25 %", Evaluate(progress, Moving with { ExportProgress = 0.25 }).Detail, StringComparison.Ordinal);
+        Assert.Contains(
+            "Cell 0 has copied 25 %",
+            Evaluate(progress, Moving with { ExportProgress = 0.25 }).Detail,
+            StringComparison.Ordinal
+        );
         Assert.Equal(ChangeState.Pending, Evaluate(progress, Healthy, down: "abc").State);
         Assert.Equal(ChangeState.Completed, Evaluate(progress, Healthy).State);
-        Assert.Equal(ChangeState.Abandoned, Evaluate(progress, Healthy with { Cells = [Zero, One with { State = "draining" }] }).State);
+        Assert.Equal(
+            ChangeState.Abandoned,
+            Evaluate(progress, Healthy with { Cells = [Zero, One with { State = "draining" }] }).State
+        );
     }
 
     [Fact]
@@ -102,13 +122,22 @@ public sealed class CellChecksTests
     [Fact]
     public void Web_page_events_describe_the_changes_of_cells()
     {
-        var lost = Empty with { Cells = [Zero, One with { State = "draining", Shards = 1, Responsive = ["x:1"] }], Balancer = "paused" };
+        var lost = Empty with
+        {
+            Cells = [Zero, One with { State = "draining", Shards = 1, Responsive = ["x:1"] }],
+            Balancer = "paused",
+        };
         var single = Healthy with { Cells = [Zero] };
 
         Assert.Equal(["Cell 1 was added."], Describe(single, Healthy));
         Assert.Equal(["Cell 1 was removed."], Describe(Healthy, single));
         Assert.Equal(
-            ["Cell 1 is draining.", "Cell 1 now serves 1 shards.", "No quorum of cell 1 is reachable.", "The mode of the balancer changed to 'paused'."],
+            [
+                "Cell 1 is draining.",
+                "Cell 1 now serves 1 shards.",
+                "No quorum of cell 1 is reachable.",
+                "The mode of the balancer changed to 'paused'.",
+            ],
             Describe(Healthy, lost)
         );
 
@@ -117,7 +146,11 @@ public sealed class CellChecksTests
     }
 
     private static CellProgress CreateProgress(bool isRemoval, uint revision = 0) =>
-        new(1, isRemoval, new ConfigurationRecord(new Configuration([new Member("a", 1)], new Votes([1]), 4)) { Revision = revision });
+        new(
+            1,
+            isRemoval,
+            new ConfigurationRecord(new Configuration([new Member("a", 1)], new Votes([1]), 4)) { Revision = revision }
+        );
 
     private static ChangeProgress Evaluate(CellProgress progress, ScaleOutStatus map, string down = "") =>
         progress.Evaluate(Survey(map, down).Cells!);
@@ -132,7 +165,13 @@ public sealed class CellChecksTests
             [
                 .. map.Cells.SelectMany(
                     cell => cell.Members,
-                    (cell, node) => new NodeProbeResult(node, down.Contains(node[0], StringComparison.Ordinal) ? null : CreateStatus(map, cell, node), 0, 0)
+                    (cell, node) =>
+                        new NodeProbeResult(
+                            node,
+                            down.Contains(node[0], StringComparison.Ordinal) ? null : CreateStatus(map, cell, node),
+                            0,
+                            0
+                        )
                 ),
             ]
         );
@@ -149,7 +188,10 @@ public sealed class CellChecksTests
             VotesReachable = 3,
             VotesNeeded = 2,
             Serving = true,
-            Members = [.. cell.Members.Select((m, i) => new MemberStatus(i, m, 1, false, true, true, false, "direct", true, 0, null))],
+            Members =
+            [
+                .. cell.Members.Select((m, i) => new MemberStatus(i, m, 1, false, true, true, false, "direct", true, 0, null)),
+            ],
             Counters = new Dictionary<string, long>(),
             ScaleOut = map with { Cell = cell.Id },
         };
