@@ -50,7 +50,8 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
     ) => RunAsync(client, seeds, timeout, isSufficient, includesOtherCells: true, cancellationToken);
 
     /// <summary>
-    /// Runs a survey that can be limited to the cells of the specified nodes. Other members then count as silent.
+    /// Runs a survey that can be limited to the cells of the specified nodes. Members of other cells are then listed as not
+    /// responding.
     /// </summary>
     public static async Task<ClusterSurvey> RunAsync(
         FirecloudClient client,
