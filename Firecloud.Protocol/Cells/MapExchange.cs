@@ -5,12 +5,14 @@
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Cells;
 
 /// <summary>Exchanges the map with the other cells, and removes the cells that have been drained.</summary>
 /// <param name="reconfigurator">The reconfigurator of the local node, which commits the merged maps.</param>
-internal sealed class MapExchange(Reconfigurator reconfigurator)
+/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
+internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = null)
 {
     private const int RetryIntervalMs = 100;
     private const int MaxFastRetries = 50;
@@ -93,7 +95,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator)
         var drained = map.Cells.FirstOrDefault(cell =>
             cell.State == CellState.Draining
             && !map.HasData(cell.Id)
-            && map.LiveCells.All(other => other.Id == 0 || !map.HasData(other.Id) || HasConfirmed(other, cell))
+            && (!(rules ?? Rules.Protocol).Moves.AwaitsDrainConfirmations || map.LiveCells.All(other => other.Id == 0 || !map.HasData(other.Id) || HasConfirmed(other, cell)))
         );
         return drained is null ? null : map.With(drained with { State = CellState.Removed });
 

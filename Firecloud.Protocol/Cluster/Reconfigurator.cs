@@ -199,7 +199,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
                     Revision = newest.Revision + 1,
                 }
                 : step.Record;
-        if (exporting is not null && _reReplication!.IsDone && _nowMs - _reReplicationStartedMs >= MinMoveDurationMs)
+        var isOldEnough = _nowMs - _reReplicationStartedMs >= MinMoveDurationMs;
+        if (exporting is not null && isOldEnough && _rules.Moves.CanRelease(_reReplication!.IsDone))
             next = MapChange.Apply(next ?? newest, exporting.Map.Release(exporting.Cell), _rules);
         if (next is null)
             return;

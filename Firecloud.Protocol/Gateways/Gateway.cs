@@ -324,7 +324,14 @@ internal sealed class Gateway
     private void Send(PendingRequest pending)
     {
         if (Router.Select(pending) is var route && route != pending.Route)
+        {
             (pending.Route, pending.MembersWithoutQuorum, pending.Hops, pending.Mode) = (route, [], 0, RequestMode.Any);
+            if (!_rules.Moves.KeepsRequestId && _pending.Remove(pending.Id))
+            {
+                Start(pending);
+                return;
+            }
+        }
         Send(pending, route.ChooseCoordinator(pending));
     }
 

@@ -83,7 +83,8 @@ internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IR
         );
 
     /// <summary>Returns the cell with the given number, or null if the map does not contain it.</summary>
-    public Cell? FindCell(int id) => Cells.FirstOrDefault(cell => cell.Id == id);
+    public Cell? FindCell(int id) =>
+        (uint)id < Cells.Count && Cells[id].Id == id ? Cells[id] : Cells.FirstOrDefault(cell => cell.Id == id);
 
     /// <summary>Returns the cell that has a member at the given address, or null if there is none.</summary>
     public Cell? FindCell(Member address) => LiveCells.LastOrDefault(cell => cell.Members.Any(address.HasSameAddress));
@@ -141,13 +142,13 @@ internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IR
             if (!ReferenceEquals(newest, own))
                 merged = merged.With(newest);
         }
-        var pairs = Shards.Zip(other.Shards);
-        return pairs.Any(pair => pair.Second.IsNewerThan(pair.First))
-            ? merged with
-            {
-                Shards = [.. pairs.Select(pair => pair.Second.IsNewerThan(pair.First) ? pair.Second : pair.First)],
-            }
-            : merged;
+        ShardLocation[]? shards = null;
+        for (var shard = 0; shard < Math.Min(Shards.Count, other.Shards.Count); shard++)
+        {
+            if (other.Shards[shard].IsNewerThan(Shards[shard]))
+                (shards ??= [.. Shards])[shard] = other.Shards[shard];
+        }
+        return shards is null ? merged : merged with { Shards = shards };
     }
 
     // Cell 0 changes the state of a cell, whereas the cell itself changes its members, so the two parts are merged separately.

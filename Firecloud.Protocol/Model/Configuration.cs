@@ -60,9 +60,16 @@ internal sealed class Configuration
                 $"The configuration has {members.Count} members but {votes.Members} vote counts. Specify one vote count per member."
             );
         }
-        var duplicate = members.Where(m => m != Member.Vacant).GroupBy(m => m.ToString()).FirstOrDefault(g => g.Count() > 1);
-        if (duplicate is not null)
-            throw new ArgumentException($"Two members have the address {duplicate.Key}. Each member needs a unique address.");
+        for (var i = 0; i < members.Count; i++)
+        {
+            for (var j = 0; j < i; j++)
+            {
+                if (members[i].HasSameAddress(members[j]) && members[i] != Member.Vacant && members[j] != Member.Vacant)
+                    throw new ArgumentException(
+                        $"Two members have the address {members[i]}. Each member needs a unique address."
+                    );
+            }
+        }
         if (shards is < 1 or > 65536)
             throw new ArgumentException($"The shard count is {shards}, but it must be between 1 and 65536.");
         Members = members;

@@ -316,7 +316,8 @@ internal sealed class Proposer
     private void OnPullRead(RecordCall call)
     {
         var (votes, pull) = (Configuration.Votes, call.ReadOperation);
-        var value = CellCodec.EncodePulled(call.GetNewest(votes, Rules).Record, call.PurgeWatermark(votes, Rules));
+        var newest = call.GetNewest(votes, Rules, Rules.Moves.GetPullSources(call.Tally.Responded));
+        var value = CellCodec.EncodePulled(newest.Record, call.PurgeWatermark(votes, Rules));
         call.IsDone = true;
         Outbox.Reply(pull.Origin, call.CreateReply(Record.None) with { Value = value });
     }
