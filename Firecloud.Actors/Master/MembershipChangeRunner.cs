@@ -31,7 +31,6 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     private readonly RemoteActors _masters = new(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Master}");
     private NodeContext _node = node;
     private MemberSet _healthyMembers;
-    private ConfigurationRecord? _lastBroadcast;
 
     // Prefer the configuration that was just committed, because the local replica may not have installed it yet.
     private ConfigurationRecord LatestRecord => _reconfigurator.LatestRecord;
@@ -201,7 +200,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
                 _node.Peers[member].Scans.Tell(_node.Encode(request), self);
             reReplication.ScanRequests.Clear();
         }
-        if (_reconfigurator.PendingUpdate is { } chosen)
+        if (_reconfigurator.TakeBroadcast() is { } chosen)
             Broadcast(chosen);
     }
 
@@ -209,9 +208,6 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     // detects the new configuration through heartbeats.
     private void Broadcast(ConfigurationRecord chosen)
     {
-        if (!chosen.IsNewerThan(_lastBroadcast))
-            return;
-        _lastBroadcast = chosen;
         _node.Peers[_node.Self].Replica.Tell(new ConfigurationUpdate(chosen), ActorRefs.NoSender);
         var frame = _node.Encode(new ConfigurationUpdate(chosen));
         foreach (var peer in _node.Others)

@@ -23,6 +23,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = 
 
     private readonly Dictionary<int, Peer> _peers = [];
     private bool _isUpdating;
+    private long _nextRemovalMs = long.MinValue;
 
     /// <summary>Gets the requests that the host must send to the nodes' master actors. The host clears the list.</summary>
     public List<(Member To, MapUpdate Update)> Outbox { get; } = [];
@@ -51,8 +52,11 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = 
             if (reconfigurator.IsPreferredMember && nowMs >= peer.NextSendMs)
                 Send(own, cell, peer, nowMs);
         }
-        if (own.Cell == 0 && reconfigurator.IsPreferredMember && RemoveDrainedCell(own.Map) is not null)
-            Update(placement => RemoveDrainedCell(placement.Map), () => { });
+        if (own.Cell != 0 || !reconfigurator.IsPreferredMember || nowMs < _nextRemovalMs || RemoveDrainedCell(own.Map) is null)
+            return;
+        // Without a quorum, the update is refused at once, and the host calls this method again after every result.
+        _nextRemovalMs = nowMs + RetryIntervalMs;
+        Update(placement => RemoveDrainedCell(placement.Map), () => { });
     }
 
     /// <summary>Merges the map of another cell into the local cell's record.</summary>
@@ -95,7 +99,10 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = 
         var drained = map.Cells.FirstOrDefault(cell =>
             cell.State == CellState.Draining
             && !map.HasData(cell.Id)
-            && (!(rules ?? Rules.Protocol).Moves.AwaitsDrainConfirmations || map.LiveCells.All(other => other.Id == 0 || !map.HasData(other.Id) || HasConfirmed(other, cell)))
+            && (
+                !(rules ?? Rules.Protocol).Moves.AwaitsDrainConfirmations
+                || map.LiveCells.All(other => other.Id == 0 || !map.HasData(other.Id) || HasConfirmed(other, cell))
+            )
         );
         return drained is null ? null : map.With(drained with { State = CellState.Removed });
 

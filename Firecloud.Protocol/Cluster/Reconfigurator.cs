@@ -33,6 +33,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     // notification is lost.
     private const int FollowerPollIntervalMs = 2_000;
 
+    private const int BroadcastIntervalMs = 1_000;
+
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private ConfigurationRecord _record = record;
     private ReReplication? _reReplication;
@@ -41,6 +43,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     private long _nowMs;
     private long _lastPollMs = long.MinValue / 2;
     private bool _isRequestInFlight;
+    private (ConfigurationRecord? Record, long AtMs) _lastBroadcast;
 
     /// <summary>Gets the requests that the hosting actor must submit to the local gateway.</summary>
     public List<PendingRequest> Requests { get; } = [];
@@ -106,6 +109,21 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         }
         if (!_isRequestInFlight && nowMs - _lastPollMs >= (_record.HasUnfinishedWork ? PollIntervalMs : IdlePollIntervalMs))
             PollConfiguration();
+    }
+
+    /// <summary>
+    /// Returns the record that the host must now send to the replicas of all members, or null if none is due. A record is
+    /// returned repeatedly until it is installed, because the messages can be lost, and the local replica can restart before it
+    /// syncs.
+    /// </summary>
+    public ConfigurationRecord? TakeBroadcast()
+    {
+        var isDue =
+            PendingUpdate?.IsNewerThan(_lastBroadcast.Record) == true || _nowMs - _lastBroadcast.AtMs >= BroadcastIntervalMs;
+        if (PendingUpdate is null || !isDue)
+            return null;
+        _lastBroadcast = (PendingUpdate, _nowMs);
+        return PendingUpdate;
     }
 
     /// <summary>Passes a scan page to the running re-replication.</summary>
