@@ -10,9 +10,10 @@ usage: scripts/sim.sh --seed N [--log]            replay one run (--log prints e
        scripts/sim.sh --runs N [--first SEED]     simulate N runs with consecutive seeds starting at SEED (default: a new seed)
        scripts/sim.sh --minutes M [--first SEED]  simulate new runs for M minutes
        scripts/sim.sh --measure N                 measure how many of N schedules it takes to detect each mutant
+       scripts/sim.sh --scale CELLS               grow a cluster to CELLS cells, and print its balance and messages per operation
        scripts/sim.sh --model-check [SCOPE …]         model-check all schedules of small scopes (see --model-check --help)
-All forms accept --mutant NAME, which runs a mutant that disables one protocol rule.
-All forms except --measure accept --swarm NAME, which selects one kind of run configuration.
+All forms except --scale accept --mutant NAME, which runs a mutant that disables one protocol rule.
+All forms except --measure and --scale accept --swarm NAME, which selects one kind of run configuration.
 TEXT
 }
 
@@ -29,7 +30,7 @@ while [ $# -gt 0 ]; do
     case "$1" in
         -h|--help) usage; exit 0 ;;
         --log) log=1; arguments+=("$1"); shift ;;
-        --seed|--runs|--minutes|--measure|--first|--mutant|--swarm)
+        --seed|--runs|--minutes|--measure|--scale|--first|--mutant|--swarm)
             [ $# -ge 2 ] || usage_error "$1 requires a value."
             case "$1" in
                 --minutes) [[ "$2" =~ ^[0-9]{1,6}(\.[0-9]+)?$ ]] || usage_error "--minutes must be a number such as 10 or 0.5, not '$2'." ;;
@@ -38,7 +39,7 @@ while [ $# -gt 0 ]; do
                 *) [[ "$2" =~ ^[0-9]{1,18}$ ]] || usage_error "$1 must be a non-negative integer, not '$2'." ;;
             esac
             case "$1" in
-                --seed|--runs|--minutes|--measure)
+                --seed|--runs|--minutes|--measure|--scale)
                     [ -z "$mode" ] || usage_error "$mode and $1 cannot be combined. Specify only one of them."
                     mode="$1" ;;
             esac
@@ -46,7 +47,7 @@ while [ $# -gt 0 ]; do
         *) usage_error "'$1' is not a valid argument of scripts/sim.sh." ;;
     esac
 done
-[ -n "$mode" ] || usage_error "Specify one of --seed, --runs, --minutes, --measure or --model-check."
+[ -n "$mode" ] || usage_error "Specify one of --seed, --runs, --minutes, --measure, --scale or --model-check."
 [ "$log" = 0 ] || [ "$mode" = --seed ] || usage_error "--log requires --seed, because it prints the events of a single run."
 
 build=$(dotnet build testing/Firecloud.Simulator -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }

@@ -1,5 +1,6 @@
 // Tests that the model checker finds no violation in the correct protocol, and that it detects deliberately broken protocol
 // variants (mutants). Each search covers a small, bounded configuration (a scope).
+using Firecloud.Simulator.Cells;
 using Firecloud.Simulator.ModelChecker;
 using Firecloud.Simulator.Simulation;
 using Xunit;
@@ -94,8 +95,8 @@ public sealed class ModelCheckerTests
     [Fact]
     public void Every_injected_protocol_bug_is_model_checked_or_has_a_documented_exemption()
     {
-        // The model has no transactions.
-        var mutants = Mutant.All.Except(TransactionMutants.All);
+        // The model has no transactions and a single cell.
+        var mutants = Mutant.All.Except(TransactionMutants.All).Except(MoveMutants.All);
         Assert.Equal(mutants.Select(t => t.Name).Order(), NamedScope.ByMutant.Keys.Concat(NotModelled.Keys).Order());
         Assert.Equal(ModelRules.ByMutant.Keys.Order(), NamedScope.ByMutant.Keys.Order());
     }

@@ -43,6 +43,10 @@ public sealed class MutantTests(ITestOutputHelper output)
         ["EarlySlotReuse"] = 510,
         ["EarlySlotDeletion"] = 129,
         ["BlindSlotDeletion"] = 155,
+        ["PullBeforeSeal"] = 211,
+        ["PullAfterRelease"] = 224,
+        ["BlindWriteWhileImporting"] = 211,
+        ["ArrivalWithoutPurgeWatermark"] = 89,
     };
 
     public static TheoryData<string> Scripted => [.. Scripts.ByName.Keys];

@@ -92,6 +92,12 @@ internal sealed class FaultInjector
             case Faults.ChangeMembers:
                 RequestReconfiguration(node);
                 break;
+            case Faults.CrashCell:
+                Array.ForEach(node.Group.Nodes, Crash);
+                break;
+            case Faults.PartitionCells:
+                _simulation.Cells!.Faults.Partition(node.Group);
+                break;
             case Faults.Restore:
                 _simulation.Workload.Restore();
                 break;
@@ -121,24 +127,15 @@ internal sealed class FaultInjector
     /// </summary>
     public void Heal()
     {
-        CanMakeProgress = _simulation.Group.IsQuorum(_ => true);
+        CanMakeProgress = Array.TrueForAll(_simulation.Groups, group => group.IsRemoved || group.IsQuorum(_ => true));
         if (!CanMakeProgress)
             return;
-        var all = MemberSet.FirstN(_simulation.NodeCount);
-        var healthy = all;
-        // A fault-free run keeps all nodes healthy.
-        for (var tries = 0; _simulation.Options.FaultFreeLatencyLimitMs == 0 && tries < 20 && !_random.OneIn(4); tries++)
-        {
-            healthy = DrawNodes();
-            if (_simulation.Group.IsQuorum(n => healthy.Contains(n.Id)))
-                break;
-            healthy = all;
-        }
-        Disconnect(all - healthy);
+        var isHealthyNode = _simulation.Cells?.Faults.ChooseHealthyNodes() ?? ChooseHealthyNodes();
+        Disconnect(node => !isHealthyNode(node));
         _simulation.Network.BecomeHealthy();
         foreach (var node in _simulation.Nodes)
         {
-            if (!healthy.Contains(node.Id))
+            if (!isHealthyNode(node.Id))
                 continue;
             node.Resume();
             node.DiskSpace = DiskSpaceStatus.NoDisk;
@@ -148,14 +145,28 @@ internal sealed class FaultInjector
         _simulation.Network.ReleaseBuffered();
         foreach (var endpoint in _simulation.Endpoints)
         {
-            var isHealthy = endpoint.IsUp && (endpoint.Id >= _simulation.NodeCount || healthy.Contains(endpoint.Id));
+            var isHealthy = endpoint.IsUp && (endpoint.Id >= _simulation.NodeCount || isHealthyNode(endpoint.Id));
             _simulation.Workload.Healthy[endpoint.Id] = isHealthy;
             if (isHealthy)
                 _simulation.ExchangeHeartbeats(endpoint);
             if (isHealthy && endpoint is SimNode node)
                 node.SetFullDiskMembers([]);
         }
-        ScheduleFinalOperations();
+        // With several cells, the final operations start when all moves have finished.
+        if (_simulation.Cells is null)
+            ScheduleFinalOperations();
+    }
+
+    private Predicate<int> ChooseHealthyNodes()
+    {
+        // A fault-free run keeps all nodes healthy.
+        for (var tries = 0; _simulation.Options.FaultFreeLatencyLimitMs == 0 && tries < 20 && !_random.OneIn(4); tries++)
+        {
+            var healthy = DrawNodes(_simulation.NodeCount);
+            if (_simulation.Group.IsQuorum(n => healthy.Contains(n.Id)))
+                return node => healthy.Contains(node);
+        }
+        return _ => true;
     }
 
     private void ScheduleNextFault()
@@ -168,10 +179,10 @@ internal sealed class FaultInjector
         );
     }
 
-    // Returns a uniformly random subset of the nodes.
-    private MemberSet DrawNodes() => MemberSet.FromBits((uint)_random.Next(1 << _simulation.NodeCount));
+    // Returns a uniformly random subset of the first nodes.
+    private MemberSet DrawNodes(int count) => MemberSet.FromBits((uint)_random.Next(1 << count));
 
-    private void Disconnect(MemberSet members)
+    private void Disconnect(Predicate<int> isDisconnectedNode)
     {
         var endpointCount = _simulation.Endpoints.Length;
         for (var a = 0; a < endpointCount; a++)
@@ -188,14 +199,16 @@ internal sealed class FaultInjector
                 CrashWithoutRestart(node);
         }
 
-        bool IsDisconnected(int endpoint) => endpoint < _simulation.NodeCount && members.Contains(endpoint);
+        bool IsDisconnected(int endpoint) => endpoint < _simulation.NodeCount && isDisconnectedNode(endpoint);
     }
 
-    private void ScheduleFinalOperations()
+    /// <summary>Schedules the operations that must succeed, because the cluster has healed.</summary>
+    public void ScheduleFinalOperations()
     {
         // Members in different epochs cannot form a quorum together, so the final operations are delayed until lagging members
         // have received the latest configuration.
-        var isBehind = _simulation.Nodes.Where(n => n.IsUp).DistinctBy(n => n.Configuration.Epoch).Count() > 1;
+        var isBehind =
+            _simulation.Cells is null && _simulation.Nodes.Where(n => n.IsUp).DistinctBy(n => n.Configuration.Epoch).Count() > 1;
         var startDelayMs = isBehind ? 2 * _simulation.Options.MeanDetectionDelayMs + 500 : 0;
         for (var key = 0; key < _simulation.Keys.Length; key++)
         {
@@ -273,7 +286,8 @@ internal sealed class FaultInjector
         foreach (var endpoint in _simulation.Endpoints)
         {
             var hasCurrentDiskView = endpoint is not SimNode node || node.FullDiskMembers == _simulation.GetFullDiskMembers(node);
-            if (endpoint.View == _simulation.GetActualView(endpoint.Id) && endpoint.Suspected.IsEmpty && hasCurrentDiskView)
+            var hasCurrentView = endpoint.View == _simulation.GetActualView(endpoint.Id) && endpoint.Suspected.IsEmpty;
+            if (hasCurrentView && hasCurrentDiskView && endpoint.Links is not { HasOutdatedSession: true })
                 continue;
             var delay = 1 + _random.Next(2 * _simulation.Options.MeanDetectionDelayMs);
             _simulation.Schedule(delay, new SimEvent(EventKind.UpdateView, endpoint.Id, endpoint.Id, null, -1));
@@ -284,7 +298,7 @@ internal sealed class FaultInjector
     {
         if (!endpoint.IsUp)
             return;
-        var drawn = DrawNodes();
+        var drawn = DrawNodes(_simulation.Cells is null ? _simulation.NodeCount : endpoint.Configuration.Members.Count);
         if (_simulation.Options.InjectsSuspicions && _random.OneIn(2))
             endpoint.SetView(endpoint.View, drawn);
         else
@@ -360,15 +374,15 @@ internal sealed class FaultInjector
         ScheduleViewUpdates();
     }
 
-    private bool OthersAreQuorum(SimNode node) => _simulation.Group.IsQuorum(n => n != node);
+    private bool OthersAreQuorum(SimNode node) => node.Group.IsQuorum(n => n != node);
 
     // Simulates an operator who requests a membership change at the given node. The request is rejected if another change is in
     // progress.
     private void RequestReconfiguration(SimNode node)
     {
         if (node.IsUp)
-            node.RequestReconfiguration(record =>
-                record.Goal is null && GenerateConfiguration(record.Configuration) is { } goal
+            node.Master.Propose(record =>
+                record.Goal is null && GenerateConfiguration(record.Configuration, node.Group) is { } goal
                     ? record with
                     {
                         Goal = goal,
@@ -378,7 +392,7 @@ internal sealed class FaultInjector
             );
     }
 
-    private Configuration? GenerateConfiguration(Configuration current)
+    private Configuration? GenerateConfiguration(Configuration current, SimGroup group)
     {
         var slotCount = Math.Min(current.Members.Count + 1, Votes.MaxMembers);
         var members = Enumerable
@@ -388,7 +402,7 @@ internal sealed class FaultInjector
         var votes = Enumerable.Range(0, slotCount).Select(i => current.Votes[i]).ToArray();
         int[] occupiedSlots = [.. Enumerable.Range(0, slotCount).Where(i => members[i] != Member.Vacant)];
         int[] freeSlots = [.. Enumerable.Range(0, slotCount).Where(i => members[i] == Member.Vacant)];
-        var spareNodes = _simulation.Nodes.Where(n => SimGroup.SlotOf(current, n.Id) < 0).ToArray();
+        var spareNodes = group.Nodes.Where(n => SimGroup.SlotOf(current, n.Id) < 0).ToArray();
         var slot = _random.Pick(occupiedSlots);
         switch (_random.Next(4))
         {

@@ -1,6 +1,7 @@
 // The list of all mutants. Tests verify that the simulator detects each mutant, and docs/internals/protocol.md describes the rule
 // that each mutant disables.
 using Firecloud.Protocol.Safety;
+using Firecloud.Simulator.Cells;
 using static Firecloud.Simulator.Simulation.MutantRules;
 
 namespace Firecloud.Simulator.Simulation;
@@ -178,6 +179,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
             PreferredSwarm = RangeSwarms.DivergentPages,
         },
         .. TransactionMutants.All,
+        .. MoveMutants.All,
     ];
 
     /// <summary>

@@ -4,6 +4,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Simulator.Cells;
 
 namespace Firecloud.Simulator.Simulation;
 
@@ -317,6 +318,8 @@ internal sealed class Script
 
     private sealed class ScriptClient(Script script) : ISimEndpoint
     {
+        public SimGroup Group => script.Simulation.Group;
+        public SimCellLinks? Links => null;
         public int Id => Client;
         public Configuration Configuration => script.Simulation.Configuration;
         public Gateway? Gateway => null;

@@ -18,6 +18,7 @@ internal enum EventKind : byte
     RetryWatchRead,
     RangeStep,
     TransactionStep,
+    CellStep,
 }
 
 /// <summary>An event that is scheduled at a point in virtual time.</summary>

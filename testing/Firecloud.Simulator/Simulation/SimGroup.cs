@@ -1,4 +1,4 @@
-// Tracks each node's position in the member list of every configuration of a simulation run. A node can leave and rejoin at a
+// Tracks each node's position in the member list of every configuration of one replica group. A node can leave and rejoin at a
 // different position. Only the simulator has this global view.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
@@ -9,8 +9,14 @@ internal sealed class SimGroup
 {
     private const int FirstPort = 1000;
 
+    private static readonly Member[] Members =
+    [
+        .. Enumerable.Range(0, Simulation.MaxEndpoints).Select(n => new Member($"n{n}", FirstPort + n)),
+    ];
+
     private readonly Simulation _simulation;
     private readonly Dictionary<uint, ConfigurationRecord> _byEpoch = [];
+    private uint _previousEpoch;
 
     public SimGroup(Simulation simulation, Configuration first)
     {
@@ -25,13 +31,21 @@ internal sealed class SimGroup
     /// <summary>Gets the latest configuration that any node has installed.</summary>
     public ConfigurationRecord Newest { get; private set; }
 
-    public static Member CreateMember(int node) => new($"n{node}", FirstPort + node);
+    /// <summary>Gets the group's members and spare nodes.</summary>
+    public SimNode[] Nodes => field ??= Array.FindAll(_simulation.Nodes, node => node.Group == this);
+
+    /// <summary>Gets or sets a value indicating whether the group is a removed cell, whose nodes never start again.</summary>
+    public bool IsRemoved { get; set; }
+
+    public static Member CreateMember(int node) => Members[node];
+
+    public static int NodeOf(Member member) => member.Port - FirstPort;
 
     /// <summary>Returns the index of the node at a position in the member list, or -1 if the position is vacant.</summary>
     public static int NodeAt(Configuration configuration, int slot) =>
         slot >= configuration.Members.Count || configuration.Members[slot] == Member.Vacant
             ? -1
-            : configuration.Members[slot].Port - FirstPort;
+            : NodeOf(configuration.Members[slot]);
 
     /// <summary>Returns the position of a node in the member list, or -1 if the node is not a member.</summary>
     public static int SlotOf(Configuration configuration, int node)
@@ -53,11 +67,14 @@ internal sealed class SimGroup
             _byEpoch[record.Configuration.Epoch] = record;
         if (!record.IsNewerThan(Newest))
             return;
+        if (record.Configuration.Epoch != Newest.Configuration.Epoch)
+            _previousEpoch = Newest.Configuration.Epoch;
         Newest = record;
         _simulation.Log?.Add(
             $"{_simulation.NowMs, 7} {record.Configuration}, revision {record.Revision}, {record.Unsettled.Count} unsettled"
         );
-        _simulation.OnConfigurationChanged();
+        _simulation.Cells?.OnInstalled(record);
+        _simulation.OnConfigurationChanged(this);
         // Start the newly added members, as an operator would.
         for (var slot = 0; slot < record.Configuration.Members.Count; slot++)
         {
@@ -98,12 +115,12 @@ internal sealed class SimGroup
     private IEnumerable<ConfigurationRecord> GetActiveConfigurations()
     {
         yield return Newest;
-        if (_byEpoch.TryGetValue(Newest.Configuration.Epoch - 1, out var previous))
+        if (_byEpoch.TryGetValue(_previousEpoch, out var previous))
             yield return previous;
         if (!_simulation.Options.AllowsReconfiguration)
             yield break;
         var shard = ConfigurationRecord.Key.Shard(_simulation.Options.Shards);
-        foreach (var node in _simulation.Nodes)
+        foreach (var node in Nodes)
         {
             if (node.Store?.Get(shard, ConfigurationRecord.Key).Record.Value is not { } bytes)
                 continue;

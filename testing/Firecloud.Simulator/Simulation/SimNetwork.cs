@@ -127,6 +127,7 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
         if (message is RegisterIncarnation recovery)
             _recoveryNonces[from] = recovery.Nonce;
         simulation.Invariants?.OnMessageSent(message);
+        simulation.Cells?.Invariants.OnMessageSent(from, message);
         if (from != to)
             message = PassThroughCodec(message);
         var packet = new Packet(from, to, message, epoch);
@@ -168,6 +169,8 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
     {
         var (from, to) = (packet.From, packet.To);
         var delay = NextDelayMs(from, to);
+        if (!IsHealthy && simulation.Cells is { } cells)
+            delay += cells.Faults.NextExtraDelayMs(packet);
         if (IsStalled(packet))
             delay += _stalledUntilMs[from] - simulation.NowMs;
         if (options.Fifo || IsHealthy)

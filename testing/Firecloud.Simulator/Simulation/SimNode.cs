@@ -1,27 +1,29 @@
 // A simulated node, which consists of a replica and a coordinator. This class imitates the mailbox, flushing and timers of
 // CoordinatorActor. All protocol logic is the production code.
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Simulator.Cells;
 
 namespace Firecloud.Simulator.Simulation;
 
-internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
+internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : ISimEndpoint
 {
     private static readonly object[] Addresses = [.. Enumerable.Range(0, Simulation.MaxEndpoints).Select(i => (object)i)];
     private static readonly string[] Hosts = [.. Addresses.Select(a => $"host {a}")];
 
     private SimReplica _replica = null!;
-    private Reconfigurator _reconfigurator = null!;
     private ConfigurationRecord? _joinConfiguration;
 
     public int Id => id;
     public Simulation Simulation => simulation;
     public IRecordStore Store { get; private set; } = null!;
     public SimReplica Replica => _replica;
+    public SimGroup Group => group;
+    public SimMaster Master { get; private set; } = null!;
+    public SimCellLinks? Links { get; private set; }
 
     /// <summary>Gets the host of the node's range reader, or null if the run has no range reads.</summary>
     public SimRangeHost? Ranges { get; private set; }
@@ -30,7 +32,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     public Coordinator? Coordinator { get; private set; }
 
     /// <summary>Gets the configuration that the node's coordinator has installed.</summary>
-    public ConfigurationRecord InstalledConfiguration { get; private set; } = simulation.Group.Newest;
+    public ConfigurationRecord InstalledConfiguration { get; private set; } = group.Newest;
 
     public Configuration Configuration => InstalledConfiguration.Configuration;
 
@@ -44,7 +46,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     /// Gets a value indicating whether the node's state is complete. A node that has lost its state must not vote until it has
     /// recovered.
     /// </summary>
-    public bool HasCompleteState { get; private set; } = id < simulation.Options.Votes.Length;
+    public bool HasCompleteState { get; private set; } = SimGroup.SlotOf(group.First.Configuration, id) >= 0;
 
     /// <summary>
     /// Gets or sets a value indicating whether the node recovers from the other members after it loses its state.
@@ -86,15 +88,15 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     {
         if (simulation.Options is { ExpirationRate: > 0, MaxClockSkewMs: > 0 and var skew })
             ClockErrorMs = simulation.Random.Next(-skew, skew + 1);
-        InstalledConfiguration = new[] { Store?.Configuration, _joinConfiguration, simulation.Group.First }.MaxBy(r =>
+        InstalledConfiguration = new[] { Store?.Configuration, _joinConfiguration, group.First }.MaxBy(r =>
             (r?.Configuration.Epoch ?? 0, r?.Revision ?? 0)
         )!;
         Slot = SimGroup.SlotOf(Configuration, id);
-        if (Slot < 0)
+        if (Slot < 0 || group.IsRemoved)
             return; // The node is not a member, because it has not been added yet or has been removed.
         // Report the stored configuration to the simulator again, because the node may have crashed between syncing the
         // configuration to disk and reporting it.
-        simulation.Group.OnInstalled(InstalledConfiguration);
+        group.OnInstalled(InstalledConfiguration);
         // A store whose recovery was interrupted counts as lost.
         if (Store is null || !HasCompleteState)
             CreateEmptyStore();
@@ -120,7 +122,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             WallMs = WallMs,
         };
         Coordinator.OnTick(ClockMs);
-        _reconfigurator = new Reconfigurator(Slot, InstalledConfiguration, simulation.Rules);
+        Master = new SimMaster(simulation, this);
+        Links = simulation.Cells is null ? null : new SimCellLinks(simulation, this, Coordinator.Gateway, ClockMs);
         Ranges = simulation.Options.RangeReadRate > 0 ? new SimRangeHost(simulation, this) : null;
         Scheduler.OnNodeStarted();
         StartReplica();
@@ -182,8 +185,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     // Runs after the replica has installed and synced a configuration. A node that is no longer a member shuts down.
     private void OnConfigurationInstalled(ConfigurationRecord record)
     {
-        simulation.Group.OnInstalled(record);
-        if (KeepsCoordinator || !record.IsNewerThan(InstalledConfiguration))
+        group.OnInstalled(record);
+        if (!IsUp || KeepsCoordinator || !record.IsNewerThan(InstalledConfiguration))
             return;
         if (SimGroup.SlotOf(record.Configuration, id) != Slot || !_replica.IsMember)
         {
@@ -192,11 +195,16 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         }
         var isNewEpoch = record.Configuration.Epoch != Configuration.Epoch;
         InstalledConfiguration = record;
+        if (Links is not null)
+            Scheduler.BeforeInput();
         Coordinator!.Adopt(record.Configuration);
-        _reconfigurator.OnConfigurationInstalled(record);
+        Links?.OnHomePlacement(record.Configuration.Placement);
+        Master.OnConfigurationInstalled(record);
         Ranges?.OnConfigurationInstalled();
         if (isNewEpoch)
-            simulation.ScheduleHeartbeats();
+            simulation.ScheduleHeartbeats(group);
+        if (Links is not null)
+            Scheduler.AfterInput();
     }
 
     public void Crash()
@@ -243,8 +251,15 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             OnConfigurationInstalled(installed.Record);
             return;
         }
-        if (Ranges?.TryHandle(message) == true)
+        if (Ranges?.TryHandle(message) == true || Master.TryHandle(from, message))
             return;
+        if (Links?.IsFromOtherCell(from, message) == true)
+        {
+            Scheduler.BeforeInput();
+            Links.Handle(from, message);
+            Scheduler.AfterInput();
+            return;
+        }
         var localEpoch = Packet.IsForReplica(message) ? _replica.Epoch : Coordinator!.Epoch;
         if (
             !simulation.Rules.Reconfiguration.IsSameEpoch(epoch, localEpoch)
@@ -258,7 +273,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         switch (message)
         {
             case ConfigurationUpdate update:
-                InstallConfiguration(update.Record);
+                if (simulation.Cells?.Faults.MissesConfigurations(this) != true)
+                    InstallConfiguration(update.Record);
                 return;
             case ConfigurationUpdateRequest query:
                 if (InstalledConfiguration.IsNewerThan(query.Epoch, query.Revision))
@@ -268,8 +284,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
                 _replica.OnScan(query, from);
                 return;
             case ScanResponse page:
-                _reconfigurator.OnPage(page);
-                FlushReconfigurator();
+                Master.OnPage(page);
                 return;
         }
         if (Packet.IsForReplica(message) && !_replica.IsMember)
@@ -325,39 +340,6 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             );
     }
 
-    // Sends the reconfigurator's pending requests, and broadcasts a newly chosen configuration to all nodes.
-    private void FlushReconfigurator()
-    {
-        foreach (var (member, query) in _reconfigurator.ScanRequests)
-            SendTo(member, query, Coordinator!.Epoch);
-        _reconfigurator.ReReplication?.ScanRequests.Clear();
-        if (_reconfigurator.Requests.Count > 0)
-        {
-            Scheduler.BeforeInput();
-            foreach (var request in _reconfigurator.Requests.ToArray())
-            {
-                _reconfigurator.Requests.Remove(request);
-                Coordinator!.Submit(request);
-            }
-            Scheduler.AfterInput();
-        }
-        if (_reconfigurator.PendingUpdate is not { } update)
-            return;
-        InstallConfiguration(update);
-        for (var node = 0; node < simulation.NodeCount; node++)
-        {
-            if (node != id)
-                simulation.Network.Send(id, node, new ConfigurationUpdate(update), Coordinator!.Epoch);
-        }
-    }
-
-    /// <summary>Submits an operator's membership change at this node.</summary>
-    public void RequestReconfiguration(Func<ConfigurationRecord, ConfigurationRecord?> change)
-    {
-        _reconfigurator.ProposeChange(change, _ => { });
-        FlushReconfigurator();
-    }
-
     /// <summary>Sends a message to the member with the given index in this node's configuration.</summary>
     public void SendTo(int member, object message, uint epoch)
     {
@@ -387,6 +369,15 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         Scheduler.AfterInput();
     }
 
+    /// <summary>Submits several requests as one input.</summary>
+    public void SubmitAll(PendingRequest[] calls)
+    {
+        Scheduler.BeforeInput();
+        foreach (var call in calls)
+            Coordinator!.Submit(call);
+        Scheduler.AfterInput();
+    }
+
     public void Cancel(SimCall call)
     {
         Scheduler.BeforeInput();
@@ -402,6 +393,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         _replica.SetView(ClockMs);
         Scheduler.AfterInput();
         Ranges?.OnViewChanged();
+        Master.OnViewChanged();
     }
 
     public void SetFullDiskMembers(MemberSet members)
@@ -416,13 +408,11 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         Scheduler.ReplayIdleTicks();
         Coordinator!.WallMs = WallMs;
         Coordinator.OnTick(ClockMs);
+        Links?.OnTick(ClockMs);
         _replica.OnTick(ClockMs);
         Ranges?.OnTick();
         if (simulation.Options.AllowsReconfiguration)
-        {
-            _reconfigurator.OnTick(ClockMs, View - Suspected);
-            FlushReconfigurator();
-        }
+            Master.OnTick();
         if (Scheduler.TryStartAnnouncement())
         {
             if (Coordinator.TakeAnnouncements() is { } update)
@@ -436,7 +426,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
                     var gateway in Coordinator
                         .GetRecentGateways()
                         .Select(g => g.GetAddress<int>())
-                        .Where(g => g >= simulation.NodeCount)
+                        .Where(g => g >= simulation.NodeCount || simulation.Nodes[g].Group != group)
                 )
                 {
                     simulation.Network.Send(id, gateway, update, Coordinator.Epoch);
@@ -459,6 +449,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             SendTo(member, batch, Coordinator.Epoch);
         foreach (var (gateway, batch) in output.ToGateway)
             simulation.Network.Send(id, gateway.GetAddress<int>(), batch, Coordinator.Epoch);
+        Links?.Flush(ClockMs);
     }
 
     /// <summary>
@@ -491,8 +482,5 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         new(1) { ClusterId = SimReplica.ClusterId, JoinedInEpoch = Configuration.Members[Slot].JoinedInEpoch };
 
     /// <summary>Gets a value indicating whether the node has background work, even without client requests.</summary>
-    public bool IsBusy =>
-        _replica.IsBusy
-        || Ranges is { IsBusy: true }
-        || (simulation.Options.AllowsReconfiguration && InstalledConfiguration.IsChangeInProgress);
+    public bool IsBusy => _replica.IsBusy || Ranges is { IsBusy: true } || Master.IsBusy;
 }

@@ -29,6 +29,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
                 || Coordinator.Proposer.Context.DelayedAccepts.HasUnsent
                 || proposer.Replies.Count > 0
                 || Coordinator.Proposer.Context.LockWaits.Overdue.Count > 0
+                || node.Links is { HasOutput: true }
             )
                 return true;
             for (var member = 0; member < node.Configuration.Members.Count; member++)
@@ -103,6 +104,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
         Coordinator.WallMs = node.WallMs;
         if (!_ticking)
             Coordinator.OnTick(node.ClockMs);
+        node.Links?.OnTick(node.ClockMs);
     }
 
     /// <summary>Schedules the node's next timer tick and output flush after the node has processed an input.</summary>

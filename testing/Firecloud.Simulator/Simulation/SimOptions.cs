@@ -5,6 +5,7 @@
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Simulator.Cells;
 
 namespace Firecloud.Simulator.Simulation;
 
@@ -56,12 +57,21 @@ internal enum Faults
     /// partition.
     /// </summary>
     IsolateOwner = 32768,
+
+    /// <summary>All nodes of one cell crash.</summary>
+    CrashCell = 65536,
+
+    /// <summary>The links between one cell and the other cells fail. Each client stays connected to one side or both.</summary>
+    PartitionCells = 131072,
 }
 
 internal sealed record SimOptions
 {
     /// <summary>Gets the number of votes of each initial node.</summary>
     public int[] Votes { get; init; } = [2, 1, 1, 1];
+
+    /// <summary>Gets the cells and their moves, or null for a single replica group. It replaces <see cref="Votes"/>.</summary>
+    public CellOptions? Cells { get; init; }
 
     public int Shards { get; init; } = 1;
     public int Keys { get; init; } = 1;
@@ -393,5 +403,5 @@ internal sealed record SimOptions
         + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
         + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
         + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
-        + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} recoveryBuffer={MaxRecoveryBufferBytes}";
+        + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} recoveryBuffer={MaxRecoveryBufferBytes} {Cells}";
 }

@@ -33,7 +33,7 @@ internal sealed class SimReplica
         };
         _replica = new Replica(configuration, node.Slot, node.Store, limits, simulation.Random, simulation.Rules);
         Hub = options.HasWatcher ? new SimHub(simulation, node, _replica) : null;
-        if (node.InstalledConfiguration.IsNewerThan(simulation.Group.First))
+        if (node.InstalledConfiguration.IsNewerThan(node.Group.First))
             // A production node also passes its configuration to the replica at startup.
             _replica.OnConfigurationCommitted(node.InstalledConfiguration);
     }
@@ -105,7 +105,8 @@ internal sealed class SimReplica
     public void OnTick(long clockMs)
     {
         Hub?.OnTick();
-        if (_node.HasCompleteState && _simulation.Options.AntiEntropyIntervalMs == 0)
+        var mustErase = _simulation.Cells is not null && _replica.HasBackgroundWork;
+        if (_node.HasCompleteState && _simulation.Options.AntiEntropyIntervalMs == 0 && !mustErase)
             return;
         _replica.DiskSpace = _node.DiskSpace;
         _replica.OnTick(clockMs, _node.WallMs);

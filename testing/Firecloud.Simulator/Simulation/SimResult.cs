@@ -21,6 +21,9 @@ internal enum FailureKind
     /// <summary>A page of a range read was malformed, for example because it repeated a key or was out of order.</summary>
     RangeViolation,
 
+    /// <summary>An operation returned a lower version of a key than an operation that had completed before it started.</summary>
+    VersionDecreased,
+
     /// <summary>Transactions waited for each other until a lock timed out, although the run had no faults.</summary>
     Deadlock,
 
@@ -59,6 +62,7 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
                 or FailureKind.ExpiredValueReturned
                 or FailureKind.WatchViolation
                 or FailureKind.RangeViolation
+                or FailureKind.VersionDecreased
                 or FailureKind.Deadlock;
 
     /// <summary>
@@ -79,6 +83,10 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
             return result with { Failure = FailureKind.WatchViolation, Reason = watchError };
         if (result.IsOk && simulation.Transactions?.FindDeadlock() is { } deadlock)
             return result with { Failure = FailureKind.Deadlock, Reason = deadlock };
+        if (result.IsOk && simulation.Cells?.Invariants.FindDecreasedVersion() is { } versionError)
+            return result with { Failure = FailureKind.VersionDecreased, Reason = versionError };
+        if (result.IsOk && simulation.Cells?.Invariants.Violation is { } moveError)
+            return result with { Failure = FailureKind.StateInvariantViolated, Reason = moveError };
         if (!result.IsOk || !healed)
             return result;
         return (simulation.FindLivenessViolation() ?? simulation.FindLeakedCharge()) is { } error
@@ -174,6 +182,8 @@ internal sealed partial class Simulation
     {
         if (!_faults.CanMakeProgress || !HasHealthyQuorum)
             return null;
+        if (Cells is { Operator.IsFinished: false })
+            return $"{Cells.FindUnfinishedWork()} The cluster had healed {LivenessTimeoutMs} ms earlier.";
         if (_workload.Unfinished is { } call)
             return $"{call.ClientOperation} did not complete within {LivenessTimeoutMs} ms after the cluster healed.";
         if (!_workload.IsFinished)

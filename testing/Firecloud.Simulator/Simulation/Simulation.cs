@@ -13,13 +13,14 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;
+using Firecloud.Simulator.Cells;
 using Firecloud.Storage;
 
 namespace Firecloud.Simulator.Simulation;
 
 internal sealed partial class Simulation
 {
-    public const int MaxEndpoints = Votes.MaxMembers + SpareNodes + 2;
+    public const int MaxEndpoints = 128;
 
     /// <summary>The number of spare nodes that an operator can add in runs with membership changes.</summary>
     private const int SpareNodes = 2;
@@ -34,6 +35,9 @@ internal sealed partial class Simulation
     /// </summary>
     private const int MaxEvents = 3_000_000;
 
+    /// <summary>The lower limit for runs with moves, which are short. Several of their mutants cause loops.</summary>
+    private const int MaxEventsWithMoves = 200_000;
+
     private static readonly ConcurrentDictionary<string, Configuration> Configurations = [];
     private static readonly Key[] AllKeys = [new("a"), new("b"), new("c"), new("d"), new("e"), new("f"), new("g"), new("h")];
 
@@ -42,6 +46,7 @@ internal sealed partial class Simulation
     private readonly FaultInjector _faults;
     private ulong _eventSequence;
     private long _healedAtMs = -1;
+    private int _maxEvents = MaxEvents;
 
     /// <summary>Creates a simulation run whose configuration is generated from a seed.</summary>
     /// <param name="seed">The seed that determines all random choices of the run.</param>
@@ -76,14 +81,17 @@ internal sealed partial class Simulation
             CreateConfiguration(Options)
         );
         Limits = new CoordinatorLimits(Options.Gateway, Options.Proposer, Options.MaxGateways, Options.FrameSize);
-        Group = new SimGroup(this, Configuration);
-        Invariants = new StateInvariants(Group.GetConfiguration) { IsLeaseRunning = id => Workload.IsLeaseRunning(id) };
+        Cells = Options.Cells is { } cells ? new SimCells(this, cells) : null;
+        Groups = Cells?.Groups ?? [new SimGroup(this, Configuration)];
+        NodeCount = Options.Cells?.NodeCount ?? Options.Votes.Length + (Options.AllowsReconfiguration ? SpareNodes : 0);
+        if (Cells is null)
+            Invariants = new StateInvariants(Group.GetConfiguration) { IsLeaseRunning = id => Workload.IsLeaseRunning(id) };
         Network = new SimNetwork(this, Options, NodeCount + Options.Clients);
-        Keys = AllKeys.AsMemory(0, Options.Keys).ToArray();
-        Nodes = [.. Enumerable.Range(0, NodeCount).Select(i => new SimNode(this, i))];
+        Keys = Cells?.ChooseKeys() ?? AllKeys.AsMemory(0, Options.Keys).ToArray();
+        Nodes = [.. Enumerable.Range(0, NodeCount).Select(i => new SimNode(this, i, Cells?.GetGroup(i) ?? Group))];
         Endpoints = new ISimEndpoint[NodeCount + Options.Clients];
         for (var i = 0; i < Endpoints.Length; i++)
-            Endpoints[i] = i < NodeCount ? Nodes[i] : new SimClient(this, i);
+            Endpoints[i] = i < NodeCount ? Nodes[i] : new SimClient(this, i, Cells?.GetGroup(i) ?? Group);
         _workload = new Workload(this);
         _faults = new FaultInjector(this);
         Watcher = Options.HasWatcher ? new SimWatcher(this) : null;
@@ -93,8 +101,10 @@ internal sealed partial class Simulation
             node.Start();
         foreach (var endpoint in Endpoints)
         {
-            if (endpoint.IsUp)
-                endpoint.SetView(Configuration.Votes.AllMembers);
+            if (!endpoint.IsUp)
+                continue;
+            endpoint.Links?.Connect();
+            endpoint.SetView(endpoint.Configuration.Votes.AllMembers);
         }
     }
 
@@ -107,19 +117,26 @@ internal sealed partial class Simulation
     /// <summary>Gets the initial cluster configuration.</summary>
     public Configuration Configuration { get; }
 
-    /// <summary>Gets the current and past membership of the cluster.</summary>
-    public SimGroup Group { get; }
+    /// <summary>Gets the current and past membership of the cluster, or of its first cell.</summary>
+    public SimGroup Group => Groups[0];
+
+    /// <summary>Gets the replica groups, indexed by the number of the cell.</summary>
+    public SimGroup[] Groups { get; }
+
+    /// <summary>Gets the cells and their moves, or null if the run has a single replica group.</summary>
+    public SimCells? Cells { get; }
 
     /// <summary>
     /// Gets the number of nodes, including spare nodes. Nodes have the lowest endpoint indexes, followed by clients.
     /// </summary>
-    public int NodeCount => Options.Votes.Length + (Options.AllowsReconfiguration ? SpareNodes : 0);
+    public int NodeCount { get; }
 
     public CoordinatorLimits Limits { get; }
     public SimNetwork Network { get; }
 
     /// <summary>
-    /// Gets the checker for cluster-wide state invariants, or null if a test checks only the results that clients observe.
+    /// Gets the checker for the state invariants of a single replica group. Null if the run has cells, or if a test checks only
+    /// the results that clients observe.
     /// </summary>
     public StateInvariants? Invariants { get; init; }
     public Key[] Keys { get; }
@@ -167,18 +184,26 @@ internal sealed partial class Simulation
     public SimResult Run()
     {
         string? violation = null;
+        _maxEvents = Cells is null ? MaxEvents : MaxEventsWithMoves;
         try
         {
             _workload.Start();
             _faults.Start();
             Watcher?.ScheduleStep();
-            while (!IsFinished() && Step()) { }
+            Cells?.Operator.Start();
+            RunUntil(IsFinished);
         }
         catch (Exception e) when (e is InvariantViolationException or InvalidOperationException)
         {
             violation = e.ToString();
         }
         return SimResult.Evaluate(this, violation, _healedAtMs >= 0);
+    }
+
+    /// <summary>Processes events until the condition holds or no event is left.</summary>
+    public void RunUntil(Func<bool> condition)
+    {
+        while (!condition() && Step()) { }
     }
 
     public void Schedule(long delayMs, in SimEvent simEvent)
@@ -211,6 +236,8 @@ internal sealed partial class Simulation
 
     public void ScheduleViewUpdates() => _faults.ScheduleViewUpdates();
 
+    public void ScheduleFinalOperations() => _faults.ScheduleFinalOperations();
+
     /// <summary>
     /// Checks that every quorum still stores all chosen versions. Call this method after a node may have lost data.
     /// </summary>
@@ -241,13 +268,16 @@ internal sealed partial class Simulation
     }
 
     /// <summary>
-    /// Schedules every endpoint to update its view of reachable members within 10 ms. This simulates the heartbeats that members
-    /// send after a configuration change.
+    /// Schedules every endpoint of a group to update its view of reachable members within 10 ms. This simulates the heartbeats
+    /// that members send after a configuration change.
     /// </summary>
-    public void ScheduleHeartbeats()
+    public void ScheduleHeartbeats(SimGroup group)
     {
         foreach (var endpoint in Endpoints)
-            Schedule(1 + Random.Next(10), new SimEvent(EventKind.UpdateView, endpoint.Id, endpoint.Id, null, -1));
+        {
+            if (endpoint.Group == group)
+                Schedule(1 + Random.Next(10), new SimEvent(EventKind.UpdateView, endpoint.Id, endpoint.Id, null, -1));
+        }
     }
 
     /// <summary>Returns the voting members that the endpoint can actually reach now.</summary>
@@ -274,7 +304,8 @@ internal sealed partial class Simulation
     public bool HasHealthyQuorum { get; private set; } = true;
 
     /// <summary>Re-evaluates <see cref="HasHealthyQuorum"/> after a node has installed a new configuration.</summary>
-    public void OnConfigurationChanged() => HasHealthyQuorum &= _healedAtMs < 0 || Group.IsQuorum(n => _workload.Healthy[n.Id]);
+    public void OnConfigurationChanged(SimGroup group) =>
+        HasHealthyQuorum &= _healedAtMs < 0 || group.IsRemoved || group.IsQuorum(n => _workload.Healthy[n.Id]);
 
     private static Configuration CreateConfiguration(SimOptions options) =>
         new([.. options.Votes.Select((_, i) => SimGroup.CreateMember(i))], new Votes(options.Votes), options.Shards);
@@ -285,8 +316,10 @@ internal sealed partial class Simulation
             return false;
         return NowMs > _healedAtMs + LivenessTimeoutMs
             || !_faults.CanMakeProgress
+            || (Cells is not null && !HasHealthyQuorum)
             || (
-                _workload.IsFinished
+                Cells is not { Operator.IsFinished: false }
+                && _workload.IsFinished
                 && Watcher is not { IsDone: false }
                 && Ranges?.Unfinished is null
                 && FindCharged() is null
@@ -325,9 +358,9 @@ internal sealed partial class Simulation
             Schedule(node.PausedUntilMs - NowMs, simEvent);
             return true;
         }
-        if (++EventCount > MaxEvents)
+        if (++EventCount > _maxEvents)
             throw new InvalidOperationException(
-                $"The simulation did not finish within {MaxEvents} events. The nodes may be in a message loop."
+                $"The simulation did not finish within {_maxEvents} events. The nodes may be in a message loop."
             );
         AddToTraceHash((ulong)NowMs << 16 | (ulong)simEvent.Kind << 8 | (uint)(simEvent.From << 4) | (uint)simEvent.To);
         Log?.Add($"{NowMs, 7} {Describe(simEvent)}");
@@ -376,7 +409,7 @@ internal sealed partial class Simulation
             case EventKind.Watch:
                 Watcher!.Step();
                 break;
-            case EventKind.RetryWatchRead or EventKind.RangeStep or EventKind.TransactionStep:
+            case EventKind.RetryWatchRead or EventKind.RangeStep or EventKind.TransactionStep or EventKind.CellStep:
                 ((Action)simEvent.Payload!)();
                 break;
             case EventKind.Fault:
@@ -394,6 +427,7 @@ internal sealed partial class Simulation
                 break;
             case EventKind.Heal:
                 _healedAtMs = NowMs;
+                Cells?.Faults.Heal();
                 _faults.Heal();
                 Ranges?.StartFinalScan();
                 Transactions?.ScheduleFinalTransaction();
@@ -408,16 +442,18 @@ internal sealed partial class Simulation
     {
         if (!endpoint.IsUp)
             return;
+        endpoint.Links?.UpdateSessions();
         endpoint.SetView(GetActualView(endpoint.Id));
         if (!Options.AllowsReconfiguration)
             return;
-        foreach (var node in Nodes)
+        // A cell also needs the revisions within an epoch, because they contain the map.
+        var known = Cells is null ? null : (endpoint as SimNode)?.InstalledConfiguration;
+        foreach (var node in endpoint.Group.Nodes)
         {
-            var hasNewerEpoch =
-                node.IsUp
-                && node.Configuration.Epoch > endpoint.Configuration.Epoch
-                && Network.IsUpBothWays(endpoint.Id, node.Id);
-            if (hasNewerEpoch)
+            var isNewer = known is null
+                ? node.Configuration.Epoch > endpoint.Configuration.Epoch
+                : node.InstalledConfiguration.IsNewerThan(known);
+            if (isNewer && node.IsUp && Network.IsUpBothWays(endpoint.Id, node.Id))
                 Network.Send(
                     node.Id,
                     endpoint.Id,
@@ -429,6 +465,8 @@ internal sealed partial class Simulation
 
     private void UpdateView(ISimEndpoint endpoint)
     {
+        if (Cells?.Faults.IsIsolatedUnawares(endpoint) == true)
+            return;
         if (Options.AllowsReconfiguration)
             ExchangeHeartbeats(endpoint);
         var view = GetActualView(endpoint.Id);

@@ -2,6 +2,7 @@
 // seeds in parallel on all cores.
 using System.Diagnostics;
 using System.Globalization;
+using Firecloud.Simulator.Cells;
 
 namespace Firecloud.Simulator.Simulation;
 
@@ -19,6 +20,8 @@ internal static class SimulationProgram
                 return Replay(mutant, swarm, seed, args.Contains("--log"));
             if (GetNumberOption(args, "--measure") is { } maxSeeds)
                 return Measure(mutant, maxSeeds);
+            if (GetNumberOption(args, "--scale") is { } cells)
+                return ScaleRun.Print((int)Math.Min(cells, int.MaxValue));
             var first = GetNumberOption(args, "--first") ?? (ulong)Stopwatch.GetTimestamp() % 1_000_000_000_000;
             return GetOption(args, "--minutes") is { } minutes
                 ? Search(
@@ -52,7 +55,7 @@ internal static class SimulationProgram
     {
         var stopwatch = Stopwatch.StartNew();
         var (started, failed, events, lastReportTime) = (0L, 0L, 0L, TimeSpan.Zero);
-        var coverage = new TransactionCoverage();
+        var (coverage, moves) = (new TransactionCoverage(), 0L);
         Console.WriteLine($"Running seeds starting at {first} on {Environment.ProcessorCount} cores.");
         Parallel.For(0, Environment.ProcessorCount, core =>
         {
@@ -64,6 +67,7 @@ internal static class SimulationProgram
                 var result = mutant.Run(first + (ulong)number, swarm);
                 Interlocked.Add(ref events, result.Simulation.EventCount);
                 coverage.Add(result.Simulation);
+                Interlocked.Add(ref moves, result.Simulation.Cells?.Invariants.MoveCount ?? 0);
                 if (!result.IsOk && Interlocked.Increment(ref failed) <= MaxReports)
                     Console.WriteLine(result.Report());
                 if (core != 0 || stopwatch.Elapsed - lastReportTime < TimeSpan.FromSeconds(10))
@@ -75,11 +79,13 @@ internal static class SimulationProgram
         ReportProgress(Math.Min(started, runs));
         if (coverage.Counts.Count > 0)
             Console.WriteLine($"Transactions: {coverage}");
+        if (moves > 0)
+            Console.WriteLine($"Moves of shards: {moves}");
         return failed == 0 ? 0 : 1;
 
         void ReportProgress(long done) =>
             Console.WriteLine(
-                $"{done} runs, {done / stopwatch.Elapsed.TotalSeconds:f0} per second, {events / Math.Max(1, done)} events each, {failed} failed"
+                $"{done} runs, {done / stopwatch.Elapsed.TotalSeconds:f0} per second, {events / Math.Max(1, done)} events each, {failed} failed, {Environment.CpuUsage.TotalTime.TotalMilliseconds / Math.Max(1, done):f2} ms of CPU time each"
             );
     }
 
@@ -107,7 +113,11 @@ internal static class SimulationProgram
                 var result = mutant.RunFocused(seed);
                 if (result.ClientsDetectMutant && clientDetections.Count < 5)
                     clientDetections.Add(seed + 1);
-                if (result.Simulation.Invariants!.FirstViolated is { } violated && states.Count < 5)
+                if (
+                    (result.Simulation.Invariants?.FirstViolated?.ToString() ?? result.Simulation.Cells?.Invariants.FirstViolated)
+                        is { } violated
+                    && states.Count < 5
+                )
                     states.Add($"{seed + 1} {violated}");
             }
             Console.WriteLine(

@@ -6,6 +6,8 @@
 // A swarm overrides some of the randomly generated options and keeps the rest. Each mutant specifies the swarm that is most
 // likely to detect it.
 
+using Firecloud.Simulator.Cells;
+
 namespace Firecloud.Simulator.Simulation;
 
 internal static class Swarms
@@ -422,7 +424,7 @@ internal static class Swarms
         OverloadSwarms.Eviction,
     ];
 
-    private static IEnumerable<Swarm> Named => All.Concat(TransactionSwarms.All);
+    private static IEnumerable<Swarm> Named => All.Concat(TransactionSwarms.All).Concat(MoveSwarms.All);
 
     /// <summary>Returns the family of simulation settings that a seed uses by default.</summary>
     public static Swarm ForSeed(ulong seed) =>

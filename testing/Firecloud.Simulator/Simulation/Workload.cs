@@ -26,7 +26,7 @@ internal sealed class Workload(Simulation simulation)
     private ulong _highestRound;
 
     // For each endpoint, the version that new writes must exceed after the latest restore.
-    private readonly RecordVersion[] _floors = new RecordVersion[Simulation.MaxEndpoints];
+    private readonly RecordVersion[] _floors = new RecordVersion[simulation.Endpoints.Length];
     private long _time;
 
     public IReadOnlyList<ClientOperation> Operations => _operations;
@@ -40,7 +40,7 @@ internal sealed class Workload(Simulation simulation)
     public SimCall? Unfinished => _calls.Find(c => !c.IsDone && Healthy[c.Endpoint]);
 
     /// <summary>Gets, for each endpoint, whether it is healthy and must therefore complete its operations.</summary>
-    public bool[] Healthy { get; } = new bool[Simulation.MaxEndpoints];
+    public bool[] Healthy { get; } = new bool[simulation.Endpoints.Length];
 
     public void Start() => ScheduleNextCall();
 
@@ -168,13 +168,13 @@ internal sealed class Workload(Simulation simulation)
             );
         // Retry the operation, because even a healthy cluster can return Unknown or Busy. Unknown occurs if a slow disk sync
         // makes attempts time out and their deduplication entries are then evicted. Busy occurs if too many earlier
-        // requests are still pending.
-        if (
-            clientOperation is { MustSucceed: true, TriesLeft: > 0 }
-            && (result.Kind == ResultKind.Unknown || result.Reason == RefusalCode.Busy)
-        )
+        // requests are still pending. An idle gateway sends no heartbeats here, so it can still consider another cell
+        // unavailable.
+        var isInconclusive =
+            result.Kind == ResultKind.Unknown || (simulation.Cells is not null && result.Kind == ResultKind.Refused);
+        if (clientOperation is { MustSucceed: true, TriesLeft: > 0 } && (isInconclusive || result.Reason == RefusalCode.Busy))
         {
-            var triesLeft = result.Kind == ResultKind.Unknown ? clientOperation.TriesLeft - 1 : clientOperation.TriesLeft;
+            var triesLeft = isInconclusive ? clientOperation.TriesLeft - 1 : clientOperation.TriesLeft;
             clientOperation.WasReissued = true;
             var reissued = clientOperation.Operation.IsGet ? clientOperation.Operation : Operation.Put(NewValue());
             ScheduleFinalOperation(
@@ -210,9 +210,11 @@ internal sealed class Workload(Simulation simulation)
         var clientOperation = new ClientOperation(_operations.Count, endpoint, key, operation);
         if (resubmits)
         {
-            var floor = _random.OneIn(2)
-                ? RecordVersion.None
-                : simulation.Endpoints[endpoint].Gateway!.GetFloor(key.Shard(options.Shards));
+            // In the pinned shard, a cell's own versions belong to its configuration record and are no floor for other keys.
+            var floor =
+                _random.OneIn(2) || key.Shard(options.Shards) == simulation.Cells?.Map.PinnedShard
+                    ? RecordVersion.None
+                    : simulation.Endpoints[endpoint].Gateway!.GetFloor(key.Shard(options.Shards));
             clientOperation.SharedRequest = (new RequestId(0xC11E47, ++_sharedRequestCount), floor);
             for (var tries = _random.Next(3); tries > 0; tries--)
             {
@@ -250,7 +252,7 @@ internal sealed class Workload(Simulation simulation)
         if (_operations.Count >= simulation.Options.Operations)
         {
             simulation.Schedule(
-                _random.Next(simulation.Options.MeanFaultIntervalMs == 0 ? 100 : 1000),
+                _random.Next(simulation.Options.MeanFaultIntervalMs == 0 || simulation.Cells is not null ? 100 : 1000),
                 new SimEvent(EventKind.Heal, 0, 0, null, -1)
             );
             return;

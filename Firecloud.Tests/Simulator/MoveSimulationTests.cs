@@ -1,0 +1,44 @@
+// Runs the simulator with several cells and fixed seeds. MutantTests covers the mutants of these runs.
+using Firecloud.Simulator.Cells;
+using Firecloud.Simulator.Simulation;
+using Xunit;
+
+namespace Firecloud.Tests.Simulator;
+
+public sealed class MoveSimulationTests
+{
+    private const int Runs = 400;
+
+    [Fact]
+    public void Simulation_finds_no_violation_when_shards_move()
+    {
+        var moves = 0;
+        for (var seed = 0ul; seed < Runs; seed++)
+        {
+            var result = new Simulation(seed, MoveSwarms.Mixed).Run();
+            Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+            moves += result.Simulation.Cells!.Invariants.MoveCount;
+        }
+        Assert.InRange(moves, Runs / 2, int.MaxValue);
+    }
+
+    [Fact]
+    public void Simulation_repeats_a_run_exactly_when_shards_move()
+    {
+        foreach (var swarm in MoveSwarms.All)
+            Assert.Equal(
+                new Simulation(7, swarm).Run().Simulation.TraceHash,
+                new Simulation(7, swarm).Run().Simulation.TraceHash
+            );
+    }
+
+    [Fact]
+    public void Cluster_is_balanced_and_needs_no_more_messages_per_operation_when_it_grows_to_100_nodes()
+    {
+        var (one, three, large) = (ScaleRun.Measure(1), ScaleRun.Measure(3), ScaleRun.Measure(25));
+        Assert.Equal(100, large.Nodes);
+        Assert.InRange(large.Imbalance, 0, 0.15);
+        Assert.InRange(three.MessagesPerOperation / one.MessagesPerOperation, 0.95, 1.05);
+        Assert.InRange(large.MessagesPerOperation / one.MessagesPerOperation, 0.95, 1.05);
+    }
+}
