@@ -5,12 +5,14 @@
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Cells;
 
 /// <summary>Exchanges the map with the other cells, and removes the cells that have been drained.</summary>
 /// <param name="reconfigurator">The reconfigurator of the local node, which commits the merged maps.</param>
-internal sealed class MapExchange(Reconfigurator reconfigurator)
+/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
+internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = null)
 {
     private const int RetryIntervalMs = 100;
     private const int MaxFastRetries = 50;
@@ -22,6 +24,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator)
 
     private readonly Dictionary<int, Peer> _peers = [];
     private bool _isUpdating;
+    private long _nextRemovalMs = long.MinValue;
 
     /// <summary>Gets the requests that the host must send to the nodes' master actors. The host clears the list.</summary>
     public List<(Member To, MapUpdate Update)> Outbox { get; } = [];
@@ -50,8 +53,11 @@ internal sealed class MapExchange(Reconfigurator reconfigurator)
             if (reconfigurator.IsPreferredMember && nowMs >= peer.NextSendMs)
                 Send(own, cell, peer, nowMs);
         }
-        if (own.Cell == 0 && reconfigurator.IsPreferredMember && RemoveDrainedCell(own.Map) is not null)
-            Update(placement => RemoveDrainedCell(placement.Map), () => { });
+        if (own.Cell != 0 || !reconfigurator.IsPreferredMember || nowMs < _nextRemovalMs || RemoveDrainedCell(own.Map) is null)
+            return;
+        // Without a quorum, the update is refused at once, and the host calls this method again after every result.
+        _nextRemovalMs = nowMs + RetryIntervalMs;
+        Update(placement => RemoveDrainedCell(placement.Map), () => { });
     }
 
     /// <summary>Merges the map of another cell into the local cell's record.</summary>
@@ -100,7 +106,10 @@ internal sealed class MapExchange(Reconfigurator reconfigurator)
         var drained = map.Cells.FirstOrDefault(cell =>
             cell.State == CellState.Draining
             && !map.HasData(cell.Id)
-            && map.LiveCells.All(other => other.Id == 0 || !map.HasData(other.Id) || HasConfirmed(other, cell))
+            && (
+                !(rules ?? Rules.Protocol).Moves.AwaitsDrainConfirmations
+                || map.LiveCells.All(other => other.Id == 0 || !map.HasData(other.Id) || HasConfirmed(other, cell))
+            )
         );
         return drained is null ? null : map.With(drained with { State = CellState.Removed });
 
