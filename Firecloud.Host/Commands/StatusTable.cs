@@ -37,7 +37,11 @@ internal static class StatusTable
             AnsiConsole.WriteLine(line);
     }
 
-    private static void PrintCell(IEnumerable<NodeProbeResult> nodes, IReadOnlyList<MemberStatus> members, IEnumerable<Finding> faults)
+    private static void PrintCell(
+        IEnumerable<NodeProbeResult> nodes,
+        IReadOnlyList<MemberStatus> members,
+        IEnumerable<Finding> faults
+    )
     {
         var table = new Table().Border(TableBorder.None).AddColumns("node", "state", "reachable votes", "keys", "shards owned");
         foreach (var member in members)
@@ -68,7 +72,8 @@ internal static class StatusTable
             : $"[red]{status.State.EscapeMarkup()}, not serving[/]";
         yield return $"{status.VotesReachable} (quorum: {status.VotesNeeded})";
         yield return $"{status.Counters["keys"]}";
-        yield return $"{status.Counters["shardsOwned"]} of {status.Shards}";
+        var ownCell = status.ScaleOut?.Cells.FirstOrDefault(cell => cell.Id == status.ScaleOut.Cell);
+        yield return $"{status.Counters["shardsOwned"]} of {ownCell?.Shards ?? status.Shards}";
         foreach (var member in members)
             yield return status.Members.FirstOrDefault(m => m.Node == member.Node) is { } memberStatus
                 ? FormatRoute(status, memberStatus)

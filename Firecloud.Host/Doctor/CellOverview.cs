@@ -48,7 +48,9 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
     /// <summary>Gets the mode of the balancer, or null if the cluster has no map.</summary>
     public string? BalancerMode => Reference.ScaleOut?.Balancer;
 
-    /// <summary>Gets the status of the control plane, preferably from the balancer's node. Null if no node has joined it.</summary>
+    /// <summary>
+    /// Gets the status of the control plane, preferably from the balancer's node. Null if no node has joined it.
+    /// </summary>
     public ControlPlaneStatus? ControlPlane =>
         Cells
             .SelectMany(cell => cell.Statuses)
@@ -57,6 +59,9 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
             .OrderByDescending(node => (node.Control!.BalancerNode == node.Address, node.Control.BalancerNode is not null))
             .FirstOrDefault()
             .Control;
+
+    /// <summary>Gets the balancer's latest report, or null if there is none or the cells have nothing left to do.</summary>
+    public string? Decision => IsBalanced && Cells.All(cell => cell.Fault is null) ? null : ControlPlane?.Decision;
 
     public IReadOnlyList<InventoryNode> Inventory => ControlPlane?.Nodes ?? [];
 
@@ -127,8 +132,8 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
             yield return $"The balancer starts no moves in the mode '{BalancerMode}'. Run 'firecloud cell balancer run'.";
         else if (BalancerMode is not null && ControlPlane?.BalancerNode is null)
             yield return "No node runs the balancer.";
-        if (ControlPlane?.Decision is { } decision)
-            yield return $"Balancer: {decision}";
+        if (Decision is { } decision)
+            yield return decision;
     }
 
     private static CellStatus DescribeOnlyCell(NodeStatus status) =>

@@ -5,22 +5,26 @@
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Cells;
 
 /// <summary>Exchanges the map with the other cells, and removes the cells that have been drained.</summary>
 /// <param name="reconfigurator">The reconfigurator of the local node, which commits the merged maps.</param>
-internal sealed class MapExchange(Reconfigurator reconfigurator)
+/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
+internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = null)
 {
     private const int RetryIntervalMs = 100;
     private const int MaxFastRetries = 50;
     private const int SlowRetryIntervalMs = 1000;
+    private const uint MaxCounter = Epochs.MaxRestored + (1 << 30);
 
     // A cell that is up to date is contacted again after this time, because a forced recovery can make it lose a map.
     private const int RefreshIntervalMs = 30_000;
 
     private readonly Dictionary<int, Peer> _peers = [];
     private bool _isUpdating;
+    private long _nextRemovalMs = long.MinValue;
 
     /// <summary>Gets the requests that the host must send to the nodes' master actors. The host clears the list.</summary>
     public List<(Member To, MapUpdate Update)> Outbox { get; } = [];
@@ -49,8 +53,11 @@ internal sealed class MapExchange(Reconfigurator reconfigurator)
             if (reconfigurator.IsPreferredMember && nowMs >= peer.NextSendMs)
                 Send(own, cell, peer, nowMs);
         }
-        if (own.Cell == 0 && reconfigurator.IsPreferredMember && RemoveDrainedCell(own.Map) is not null)
-            Update(placement => RemoveDrainedCell(placement.Map), () => { });
+        if (own.Cell != 0 || !reconfigurator.IsPreferredMember || nowMs < _nextRemovalMs || RemoveDrainedCell(own.Map) is null)
+            return;
+        // Without a quorum, the update is refused at once, and the host calls this method again after every result.
+        _nextRemovalMs = nowMs + RetryIntervalMs;
+        Update(placement => RemoveDrainedCell(placement.Map), () => { });
     }
 
     /// <summary>Merges the map of another cell into the local cell's record.</summary>
@@ -75,7 +82,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator)
         }
     }
 
-    // Returns null if the map belongs to another cluster. A new cell belongs to the first cluster whose map lists its members.
+    // Returns null if the map must be ignored. A new cell belongs to the first cluster whose map lists its members.
     private static ClusterMap? Merge(Placement own, ClusterMap map)
     {
         var isFirstMap =
@@ -83,8 +90,14 @@ internal sealed class MapExchange(Reconfigurator reconfigurator)
             && map.FindCell(own.Cell) is { } listed
             && listed.Members.Any(member => own.Map.FindCell(member) is not null);
         var current = isFirstMap ? own.Map with { ClusterId = map.ClusterId } : own.Map;
-        return map.ClusterId != 0 && current.IsOfSameCluster(map) ? current.Merge(map) : null;
+        return map.ClusterId != 0 && current.IsOfSameCluster(map) && HasRoomToGrow(map) ? current.Merge(map) : null;
     }
+
+    // No cluster reaches these numbers. After a merge of such a map, the next change would overflow them.
+    private static bool HasRoomToGrow(ClusterMap map) =>
+        map.Balancer.Revision <= MaxCounter
+        && map.Shards.All(shard => shard.Epoch <= MaxCounter)
+        && map.Cells.All(cell => cell.Id <= int.MaxValue / 2 && cell.Configuration.Epoch <= MaxCounter);
 
     // A draining cell can be removed when no cell can move a shard to it any more. This holds if every cell with data has
     // confirmed that the cell is draining, and the given map includes all moves that those cells had started by then.
@@ -93,7 +106,10 @@ internal sealed class MapExchange(Reconfigurator reconfigurator)
         var drained = map.Cells.FirstOrDefault(cell =>
             cell.State == CellState.Draining
             && !map.HasData(cell.Id)
-            && map.LiveCells.All(other => other.Id == 0 || !map.HasData(other.Id) || HasConfirmed(other, cell))
+            && (
+                !(rules ?? Rules.Protocol).Moves.AwaitsDrainConfirmations
+                || map.LiveCells.All(other => other.Id == 0 || !map.HasData(other.Id) || HasConfirmed(other, cell))
+            )
         );
         return drained is null ? null : map.With(drained with { State = CellState.Removed });
 
