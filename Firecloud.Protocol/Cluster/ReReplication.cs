@@ -17,7 +17,7 @@ namespace Firecloud.Protocol.Cluster;
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class ReReplication(Configuration configuration, Rules? rules = null)
 {
-    private const int MaxConcurrentGets = 64;
+    private const int MaxConcurrentGets = 128;
     private const int GetTimeoutMs = 5000;
     private const int RetryIntervalMs = 500;
 
@@ -27,12 +27,16 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
     private readonly Queue<Key> _keysToRead = new();
     private ulong _lastNonce;
     private int _getsInFlight;
+    private long _nowMs;
 
     /// <summary>Gets the scan requests that the caller must send to the members' replicas.</summary>
     public List<(int Member, ScanRequest Request)> ScanRequests { get; } = [];
 
     /// <summary>Gets the read requests that the caller must submit to the local gateway.</summary>
     public List<PendingRequest> Gets { get; } = [];
+
+    /// <summary>Gets a callback that runs when the completion of a get has added further <see cref="Gets"/>.</summary>
+    public Action<ReReplication>? GetsAdded { get; init; }
 
     /// <summary>Gets a value indicating whether every key has been replicated to a quorum of the current epoch.</summary>
     public bool IsDone => _scan.IsDone && _keysToRead.Count == 0 && _getsInFlight == 0;
@@ -70,6 +74,7 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
 
     private void Advance(long nowMs)
     {
+        _nowMs = nowMs;
         while (_keysToRead.Count < MaxConcurrentGets && _scan.TakeKeys(MaxConcurrentGets) is { Count: > 0 } found)
         {
             foreach (var key in found)
@@ -99,6 +104,12 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
         _getsInFlight--;
         if (result.Kind != ResultKind.Done)
             _keysToRead.Enqueue(key);
+        else if (_getsInFlight == MaxConcurrentGets / 2)
+        {
+            // A move reads every key, so waiting for the next tick would limit its rate. Failed gets do wait, which paces retries.
+            Advance(_nowMs);
+            GetsAdded?.Invoke(this);
+        }
     }
 
     private sealed class ReReplicationGet(ReReplication reReplication, Key key) : PendingRequest(key, Operation.Get, GetTimeoutMs)

@@ -208,7 +208,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         var exporting = step.Record is null && newest.Configuration.Placement is { IsExporting: true } cell ? cell : null;
         if ((step.RequiresReReplication || exporting is not null) && _reReplication is null)
         {
-            (_reReplication, _reReplicationStartedMs) = (new ReReplication(newest.Configuration, _rules), _nowMs);
+            _reReplication = new ReReplication(newest.Configuration, _rules) { GetsAdded = CollectRequests };
+            _reReplicationStartedMs = _nowMs;
             _reReplication.OnTick(_nowMs, _activeMembers);
             CollectRequests(_reReplication);
         }
@@ -234,7 +235,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
 
     private void CollectRequests(ReReplication reReplication)
     {
-        Requests.AddRange(reReplication.Gets);
+        if (reReplication == _reReplication)
+            Requests.AddRange(reReplication.Gets);
         reReplication.Gets.Clear();
     }
 

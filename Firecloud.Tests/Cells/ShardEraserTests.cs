@@ -87,6 +87,22 @@ public sealed class ShardEraserTests : IDisposable
         Assert.Contains(replica.Flush().Immediate, message => message.Message is PromisedBallots);
     }
 
+    [Fact]
+    public void Replica_erases_a_departed_shard_in_small_steps_while_it_votes()
+    {
+        var store = _fixture.Open("memory");
+        store.Identity = new StoreIdentity(1) { ClusterId = 1 };
+        Fill(store, GetKeys(MovedShard).Take(1000));
+        var limits = new ReplicaLimits(1000, new AntiEntropyLimits(100, 10, 1000));
+        var replica = new Replica(Released.ToRecord(0, epoch: 8).Configuration, 2, store, limits, new Random(1));
+        replica.SetView(new ReplicaView(NodeState.Voting, [0, 1, 2, 3], [0, 1, 2, 3], []) { ClusterId = 1 }, 0);
+
+        replica.OnTick(10, 0);
+
+        Assert.True(replica.CanVote && replica.HasBackgroundWork);
+        Assert.InRange(store.Count, 900, 999);
+    }
+
     // Every tenth record is a tombstone.
     private static void Fill(IRecordStore store, IEnumerable<Key> keys)
     {

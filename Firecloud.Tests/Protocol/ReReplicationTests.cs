@@ -54,6 +54,31 @@ public class ReReplicationTests
         Assert.False(reReplication.IsDone);
     }
 
+    [Fact]
+    public void ReReplication_reads_further_keys_without_waiting_for_a_tick()
+    {
+        var (reported, completed) = (0, 0);
+        var reReplication = new ReReplication(ThreeMembers) { GetsAdded = _ => reported++ };
+        reReplication.OnTick(0, activeMembers: [0, 1, 2]);
+        ScanEntry[] entries =
+        [
+            .. Enumerable
+                .Range(1000, 1000)
+                .Select(i => new ScanEntry(new Key($"k{i}"), Make.Version(1, 1), Make.Version(1, 1), true, false, 0, null)),
+        ];
+        foreach (var (member, request) in reReplication.ScanRequests.ToArray())
+        {
+            var end = ScanPosition.End(ThreeMembers.Shards);
+            reReplication.OnPage(new(member, Epoch, request.Nonce, new CrashVector(3), request.After, end, default, entries), 0);
+        }
+
+        while (completed < reReplication.Gets.Count)
+            reReplication.Gets[completed++].Complete(new OperationResult(ResultKind.Done));
+
+        Assert.Equal((1000, true), (completed, reReplication.IsDone));
+        Assert.InRange(reported, 1, 20);
+    }
+
     // The vote assignments of previous configurations must be kept until re-replication completes. Otherwise, the next
     // configuration change could lose a value that only an old quorum stores.
     [Fact]

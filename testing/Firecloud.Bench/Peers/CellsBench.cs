@@ -33,7 +33,7 @@ internal static class CellsBench
         var keys = new Option<int>("--keys")
         {
             Description = "Number of keys in each cluster (10000 to 1000000).",
-            DefaultValueFactory = _ => 60_000,
+            DefaultValueFactory = _ => 30_000,
         };
         keys.RequireRange(10_000, 1_000_000);
         var memory = new Option<bool>("--memory") { Description = "Use in-memory storage instead of disk storage." };
