@@ -1,5 +1,4 @@
 using System.Text.Json.Nodes;
-using Firecloud.Extensions;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;

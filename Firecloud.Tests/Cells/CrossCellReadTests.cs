@@ -4,7 +4,6 @@ using System.Text.RegularExpressions;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Cells;
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -124,7 +123,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         Assert.All(results, result => Assert.Equal(ResultKind.Done, result.Kind));
     }
 
-    private static Task WriteAsync(FirecloudClient client, string[] keys) =>
+    private static Task<bool> WriteAsync(FirecloudClient client, string[] keys) =>
         client
             .WithTimeout(Timeout)
             .TransactAsync(transaction =>

@@ -1,4 +1,3 @@
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;

@@ -43,7 +43,16 @@ internal sealed class CellLab
         var logPrefix = Path.Combine(Directory.CreateDirectory(Path.Combine(arguments.Out, "logs")).FullName, scenario.Name);
         await using var network = await LabNetwork.CreateAsync(Nodes);
         var options = FirecloudStore.CreateOptions(network, Nodes, arguments.Settings);
-        await using var cells = new ProcessCells(options with { Settings = $"{scenario.Settings}\n{options.Settings}" }, scenario.Cells) { Stop = stop };
+        await using var cells = new ProcessCells(
+            options with
+            {
+                Settings = $"{scenario.Settings}\n{options.Settings}",
+            },
+            scenario.Cells
+        )
+        {
+            Stop = stop,
+        };
         for (var node = 0; node < Nodes; node++)
             File.Delete($"{logPrefix}-{node}.log");
         try
@@ -64,7 +73,9 @@ internal sealed class CellLab
     {
         var fromUs = _trials.Count > 0 ? _trials[^1].Time.ToUs : 0;
         _current = (Outage.None, "", 0);
-        Console.WriteLine(string.Create(CultureInfo.InvariantCulture, $"{DateTime.UtcNow:HH:mm:ss.fff} {fromUs / 1000, 7} ms  {name}"));
+        Console.WriteLine(
+            string.Create(CultureInfo.InvariantCulture, $"{DateTime.UtcNow:HH:mm:ss.fff} {fromUs / 1000, 7} ms  {name}")
+        );
         await steps();
         await Cells.UntilHealthyAsync();
         var healthyUs = _load.NowUs;
@@ -97,7 +108,14 @@ internal sealed class CellLab
     /// <summary>Records that a killed node is not started again.</summary>
     public void Retire(int node) => _retired.Add(node);
 
-    private static async Task RunLoadAsync(CellScenario scenario, LabNetwork network, ProcessCells cells, int seed, string logPrefix, CellReport report)
+    private static async Task RunLoadAsync(
+        CellScenario scenario,
+        LabNetwork network,
+        ProcessCells cells,
+        int seed,
+        string logPrefix,
+        CellReport report
+    )
     {
         CellClient[] clients =
         [
@@ -120,7 +138,12 @@ internal sealed class CellLab
         );
         await using var ledger = new Ledger(library);
         await ledger.StartAsync(OperationTimeout);
-        await using var bank = await LabBank.CreateAsync(library, [.. scenario.RedisNodes.Skip(1).Take(2).Select(Connect)], Accounts, OperationTimeout);
+        await using var bank = await LabBank.CreateAsync(
+            library,
+            [.. scenario.RedisNodes.Skip(1).Take(2).Select(Connect)],
+            Accounts,
+            OperationTimeout
+        );
         (bank.OperationInterval, bank.BackupInterval) = (4 * OperationInterval, TimeSpan.FromSeconds(8));
         load.Start();
         bank.Start(seed);
@@ -142,7 +165,9 @@ internal sealed class CellLab
                 $"{logPrefix}.slow.txt",
                 samples
                     .Where(s => s.IsUnknown || s.ReturnUs - s.CallUs > SlowOperationUs)
-                    .Select(s => $"{s.CallUs / 1000, 7} ms, {(s.ReturnUs - s.CallUs) / 1000, 5} ms, {clients[s.Client].Name}, {s.Error ?? "done"}: {s.Text}")
+                    .Select(s =>
+                        $"{s.CallUs / 1000, 7} ms, {(s.ReturnUs - s.CallUs) / 1000, 5} ms, {clients[s.Client].Name}, {s.Error ?? "done"}: {s.Text}"
+                    )
             );
         }
         var (acquisitions, lockViolations) = await locks.StopAsync();
@@ -155,7 +180,10 @@ internal sealed class CellLab
             .. bankCheck.Problems,
             .. lost.Take(1).Select(first => $"{lost.Count} acknowledged writes cannot be read; the first one: {first}"),
             .. check.IsOk ? (string[])[] : [$"not linearizable ({check.Verdict}): {check}"],
-            .. Enumerable.Range(0, Nodes).Except([.. cells.Nodes.RunningNodes, .. lab._retired]).Select(node => $"node {node} exited unexpectedly"),
+            .. Enumerable
+                .Range(0, Nodes)
+                .Except([.. cells.Nodes.RunningNodes, .. lab._retired])
+                .Select(node => $"node {node} exited unexpectedly"),
         ];
         report.Failures.AddRange(failures.Select(failure => $"{scenario.Name}: {failure}"));
         Console.WriteLine(

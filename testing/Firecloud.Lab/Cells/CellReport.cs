@@ -60,14 +60,17 @@ internal sealed class CellReport
     {
         var (from, to) = trial.Time;
         var byClient = samples.Where(s => s.ReturnUs >= from && s.ReturnUs < to).ToLookup(s => s.Client);
-        List<(double Ms, string Client)?> gaps = [], recoveries = [];
+        List<(double Ms, string Client)?> gaps = [],
+            recoveries = [];
         var errors = new List<Sample>();
         foreach (var (index, client) in clients.Index())
         {
             long[] done = [.. byClient[index].Where(s => s.IsDone).Select(s => s.ReturnUs)];
             if (trial.Outage.Affects(client))
             {
-                recoveries.Add(((done.FirstOrDefault(time => time >= trial.HealedUs, to) - trial.HealedUs) / 1000.0, client.Name));
+                recoveries.Add(
+                    ((done.FirstOrDefault(time => time >= trial.HealedUs, to) - trial.HealedUs) / 1000.0, client.Name)
+                );
                 continue;
             }
             // A gap that began in the previous trial counts in full.
@@ -79,7 +82,9 @@ internal sealed class CellReport
                 MissedTargets.Add($"{trial.Name}: client {client.Name} had no successful operation for {LabTables.Ms(gapMs)}");
         }
         if (errors is [var first, ..])
-            MissedTargets.Add($"{trial.Name}: {errors.Count} unexpected errors; the first one: {clients[first.Client].Name}, {first.Error}, {first.Text}");
+            MissedTargets.Add(
+                $"{trial.Name}: {errors.Count} unexpected errors; the first one: {clients[first.Client].Name}, {first.Error}, {first.Text}"
+            );
         _rows.Add([
             trial.Name,
             LabTables.Ms(trial.Time.Length / 1000.0),

@@ -60,7 +60,12 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             var timeout = scenario.OperationTimeout ?? OperationTimeout;
             await using var bank =
                 scenario.BankAccounts > 0 && store is FirecloudStore banked
-                    ? await LabBank.CreateAsync(await banked.ConnectAsync(), [.. Enumerable.Range(0, members).Select(banked.CreateNodeClient)], scenario.BankAccounts, timeout)
+                    ? await LabBank.CreateAsync(
+                        await banked.ConnectAsync(),
+                        [.. Enumerable.Range(0, members).Select(banked.CreateNodeClient)],
+                        scenario.BankAccounts,
+                        timeout
+                    )
                     : null;
             await using var load = new LabLoad(clients, store.SupportsIncrement, seed, timeout);
             load.Start();

@@ -374,7 +374,7 @@ internal sealed class FaultInjector
         ScheduleViewUpdates();
     }
 
-    private bool OthersAreQuorum(SimNode node) => node.Group.IsQuorum(n => n != node);
+    private static bool OthersAreQuorum(SimNode node) => node.Group.IsQuorum(n => n != node);
 
     // Simulates an operator who requests a membership change at the given node. The request is rejected if another change is in
     // progress.

@@ -94,9 +94,15 @@ internal sealed class ProcessCells : IAsyncDisposable
         AdminReply? reply = null;
         await UntilAsync(
             () => $"Node {node} did not accept the command {command.Command}: {reply?.Message}",
-            async () => (reply = await Client.Nodes.ExecuteCommandAsync(Nodes.Addresses[node], command, CommandTimeout, Stop)).Done
+            async () =>
+                (reply = await Client.Nodes.ExecuteCommandAsync(Nodes.Addresses[node], command, CommandTimeout, Stop)).Done
         );
-        await UntilAsync(node, "installs the command", status => !reply!.Committed!.IsNewerThan(status.Epoch, status.Revision), StepPollInterval);
+        await UntilAsync(
+            node,
+            "installs the command",
+            status => !reply!.Committed!.IsNewerThan(status.Epoch, status.Revision),
+            StepPollInterval
+        );
     }
 
     /// <summary>Seals shards in an initial cell whose master is running. The move is unfinished on return.</summary>
@@ -145,7 +151,9 @@ internal sealed class ProcessCells : IAsyncDisposable
 
     /// <summary>Waits until the running members know that a cell has finished its move and has at most so many shards.</summary>
     public Task UntilExportedAsync(int cell, int remainingShards) =>
-        UntilMapAsync($"cell {cell} has finished its move", map => map.GetShards(cell).Count() <= remainingShards && !map.IsMoving(cell));
+        UntilMapAsync($"cell {cell} has finished its move", map =>
+            map.GetShards(cell).Count() <= remainingShards && !map.IsMoving(cell)
+        );
 
     /// <summary>Waits until every member votes and reaches the members of all cells.</summary>
     public async Task UntilHealthyAsync()
@@ -164,11 +172,17 @@ internal sealed class ProcessCells : IAsyncDisposable
     /// <param name="condition">The condition.</param>
     /// <param name="pollInterval">The time between two requests, or null for 200 ms.</param>
     /// <exception cref="SetupException">The node has exited.</exception>
-    public async Task<NodeStatus> UntilAsync(int node, string description, Func<NodeStatus, bool> condition, TimeSpan? pollInterval = null)
+    public async Task<NodeStatus> UntilAsync(
+        int node,
+        string description,
+        Func<NodeStatus, bool> condition,
+        TimeSpan? pollInterval = null
+    )
     {
         NodeStatus? status = null;
         await UntilAsync(
-            () => $"Node {node} did not reach a state in which it {description}: "
+            () =>
+                $"Node {node} did not reach a state in which it {description}: "
                 + (status is null ? "no response" : System.Text.Encoding.UTF8.GetString(status.ToJsonLine())),
             async () =>
             {
@@ -210,7 +224,8 @@ internal sealed class ProcessCells : IAsyncDisposable
             map?.Cells.Select(cell =>
                 $"cell {cell.Id} ({cell.State}, {string.Join(' ', cell.Members)}) has {map.GetShards(cell.Id).Count()} shards"
                 + (map.IsMoving(cell.Id) ? " and takes part in a move" : "")
-            ) ?? ["none"]
+            )
+                ?? ["none"]
         );
 
     private Member GetMember(int node) =>
@@ -220,7 +235,13 @@ internal sealed class ProcessCells : IAsyncDisposable
 
     private async Task<ClusterMap?> TryGetMapAsync(int node)
     {
-        var request = Client.Nodes.RequestAsync(Nodes.Addresses[node], ActorNames.Master, new ConfigurationRequest(), RequestTimeout, Stop);
+        var request = Client.Nodes.RequestAsync(
+            Nodes.Addresses[node],
+            ActorNames.Master,
+            new ConfigurationRequest(),
+            RequestTimeout,
+            Stop
+        );
         return await request.AsResult() is Done<object> { Value: ConfigurationReply reply } ? reply.Placement?.Map : null;
     }
 }
