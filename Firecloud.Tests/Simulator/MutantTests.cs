@@ -17,13 +17,13 @@ public sealed class MutantTests(ITestOutputHelper output)
     // output then shows a replacement.
     private static readonly Dictionary<string, ulong> FirstSeeds = new()
     {
-        ["EvictKeyWithWriteInFlight"] = 586,
+        ["EvictKeyWithWriteInFlight"] = 1622,
         ["ReconfigureWithoutQuorumOverlap"] = 1224,
         ["SettleLogEntryAfterAnyRead"] = 301,
         ["StateTransferAcrossEpochs"] = 118,
         ["ResumeInDifferentChangeLog"] = 699,
         ["RejoinWithOldStore"] = 258,
-        ["RangeBeyondShortestPage"] = 704,
+        ["RangeBeyondShortestPage"] = 4672,
         ["EarlyCheck"] = 32,
         ["UncheckedLocks"] = 50,
         ["UncheckedReads"] = 43,
@@ -39,7 +39,7 @@ public sealed class MutantTests(ITestOutputHelper output)
         ["ExpireLocked"] = 137,
         ["SameId"] = 413,
         ["AnyDecision"] = 3083,
-        ["DeletedSlotIsAborted"] = 473,
+        ["DeletedSlotIsAborted"] = 1324,
         ["EarlySlotReuse"] = 510,
         ["EarlySlotDeletion"] = 129,
         ["BlindSlotDeletion"] = 155,
