@@ -52,7 +52,10 @@ done
 
 build=$(dotnet build testing/Firecloud.Simulator -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
 # Runs are short and allocate mostly short-lived objects, so a large generation 0 reduces the run time by a third.
-# Profile-guided optimization is disabled for simulations, because they gain little from it.
+# Profile-guided optimization makes the runs with moves a quarter faster. The other simulations gain little from it.
 export DOTNET_GCgen0size=0x4000000
-[ "$mode" = --model-check ] || export DOTNET_TieredPGO=0
+case "${arguments[*]}" in
+    --model-check*|*"--swarm move"*) ;;
+    *) export DOTNET_TieredPGO=0 ;;
+esac
 exec dotnet testing/Firecloud.Simulator/bin/Release/net10.0/Firecloud.Simulator.dll "${arguments[@]}"
