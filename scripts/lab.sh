@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs fault-injection tests on four nodes, each in its own network namespace (see docs/internals/fault-injection.md). Requires root, iproute2 and iptables.
+# Runs fault-injection tests on real nodes, each in its own network namespace (see docs/internals/fault-injection.md). Requires root, iproute2 and iptables.
 # Exit codes: 0 success, 1 a history is not linearizable or a node did not recover, 2 invalid argument, 3 a target was missed,
 # 4 network namespaces or required programs are unavailable.
 set -euo pipefail
@@ -8,6 +8,7 @@ cd "$(dirname "$0")/.."
 usage() {
     cat <<'TEXT'
 usage: scripts/lab.sh [all|short|NAME …] [--peer etcd] [--members 3|4] [--seconds N] [--seed N] [--settings FILE] [--out FOLDER]
+       scripts/lab.sh cells [NAME …] [--seed N] [--settings FILE] [--out FOLDER]    inject faults while shards move between cells
        scripts/lab.sh list                  list the scenarios
        scripts/lab.sh compare FOLDER …      compare the results of earlier runs
 --seconds N      scale every scenario to last N seconds
@@ -38,4 +39,6 @@ ensure_build # Use the same precompiled build as launch.sh, because JIT compilat
 export FIRECLOUD_DLL="$dll"
 build=$(dotnet build testing/Firecloud.Lab -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
 echo "commit $(git rev-parse --short HEAD 2>/dev/null || echo unknown), $(uname -sm)"
+# Twelve nodes share one machine and restart often. Keep them from spending its processors on recompilation and on garbage collector threads.
+if [[ "${1:-}" == cells ]]; then export DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=0x4000 DOTNET_gcServer=0; fi
 exec dotnet testing/Firecloud.Lab/bin/Release/net10.0/Firecloud.Lab.dll "$@"

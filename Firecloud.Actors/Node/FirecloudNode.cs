@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Event;
+using Firecloud.Actors.Control;
 using Firecloud.Actors.Master;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
@@ -26,12 +27,23 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 {
     private static readonly TimeSpan StartTimeout = TimeSpan.FromMinutes(1);
 
+    private readonly IActorRefProvider _provider;
     private readonly IActorRef _supervisor;
     private readonly IActorRef _coordinator;
+    private readonly MemberControlPlane _control;
     private volatile NodeContext _context;
 
-    private FirecloudNode(ExtendedActorSystem system, NodeSettings settings, INodeTestHooks? hooks)
+    private FirecloudNode(
+        ExtendedActorSystem system,
+        NodeSettings settings,
+        INodeTestHooks? hooks,
+        Func<ClusterMap, bool>? tryRelease
+    )
     {
+        if (settings.Join is not null)
+            throw new ConfigurationException(
+                "firecloud.join.address is set, but only 'firecloud serve' can run a spare node. Set firecloud.members instead."
+            );
         var boot = RandomId.Next();
         var store = hooks?.OpenStore(() => OpenStore(settings, boot)) ?? OpenStore(settings, boot);
         if (ValidateMembership(settings, store.Configuration, store.Identity) is { } error)
@@ -39,14 +51,17 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             store.Dispose();
             throw new StoreRefusedException(error);
         }
+        _provider = system.Provider;
         ScanLimiter = KeyScan.CreateLimiter(system.Time());
         var log = Logging.GetLogger(system, typeof(FirecloudNode));
         _context = new NodeContext(settings, store.Configuration, boot, log, system.Time()) { TestHooks = hooks };
         var (context, reopenStore) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
-        var onContextChanged = (Action<NodeContext>)(next => _context = next);
+        _control = new MemberControlPlane(system);
+        _control.OnConfigurationInstalled(context);
+        var onContextChanged = (Action<NodeContext>)(next => _control.OnConfigurationInstalled(_context = next));
         var coordinatorCreated = new TaskCompletionSource<IActorRef>(TaskCreationOptions.RunContinuationsAsynchronously);
         _supervisor = system.ActorOf(
-            Props.Create(() => new NodeActor(context, store, reopenStore, onContextChanged, coordinatorCreated)),
+            Props.Create(() => new NodeActor(context, store, reopenStore, onContextChanged, coordinatorCreated, tryRelease)),
             ActorNames.Node
         );
         // Wait until the coordinator exists, so that all requests go directly to its mailbox and keep their order. The actor
@@ -67,6 +82,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 
     /// <inheritdoc cref="ILocalGateway.Cells"/>
     internal CellView? Cells => _context.OtherCells;
+
+    /// <summary>Gets the control plane, or null if the node does not run it.</summary>
+    internal ControlPlane? ControlPlane => _control.Running;
 
     /// <summary>Gets the address of the node's UDP socket.</summary>
     internal Member Address => Settings.Address;
@@ -113,6 +131,14 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <summary>Starts a node of a test cluster.</summary>
     internal static FirecloudNode StartWithHooks(ActorSystem system, INodeTestHooks hooks) =>
         (FirecloudNode)system.RegisterExtension(new Provider { Hooks = hooks });
+
+    /// <summary>Starts the data node of a spare that a cell has taken.</summary>
+    /// <param name="system">The actor system.</param>
+    /// <param name="tryRelease">
+    /// A function that receives the map if the node is removed from its cell. If it returns true, the caller stops the node.
+    /// </param>
+    internal static FirecloudNode StartAssigned(ActorSystem system, Func<ClusterMap, bool> tryRelease) =>
+        (FirecloudNode)system.RegisterExtension(new Provider { TryRelease = tryRelease });
 
     /// <summary>Returns the node that runs in an actor system, or null if no node was started there.</summary>
     /// <param name="system">The actor system to search.</param>
@@ -259,6 +285,15 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         return isMatchingPage ? (ScanResponse)message : null;
     }
 
+    /// <summary>Returns an actor of any other node.</summary>
+    /// <param name="member">The address of the node.</param>
+    /// <param name="actor">The name of the actor, from <see cref="ActorNames"/>.</param>
+    internal IActorRef Resolve(Member member, string actor)
+    {
+        var address = _provider.DefaultAddress.WithHost(member.Host).WithPort(member.Port);
+        return _provider.ResolveActorRef(new RootActorPath(address) / "user" / ActorNames.Node / actor);
+    }
+
     /// <summary>Runs the startup checks on the data directory without changing it.</summary>
     /// <exception cref="StoreRefusedException">The node would refuse to start with this data directory.</exception>
     /// <exception cref="StoreCorruptedException">The store is corrupt, and the node would move it aside at startup.</exception>
@@ -336,7 +371,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     {
         public INodeTestHooks? Hooks { get; init; }
 
+        public Func<ClusterMap, bool>? TryRelease { get; init; }
+
         public override FirecloudNode CreateExtension(ExtendedActorSystem system) =>
-            new(system, NodeSettings.From(system.Settings.Config), Hooks);
+            new(system, NodeSettings.From(system.Settings.Config), Hooks, TryRelease);
     }
 }

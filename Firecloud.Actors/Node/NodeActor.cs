@@ -30,6 +30,7 @@ internal sealed class NodeActor : UntypedActor
     private readonly TaskCompletionSource<IActorRef> _coordinatorCreated;
     private readonly Func<IOpenStore> _openStore;
     private readonly StoreOpened _initialStore;
+    private readonly Func<ClusterMap, bool>? _tryRelease;
     private NodeContext _node;
     private IActorRef _master = ActorRefs.Nobody;
     private IActorRef _scans = ActorRefs.Nobody;
@@ -48,14 +49,19 @@ internal sealed class NodeActor : UntypedActor
     /// A callback that receives the new node context whenever a cluster configuration is installed.
     /// </param>
     /// <param name="coordinatorCreated">The source that this actor completes with the coordinator's reference.</param>
+    /// <param name="tryRelease">
+    /// See <see cref="FirecloudNode.StartAssigned"/>. Null unless the node was started as a spare.
+    /// </param>
     public NodeActor(
         NodeContext node,
         IOpenStore store,
         Func<IOpenStore> reopenStore,
         Action<NodeContext> onContextChanged,
-        TaskCompletionSource<IActorRef> coordinatorCreated
+        TaskCompletionSource<IActorRef> coordinatorCreated,
+        Func<ClusterMap, bool>? tryRelease
     )
     {
+        _tryRelease = tryRelease;
         (_node, _onContextChanged, _coordinatorCreated) = (node, onContextChanged, coordinatorCreated);
         IOpenStore? initialStore = store;
         _openStore = () => Interlocked.Exchange(ref initialStore, null) ?? reopenStore();
@@ -100,7 +106,7 @@ internal sealed class NodeActor : UntypedActor
         var master = _master;
         var ranges = Context.ActorOf(
             Props.Create(() => new RangeActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
-            "ranges"
+            ActorNames.Ranges
         );
         _slotCleaner = Context.ActorOf(
             Props.Create(() => new SlotCleanerActor(_node, ranges, coordinator)),
@@ -128,6 +134,7 @@ internal sealed class NodeActor : UntypedActor
         );
         if (_node.Configuration.Epoch > Configuration.FirstEpoch)
             UpdateTransportMembers(); // The transport's settings list only the initial members.
+        ReserveCellAddresses();
         fastPath.Register(replica);
         fastPath.Register(coordinator);
         fastPath.Register(clients);
@@ -147,7 +154,7 @@ internal sealed class NodeActor : UntypedActor
                 ResolveFastPath(member, "watch")
             )
             {
-                Ranges = ResolveFastPath(member, "ranges"),
+                Ranges = ResolveFastPath(member, ActorNames.Ranges),
                 PubSub = ResolveFastPath(member, PubSubActor.Name),
             };
 
@@ -220,6 +227,7 @@ internal sealed class NodeActor : UntypedActor
         _onContextChanged(_node);
         if (isNewEpoch)
             UpdateTransportMembers();
+        ReserveCellAddresses();
         var local = _node.Peers[_node.Self];
         IActorRef[] actors = [local.Coordinator, local.Ranges, local.PubSub, _membership, _master, _scans, _watch, _events];
         foreach (var actor in actors)
@@ -234,6 +242,13 @@ internal sealed class NodeActor : UntypedActor
             ])
         );
 
+    // A client that claimed the host name of a node in another cell would otherwise receive the messages for that node.
+    private void ReserveCellAddresses()
+    {
+        if (_node.Configuration.Placement?.Map.LiveCells.SelectMany(cell => cell.Members) is { } members)
+            _ = UdpTransport.Manage(Context.System, new ReserveAddresses(members.Select(member => $"{member}").ToHashSet()));
+    }
+
     // Shuts down a node that was removed from the cluster. The remaining members no longer use the node, and its traffic would
     // only interfere with them.
     private void Leave(ConfigurationRecord record)
@@ -241,6 +256,8 @@ internal sealed class NodeActor : UntypedActor
         if (_isLeaving)
             return;
         _isLeaving = true;
+        if (record.Configuration.Placement is { } placement && _tryRelease?.Invoke(placement.Map) == true)
+            return;
         Context
             .GetLogger()
             .Error(
