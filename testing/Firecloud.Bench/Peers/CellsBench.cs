@@ -26,6 +26,7 @@ internal static class CellsBench
     private const double MaxWaitMs = 1000;
 
     private static readonly TimeSpan RampUp = TimeSpan.FromMilliseconds(300);
+    private static readonly TimeSpan IdleDuration = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(10);
 
     public static Command Command()
@@ -81,8 +82,10 @@ internal static class CellsBench
         var table = new Table("load", "cells", "callers", "per second", "busiest node, µs", "all nodes, µs", "client, µs");
         foreach (var readFraction in (double[])[1, 0])
             targets.AddRange(await CompareAsync(one, three, mixed with { ReadFraction = readFraction }, rounds, time, table));
+        Console.WriteLine($"\n{table.ToMarkdown()}");
+        await PrintIdleCpuAsync(one, three);
         targets.AddRange(await MeasureDataAsync(small, large, mixed));
-        Console.WriteLine($"\n{table.ToMarkdown()}\n{MeasuredTarget.ToTable(targets).ToMarkdown()}\n{ReportDirectory.Machine}");
+        Console.WriteLine($"\n{MeasuredTarget.ToTable(targets).ToMarkdown()}\n{ReportDirectory.Machine}");
         return targets.Exists(target => target.IsMet == false) ? 1 : 0;
     }
 
@@ -114,7 +117,7 @@ internal static class CellsBench
             var keys = Enumerable.Range(0, load.Keys).Count(key => shards.Contains(new Key(data.Key(key)).Shard(map.Shards.Count)));
             var clock = Stopwatch.StartNew();
             await cluster.StartMoveAsync(move);
-            await cluster.UntilCopiedAsync(move.Source * ProcessCells.CellSize, 1, TimeSpan.FromMilliseconds(100));
+            await cluster.UntilCopiedAsync(move.Source * ProcessCells.CellSize, map.GetShards(move.Source).Count() - shards.Count, 1, TimeSpan.FromMilliseconds(100));
             var seconds = clock.Elapsed.TotalSeconds;
             PrintLine($"Copied {keys:n0} keys to cell {move.Target} under load in {seconds:f1} s ({keys / seconds:n0} per second).");
         }
@@ -172,6 +175,17 @@ internal static class CellsBench
         return targets;
     }
 
+    // The CPU time that the nodes use without load is part of the CPU time per call, and weighs more on a small machine.
+    private static async Task PrintIdleCpuAsync(params FirecloudLibrary[] clusters)
+    {
+        var (before, clock) = (GetCpuSeconds(), Stopwatch.StartNew());
+        await Task.Delay(IdleDuration);
+        var percent = GetCpuSeconds().Zip(before, (to, from) => Spread.Format(100 * (to - from) / clock.Elapsed.TotalSeconds));
+        Console.WriteLine($"CPU usage of all nodes of each cluster without load, in percent of a core: {string.Join(" and ", percent)}");
+
+        double[] GetCpuSeconds() => [.. clusters.Select(cluster => cluster.Servers.Sum(server => server.CpuSeconds))];
+    }
+
     // Reads every replica directly, so that records count even if their shard has moved away.
     private static async Task<MeasuredTarget[]> MeasureDataAsync(ProcessCells small, ProcessCells large, Workload load)
     {
@@ -192,7 +206,8 @@ internal static class CellsBench
         while (position.Shard < status.Shards)
         {
             var request = new ScanRequest(status.Epoch, 1, position, WithValues: true);
-            var reply = await cluster.Client.Nodes.RequestAsync(status.Address, ActorNames.Scans, request, RequestTimeout);
+            var frame = await cluster.Client.Nodes.RequestFrameAsync(status.Address, ActorNames.Scans, request, RequestTimeout);
+            var reply = new Codec(ProcessCells.CellSize, status.Shards).Decode(frame.Bytes.Span);
             var page = reply as ScanResponse ?? throw new SetupException($"Node {node} did not return its records: {reply}");
             bytes += page.Entries.Sum(entry => entry.Key.Length + (entry.Value?.Length ?? 0));
             position = page.UpTo;

@@ -123,24 +123,25 @@ internal static class CellScenarios
             {
                 var move = new ShardMove(source, (source + 1) % CellCount, ShardGroups.GetShards(ShardGroups.Moving));
                 var (step, outage) = (Steps[(source + index) % Steps.Length], fault.Create(move.Source, move.Target));
+                var remainingShards = ShardGroups.GetShards(source).Length;
                 await lab.RunTrialAsync($"{fault.Name}, {move.Source} to {move.Target}", async () =>
                 {
                     await lab.Cells.StartMoveAsync(move);
-                    await InjectAtAsync(lab, step, move.Source * CellSize, outage);
+                    await InjectAtAsync(lab, step, move.Source * CellSize, remainingShards, outage);
                     // If both cells keep their quorums, the move must finish without the killed nodes.
                     await (outage.UnavailableGroups.Count > 0 ? Task.Delay(OutageDuration, lab.Cells.Stop) : UntilFinishedAsync());
                     await lab.HealAsync();
                     await UntilFinishedAsync();
 
-                    Task UntilFinishedAsync() => lab.Cells.UntilExportedAsync(move.Source, ShardGroups.GetShards(move.Source).Length);
+                    Task UntilFinishedAsync() => lab.Cells.UntilExportedAsync(move.Source, remainingShards);
                 });
             }
         }
     }
 
-    private static async Task InjectAtAsync(CellLab lab, (string Name, double Copied) step, int sourceMaster, Outage outage)
+    private static async Task InjectAtAsync(CellLab lab, (string Name, double Copied) step, int sourceMaster, int remainingShards, Outage outage)
     {
-        var copied = step.Copied == 0 ? 0 : await lab.Cells.UntilCopiedAsync(sourceMaster, step.Copied);
+        var copied = step.Copied == 0 ? 0 : await lab.Cells.UntilCopiedAsync(sourceMaster, remainingShards, step.Copied);
         await lab.InjectAsync(outage, $", {step.Name} ({(copied is { } fraction ? $"{100 * fraction:0}% copied" : "released")})");
     }
 
@@ -167,7 +168,7 @@ internal static class CellScenarios
             if (FindSource(status) is { } source)
             {
                 var master = source.Members.Zip(source.Votes).MaxBy(member => member.Second).First;
-                await InjectAtAsync(lab, step.Value, cells.IndexOf(master), new Outage([cells.IndexOf(control.BalancerNode!)], []));
+                await InjectAtAsync(lab, step.Value, cells.IndexOf(master), source.Shards, new Outage([cells.IndexOf(control.BalancerNode!)], []));
                 await cells.UntilExportedAsync(source.Id, source.Shards);
                 await lab.HealAsync();
             }

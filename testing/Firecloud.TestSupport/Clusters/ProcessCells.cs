@@ -104,8 +104,12 @@ internal sealed class ProcessCells : IAsyncDisposable
         ExecuteAsync(move.Source * CellSize, new CellRequest(CellCommand.Move) { Cell = move.Target, Shards = move.Shards });
 
     /// <summary>Waits until the master of an exporting cell has copied a fraction (0 to 1) of its shards or released them.</summary>
+    /// <param name="master">The index of the node.</param>
+    /// <param name="remainingShards">The number of shards that the cell keeps, which shows that a status includes the seal.</param>
+    /// <param name="fraction">The fraction.</param>
+    /// <param name="pollInterval">The time between two requests, or null for 15 ms.</param>
     /// <returns>The copied fraction, or null if the shards have been released.</returns>
-    public async Task<double?> UntilCopiedAsync(int master, double fraction, TimeSpan? pollInterval = null)
+    public async Task<double?> UntilCopiedAsync(int master, int remainingShards, double fraction, TimeSpan? pollInterval = null)
     {
         var status = await UntilAsync(
             master,
@@ -115,7 +119,7 @@ internal sealed class ProcessCells : IAsyncDisposable
         );
         return IsReleased(status.ScaleOut!) ? null : status.ScaleOut!.ExportProgress ?? 0;
 
-        static bool IsReleased(ScaleOutStatus status) => status.Cells.Single(cell => cell.Id == status.Cell).Exporting == 0;
+        bool IsReleased(ScaleOutStatus status) => status.Cells.Any(cell => cell.Id == status.Cell && cell.Exporting == 0 && cell.Shards <= remainingShards);
     }
 
     /// <summary>Waits until the running members agree on a map that meets a condition, and returns that map.</summary>
