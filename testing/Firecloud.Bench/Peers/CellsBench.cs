@@ -52,7 +52,12 @@ internal static class CellsBench
             (parsed, _) =>
                 SetupErrorHandler.RunAsync(() =>
                     RunAsync(
-                        new Workload { Keys = parsed.GetValue(keys), Clients = CallersPerCell, ReadFraction = 0.5 },
+                        new Workload
+                        {
+                            Keys = parsed.GetValue(keys),
+                            Clients = CallersPerCell,
+                            ReadFraction = 0.5,
+                        },
                         !parsed.GetValue(memory),
                         parsed.GetValue(rounds),
                         TimeSpan.FromSeconds(parsed.GetValue(seconds)),
@@ -114,12 +119,21 @@ internal static class CellsBench
         while (await cluster.UntilMovesFinishedAsync() is var map && ShardBalance.Plan(map, _ => true) is [var move, ..])
         {
             var shards = move.Shards.ToHashSet();
-            var keys = Enumerable.Range(0, load.Keys).Count(key => shards.Contains(new Key(data.Key(key)).Shard(map.Shards.Count)));
+            var keys = Enumerable
+                .Range(0, load.Keys)
+                .Count(key => shards.Contains(new Key(data.Key(key)).Shard(map.Shards.Count)));
             var clock = Stopwatch.StartNew();
             await cluster.StartMoveAsync(move);
-            await cluster.UntilCopiedAsync(move.Source * ProcessCells.CellSize, map.GetShards(move.Source).Count() - shards.Count, 1, TimeSpan.FromMilliseconds(100));
+            await cluster.UntilCopiedAsync(
+                move.Source * ProcessCells.CellSize,
+                map.GetShards(move.Source).Count() - shards.Count,
+                1,
+                TimeSpan.FromMilliseconds(100)
+            );
             var seconds = clock.Elapsed.TotalSeconds;
-            PrintLine($"Copied {keys:n0} keys to cell {move.Target} under load in {seconds:f1} s ({keys / seconds:n0} per second).");
+            PrintLine(
+                $"Copied {keys:n0} keys to cell {move.Target} under load in {seconds:f1} s ({keys / seconds:n0} per second)."
+            );
         }
         await callers.StopAsync();
         window.Close();
@@ -154,7 +168,15 @@ internal static class CellsBench
         foreach (var (store, callers, runs) in variants)
         {
             var median = Measurement.Median(runs);
-            double[] values = [store == one ? 1 : Cells, callers, median.PerSecond, median.BusiestCpu, median.Cpu, median.ClientCpu];
+            double[] values =
+            [
+                store == one ? 1 : Cells,
+                callers,
+                median.PerSecond,
+                median.BusiestCpu,
+                median.Cpu,
+                median.ClientCpu,
+            ];
             table.Add([load.Mix, .. values.Select(Spread.Format)]);
         }
         (string Name, Func<Measurement, double> Metric, double Limit)[] metrics =
@@ -166,7 +188,9 @@ internal static class CellsBench
         foreach (var (name, metric, limit) in metrics)
         {
             var (perCell, inTotal) = (GetRatio(variants[0].Runs), GetRatio(variants[2].Runs));
-            PrintLine($"{load.Mix}, {name}: {perCell.DisplayText} with equal callers per cell, {inTotal.DisplayText} with equal callers in total");
+            PrintLine(
+                $"{load.Mix}, {name}: {perCell.DisplayText} with equal callers per cell, {inTotal.DisplayText} with equal callers in total"
+            );
             targets.Add(new MeasuredTarget($"{load.Mix}: {name}, relative to one cell", perCell.Median, limit));
 
             Spread GetRatio(List<Measurement> baseline) =>
@@ -181,7 +205,9 @@ internal static class CellsBench
         var (before, clock) = (GetCpuSeconds(), Stopwatch.StartNew());
         await Task.Delay(IdleDuration);
         var percent = GetCpuSeconds().Zip(before, (to, from) => Spread.Format(100 * (to - from) / clock.Elapsed.TotalSeconds));
-        Console.WriteLine($"CPU usage of all nodes of each cluster without load, in percent of a core: {string.Join(" and ", percent)}");
+        Console.WriteLine(
+            $"CPU usage of all nodes of each cluster without load, in percent of a core: {string.Join(" and ", percent)}"
+        );
 
         double[] GetCpuSeconds() => [.. clusters.Select(cluster => cluster.Servers.Sum(server => server.CpuSeconds))];
     }
@@ -191,7 +217,9 @@ internal static class CellsBench
     {
         var nodes = await Task.WhenAll(Enumerable.Range(0, large.Nodes.Count).Select(node => ReadReplicaAsync(large, node)));
         var single = await ReadReplicaAsync(small, 0);
-        PrintLine($"Largest data files of a node: {nodes.Max(n => n.FileBytes) / 1e6:f1} MB, and {single.FileBytes / 1e6:f1} MB with one cell.");
+        PrintLine(
+            $"Largest data files of a node: {nodes.Max(n => n.FileBytes) / 1e6:f1} MB, and {single.FileBytes / 1e6:f1} MB with one cell."
+        );
         return
         [
             new("largest share of the keys on one node", nodes.Max(node => node.Keys) / (double)load.Keys, MaxDataShare),

@@ -48,18 +48,25 @@ internal static class CellScenarios
 
     private static readonly (string Name, string Description, Func<int, int, Outage> Create)[] Faults =
     [
-        ("nodes", "A non-master node of the source and one of the target are killed", (s, t) => new([s * CellSize + 1, t * CellSize + 1], [])),
+        ("nodes", "A non-master node of the source and one of the target are killed", (s, t) =>
+            new([s * CellSize + 1, t * CellSize + 1], [])
+        ),
         ("masters", "The masters of the source and of the target are killed", (s, t) => new([s * CellSize, t * CellSize], [])),
         ("source", "All nodes of the source are killed", (s, _) => new(TestCells.GetNodes(s), [s, ShardGroups.Moving])),
         ("target", "All nodes of the target are killed", (_, t) => new(TestCells.GetNodes(t), [t, ShardGroups.Moving])),
-        ("partition", "All links between the source and the target fail", (s, t) => new([], [ShardGroups.Moving]) { Cut = [.. GetLinks(s, t), .. GetLinks(t, s)] }),
+        ("partition", "All links between the source and the target fail", (s, t) =>
+            new([], [ShardGroups.Moving]) { Cut = [.. GetLinks(s, t), .. GetLinks(t, s)] }
+        ),
     ];
 
     /// <summary>Gets the names that select trials, with a description of each.</summary>
     public static IReadOnlyList<(string Name, string Description)> Descriptions { get; } =
     [
         .. Faults.Select(fault => (fault.Name, $"{fault.Description} at each step of a move")),
-        (Growth, "The cluster grows to three cells and shrinks to one, the balancer is killed, and a spare replaces a dead member"),
+        (
+            Growth,
+            "The cluster grows to three cells and shrinks to one, the balancer is killed, and a spare replaces a dead member"
+        ),
     ];
 
     /// <summary>Returns the scenarios that contain the named trials, or all trials if the list is empty.</summary>
@@ -72,14 +79,22 @@ internal static class CellScenarios
         names = names.Count > 0 ? names : valid;
         List<CellScenario> scenarios = [];
         if (names.Any(name => name != Growth))
-            scenarios.Add(new("moves", CellCount, NoBalancer, [3, 7, 11, 2], DistributeAsync, lab => InterruptMovesAsync(lab, names)));
+            scenarios.Add(
+                new("moves", CellCount, NoBalancer, [3, 7, 11, 2], DistributeAsync, lab => InterruptMovesAsync(lab, names))
+            );
         if (names.Contains(Growth))
-            scenarios.Add(new(Growth, 1, FastBalancer, [0, 1, 2, 3], cells => UntilSparesAsync(cells, 2 * CellSize), GrowAndShrinkAsync));
+            scenarios.Add(
+                new(Growth, 1, FastBalancer, [0, 1, 2, 3], cells => UntilSparesAsync(cells, 2 * CellSize), GrowAndShrinkAsync)
+            );
         return scenarios;
     }
 
     /// <summary>Runs scenarios in sequence. A scenario that cannot be completed is reported as a failure.</summary>
-    public static async Task<CellReport> RunAsync(IReadOnlyList<CellScenario> scenarios, LabArguments arguments, CancellationToken stop)
+    public static async Task<CellReport> RunAsync(
+        IReadOnlyList<CellScenario> scenarios,
+        LabArguments arguments,
+        CancellationToken stop
+    )
     {
         var report = new CellReport();
         foreach (var scenario in scenarios)
@@ -114,7 +129,8 @@ internal static class CellScenarios
         }
     }
 
-    // The moving shards visit the cells in turn, so each fault hits each cell once. The order of the steps rotates with the fault.
+    // The moving shards visit the cells in turn, so each fault hits each cell once. The order of the steps rotates with the
+    // fault.
     private static async Task InterruptMovesAsync(CellLab lab, IReadOnlyList<string> names)
     {
         foreach (var (index, fault) in Faults.Index().Where(fault => names.Contains(fault.Item.Name)))
@@ -129,7 +145,9 @@ internal static class CellScenarios
                     await lab.Cells.StartMoveAsync(move);
                     await InjectAtAsync(lab, step, move.Source * CellSize, remainingShards, outage);
                     // If both cells keep their quorums, the move must finish without the killed nodes.
-                    await (outage.UnavailableGroups.Count > 0 ? Task.Delay(OutageDuration, lab.Cells.Stop) : UntilFinishedAsync());
+                    await (
+                        outage.UnavailableGroups.Count > 0 ? Task.Delay(OutageDuration, lab.Cells.Stop) : UntilFinishedAsync()
+                    );
                     await lab.HealAsync();
                     await UntilFinishedAsync();
 
@@ -139,7 +157,13 @@ internal static class CellScenarios
         }
     }
 
-    private static async Task InjectAtAsync(CellLab lab, (string Name, double Copied) step, int sourceMaster, int remainingShards, Outage outage)
+    private static async Task InjectAtAsync(
+        CellLab lab,
+        (string Name, double Copied) step,
+        int sourceMaster,
+        int remainingShards,
+        Outage outage
+    )
     {
         var copied = step.Copied == 0 ? 0 : await lab.Cells.UntilCopiedAsync(sourceMaster, remainingShards, step.Copied);
         await lab.InjectAsync(outage, $", {step.Name} ({(copied is { } fraction ? $"{100 * fraction:0}% copied" : "released")})");
@@ -160,15 +184,29 @@ internal static class CellScenarios
         var cells = lab.Cells;
         var control = await UntilSparesAsync(cells, arguments[0] == "add" ? CellSize : 0);
         var info = Command.Host(["cell", .. arguments]);
-        (info.Environment["FIRECLOUD_NODES"], info.Environment["FIRECLOUD_SECRET"]) = (string.Join(' ', cells.Seeds), FirecloudStore.Secret);
+        (info.Environment["FIRECLOUD_NODES"], info.Environment["FIRECLOUD_SECRET"]) = (
+            string.Join(' ', cells.Seeds),
+            FirecloudStore.Secret
+        );
         await using var command = ServerProcess.Start(info);
         if (step is not null)
         {
-            var status = await cells.UntilAsync(0, "knows of a move", s => HasFailed() || FindSource(s) is not null, SealPollInterval);
+            var status = await cells.UntilAsync(
+                0,
+                "knows of a move",
+                s => HasFailed() || FindSource(s) is not null,
+                SealPollInterval
+            );
             if (FindSource(status) is { } source)
             {
                 var master = source.Members.Zip(source.Votes).MaxBy(member => member.Second).First;
-                await InjectAtAsync(lab, step.Value, cells.IndexOf(master), source.Shards, new Outage([cells.IndexOf(control.BalancerNode!)], []));
+                await InjectAtAsync(
+                    lab,
+                    step.Value,
+                    cells.IndexOf(master),
+                    source.Shards,
+                    new Outage([cells.IndexOf(control.BalancerNode!)], [])
+                );
                 await cells.UntilExportedAsync(source.Id, source.Shards);
                 await lab.HealAsync();
             }
@@ -193,7 +231,9 @@ internal static class CellScenarios
         await UntilSparesAsync(cells, 1);
         var dead = cells.GetMembers((await cells.UntilMovesFinishedAsync()).FindCell(1)!)[0];
         await lab.InjectAsync(new Outage([dead], []));
-        await cells.UntilMapAsync("a spare has replaced the dead member", map => !cells.GetMembers(map.FindCell(1)!).Contains(dead));
+        await cells.UntilMapAsync("a spare has replaced the dead member", map =>
+            !cells.GetMembers(map.FindCell(1)!).Contains(dead)
+        );
         await cells.UntilHealthyAsync();
         lab.Retire(dead);
     }

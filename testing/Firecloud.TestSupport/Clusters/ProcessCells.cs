@@ -88,24 +88,36 @@ internal sealed class ProcessCells : IAsyncDisposable
     /// <summary>Returns the node indexes of the members of a cell, in the order of their slots.</summary>
     public int[] GetMembers(Cell cell) => [.. cell.Members.Select(member => IndexOf(member.ToString()))];
 
-    /// <summary>Executes a command at a node. A refused command is repeated, because it may have lost against a map update.</summary>
+    /// <summary>
+    /// Executes a command at a node. A refused command is repeated, because it may have lost against a map update.
+    /// </summary>
     public async Task ExecuteAsync(int node, CellRequest command)
     {
         AdminReply? reply = null;
         await UntilAsync(
             () => $"Node {node} did not accept the command {command.Command}: {reply?.Message}",
-            async () => (reply = await Client.Nodes.ExecuteCommandAsync(Nodes.Addresses[node], command, CommandTimeout, Stop)).Done
+            async () =>
+                (reply = await Client.Nodes.ExecuteCommandAsync(Nodes.Addresses[node], command, CommandTimeout, Stop)).Done
         );
-        await UntilAsync(node, "installs the command", status => !reply!.Committed!.IsNewerThan(status.Epoch, status.Revision), StepPollInterval);
+        await UntilAsync(
+            node,
+            "installs the command",
+            status => !reply!.Committed!.IsNewerThan(status.Epoch, status.Revision),
+            StepPollInterval
+        );
     }
 
     /// <summary>Seals shards in an initial cell whose master is running. The move is unfinished on return.</summary>
     public Task StartMoveAsync(ShardMove move) =>
         ExecuteAsync(move.Source * CellSize, new CellRequest(CellCommand.Move) { Cell = move.Target, Shards = move.Shards });
 
-    /// <summary>Waits until the master of an exporting cell has copied a fraction (0 to 1) of its shards or released them.</summary>
+    /// <summary>
+    /// Waits until the master of an exporting cell has copied a fraction (0 to 1) of its shards or released them.
+    /// </summary>
     /// <param name="master">The index of the node.</param>
-    /// <param name="remainingShards">The number of shards that the cell keeps, which shows that a status includes the seal.</param>
+    /// <param name="remainingShards">
+    /// The number of shards that the cell keeps, which shows that a status includes the seal.
+    /// </param>
     /// <param name="fraction">The fraction.</param>
     /// <param name="pollInterval">The time between two requests, or null for 15 ms.</param>
     /// <returns>The copied fraction, or null if the shards have been released.</returns>
@@ -119,7 +131,8 @@ internal sealed class ProcessCells : IAsyncDisposable
         );
         return IsReleased(status.ScaleOut!) ? null : status.ScaleOut!.ExportProgress ?? 0;
 
-        bool IsReleased(ScaleOutStatus status) => status.Cells.Any(cell => cell.Id == status.Cell && cell.Exporting == 0 && cell.Shards <= remainingShards);
+        bool IsReleased(ScaleOutStatus status) =>
+            status.Cells.Any(cell => cell.Id == status.Cell && cell.Exporting == 0 && cell.Shards <= remainingShards);
     }
 
     /// <summary>Waits until the running members agree on a map that meets a condition, and returns that map.</summary>
@@ -149,7 +162,9 @@ internal sealed class ProcessCells : IAsyncDisposable
 
     /// <summary>Waits until the running members know that a cell has finished its move and has at most so many shards.</summary>
     public Task UntilExportedAsync(int cell, int remainingShards) =>
-        UntilMapAsync($"cell {cell} has finished its move", map => map.GetShards(cell).Count() <= remainingShards && !map.IsMoving(cell));
+        UntilMapAsync($"cell {cell} has finished its move", map =>
+            map.GetShards(cell).Count() <= remainingShards && !map.IsMoving(cell)
+        );
 
     /// <summary>Waits until every member votes and reaches the members of all cells.</summary>
     public async Task UntilHealthyAsync()
@@ -168,11 +183,17 @@ internal sealed class ProcessCells : IAsyncDisposable
     /// <param name="condition">The condition.</param>
     /// <param name="pollInterval">The time between two requests, or null for 200 ms.</param>
     /// <exception cref="SetupException">The node has exited.</exception>
-    public async Task<NodeStatus> UntilAsync(int node, string description, Func<NodeStatus, bool> condition, TimeSpan? pollInterval = null)
+    public async Task<NodeStatus> UntilAsync(
+        int node,
+        string description,
+        Func<NodeStatus, bool> condition,
+        TimeSpan? pollInterval = null
+    )
     {
         NodeStatus? status = null;
         await UntilAsync(
-            () => $"Node {node} did not reach a state in which it {description}: "
+            () =>
+                $"Node {node} did not reach a state in which it {description}: "
                 + (status is null ? "no response" : System.Text.Encoding.UTF8.GetString(status.ToJsonLine())),
             async () =>
             {
@@ -214,7 +235,8 @@ internal sealed class ProcessCells : IAsyncDisposable
             map?.Cells.Select(cell =>
                 $"cell {cell.Id} ({cell.State}, {string.Join(' ', cell.Members)}) has {map.GetShards(cell.Id).Count()} shards"
                 + (map.IsMoving(cell.Id) ? " and takes part in a move" : "")
-            ) ?? ["none"]
+            )
+                ?? ["none"]
         );
 
     private Member GetMember(int node) =>
@@ -224,7 +246,13 @@ internal sealed class ProcessCells : IAsyncDisposable
 
     private async Task<ClusterMap?> TryGetMapAsync(int node)
     {
-        var request = Client.Nodes.RequestAsync(Nodes.Addresses[node], ActorNames.Master, new ConfigurationRequest(), RequestTimeout, Stop);
+        var request = Client.Nodes.RequestAsync(
+            Nodes.Addresses[node],
+            ActorNames.Master,
+            new ConfigurationRequest(),
+            RequestTimeout,
+            Stop
+        );
         return await request.AsResult() is Done<object> { Value: ConfigurationReply reply } ? reply.Placement?.Map : null;
     }
 }
