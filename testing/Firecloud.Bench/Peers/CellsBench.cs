@@ -206,7 +206,7 @@ internal static class CellsBench
         await Task.Delay(IdleDuration);
         var percent = GetCpuSeconds().Zip(before, (to, from) => Spread.Format(100 * (to - from) / clock.Elapsed.TotalSeconds));
         Console.WriteLine(
-            $"CPU usage of all nodes of each cluster without load, in percent of a core: {string.Join(" and ", percent)}"
+            $"Idle CPU usage of each cluster, in percent of a core: {string.Join(" and ", percent)}"
         );
 
         double[] GetCpuSeconds() => [.. clusters.Select(cluster => cluster.Servers.Sum(server => server.CpuSeconds))];

@@ -136,8 +136,6 @@ internal sealed class CellLab
         await using var locks = await LabLocks.StartAsync(
             Enumerable.Range(0, LockHolders).Select(i => LockHolder.CreateStartInfo(seed + i, cells.Seeds, FirecloudStore.Secret))
         );
-        await using var ledger = new Ledger(library);
-        await ledger.StartAsync(OperationTimeout);
         await using var bank = await LabBank.CreateAsync(
             library,
             [.. scenario.RedisNodes.Skip(1).Take(2).Select(Connect)],
@@ -145,6 +143,9 @@ internal sealed class CellLab
             OperationTimeout
         );
         (bank.OperationInterval, bank.BackupInterval) = (4 * OperationInterval, TimeSpan.FromSeconds(8));
+        // The ledger is created last, because it must stop before the bank and the load dispose the shared client.
+        await using var ledger = new Ledger(library);
+        await ledger.StartAsync(OperationTimeout);
         load.Start();
         bank.Start(seed);
         await Task.Delay(WarmUp, cells.Stop);

@@ -183,11 +183,12 @@ internal static class CellScenarios
     {
         var cells = lab.Cells;
         var control = await UntilSparesAsync(cells, arguments[0] == "add" ? CellSize : 0);
-        var info = Command.Host(["cell", .. arguments]);
-        (info.Environment["FIRECLOUD_NODES"], info.Environment["FIRECLOUD_SECRET"]) = (
-            string.Join(' ', cells.Seeds),
-            FirecloudStore.Secret
-        );
+        var secretFile = Path.Combine(cells.Nodes.RootDirectory, "secret");
+        await File.WriteAllTextAsync(secretFile, FirecloudStore.Secret, cells.Stop);
+        if (OperatingSystem.IsLinux())
+            File.SetUnixFileMode(secretFile, UnixFileMode.UserRead | UnixFileMode.UserWrite);
+        var info = Command.Host(["cell", .. arguments, "--secret-file", secretFile]);
+        info.Environment["FIRECLOUD_NODES"] = string.Join(' ', cells.Seeds);
         await using var command = ServerProcess.Start(info);
         if (step is not null)
         {
