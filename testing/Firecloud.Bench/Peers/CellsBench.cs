@@ -205,9 +205,7 @@ internal static class CellsBench
         var (before, clock) = (GetCpuSeconds(), Stopwatch.StartNew());
         await Task.Delay(IdleDuration);
         var percent = GetCpuSeconds().Zip(before, (to, from) => Spread.Format(100 * (to - from) / clock.Elapsed.TotalSeconds));
-        Console.WriteLine(
-            $"Idle CPU usage of each cluster, in percent of a core: {string.Join(" and ", percent)}"
-        );
+        Console.WriteLine($"Idle CPU usage of each cluster, in percent of a core: {string.Join(" and ", percent)}");
 
         double[] GetCpuSeconds() => [.. clusters.Select(cluster => cluster.Servers.Sum(server => server.CpuSeconds))];
     }

@@ -185,8 +185,7 @@ internal static class CellScenarios
         var control = await UntilSparesAsync(cells, arguments[0] == "add" ? CellSize : 0);
         var secretFile = Path.Combine(cells.Nodes.RootDirectory, "secret");
         await File.WriteAllTextAsync(secretFile, FirecloudStore.Secret, cells.Stop);
-        if (OperatingSystem.IsLinux())
-            File.SetUnixFileMode(secretFile, UnixFileMode.UserRead | UnixFileMode.UserWrite);
+        FileModes.Set(secretFile, FileModes.OwnerOnlyFile);
         var info = Command.Host(["cell", .. arguments, "--secret-file", secretFile]);
         info.Environment["FIRECLOUD_NODES"] = string.Join(' ', cells.Seeds);
         await using var command = ServerProcess.Start(info);
