@@ -124,7 +124,12 @@ internal static class CellsBench
                 .Count(key => shards.Contains(new Key(data.Key(key)).Shard(map.Shards.Count)));
             var clock = Stopwatch.StartNew();
             await cluster.StartMoveAsync(move);
-            await cluster.UntilCopiedAsync(move.Source * ProcessCells.CellSize, map.GetShards(move.Source).Count() - shards.Count, 1, TimeSpan.FromMilliseconds(100));
+            await cluster.UntilCopiedAsync(
+                move.Source * ProcessCells.CellSize,
+                map.GetShards(move.Source).Count() - shards.Count,
+                1,
+                TimeSpan.FromMilliseconds(100)
+            );
             var seconds = clock.Elapsed.TotalSeconds;
             PrintLine(
                 $"Copied {keys:n0} keys to cell {move.Target} under load in {seconds:f1} s ({keys / seconds:n0} per second)."
@@ -200,7 +205,7 @@ internal static class CellsBench
         var (before, clock) = (GetCpuSeconds(), Stopwatch.StartNew());
         await Task.Delay(IdleDuration);
         var percent = GetCpuSeconds().Zip(before, (to, from) => Spread.Format(100 * (to - from) / clock.Elapsed.TotalSeconds));
-        Console.WriteLine($"CPU usage of all nodes of each cluster without load, in percent of a core: {string.Join(" and ", percent)}");
+        Console.WriteLine($"Idle CPU usage of each cluster, in percent of a core: {string.Join(" and ", percent)}");
 
         double[] GetCpuSeconds() => [.. clusters.Select(cluster => cluster.Servers.Sum(server => server.CpuSeconds))];
     }

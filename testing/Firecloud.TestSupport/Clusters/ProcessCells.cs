@@ -88,7 +88,9 @@ internal sealed class ProcessCells : IAsyncDisposable
     /// <summary>Returns the node indexes of the members of a cell, in the order of their slots.</summary>
     public int[] GetMembers(Cell cell) => [.. cell.Members.Select(member => IndexOf(member.ToString()))];
 
-    /// <summary>Executes a command at a node. A refused command is repeated, because it may have lost against a map update.</summary>
+    /// <summary>
+    /// Executes a command at a node. A refused command is repeated, because it may have lost against a map update.
+    /// </summary>
     public async Task ExecuteAsync(int node, CellRequest command)
     {
         AdminReply? reply = null;
@@ -109,9 +111,13 @@ internal sealed class ProcessCells : IAsyncDisposable
     public Task StartMoveAsync(ShardMove move) =>
         ExecuteAsync(move.Source * CellSize, new CellRequest(CellCommand.Move) { Cell = move.Target, Shards = move.Shards });
 
-    /// <summary>Waits until the master of an exporting cell has copied a fraction (0 to 1) of its shards or released them.</summary>
+    /// <summary>
+    /// Waits until the master of an exporting cell has copied a fraction (0 to 1) of its shards or released them.
+    /// </summary>
     /// <param name="master">The index of the node.</param>
-    /// <param name="remainingShards">The number of shards that the cell keeps, which shows that a status includes the seal.</param>
+    /// <param name="remainingShards">
+    /// The number of shards that the cell keeps, which shows that a status includes the seal.
+    /// </param>
     /// <param name="fraction">The fraction.</param>
     /// <param name="pollInterval">The time between two requests, or null for 15 ms.</param>
     /// <returns>The copied fraction, or null if the shards have been released.</returns>
@@ -125,7 +131,8 @@ internal sealed class ProcessCells : IAsyncDisposable
         );
         return IsReleased(status.ScaleOut!) ? null : status.ScaleOut!.ExportProgress ?? 0;
 
-        bool IsReleased(ScaleOutStatus status) => status.Cells.Any(cell => cell.Id == status.Cell && cell.Exporting == 0 && cell.Shards <= remainingShards);
+        bool IsReleased(ScaleOutStatus status) =>
+            status.Cells.Any(cell => cell.Id == status.Cell && cell.Exporting == 0 && cell.Shards <= remainingShards);
     }
 
     /// <summary>Waits until the running members agree on a map that meets a condition, and returns that map.</summary>
