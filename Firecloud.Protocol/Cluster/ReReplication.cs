@@ -106,8 +106,7 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
             _keysToRead.Enqueue(key);
         else if (_getsInFlight == MaxConcurrentGets / 2)
         {
-            // A move reads every key, so waiting for the next tick would limit its rate. Failed gets do wait, which paces
-            // retries.
+            // A move reads every key, so waiting for the next tick would limit its rate. A failed get waits for the tick.
             Advance(_nowMs);
             GetsAdded?.Invoke(this);
         }

@@ -475,6 +475,7 @@ internal sealed class PeerLink
         _handles.CloseUnclaimed(nowUs);
         if (_sessions.Current is { } current)
             current.Ids = _node.Network.GetHeaderIds(_peer.Member);
+        _sessions.Current?.SetOnDemand(!_peer.IsPersistent && _peer.IsReserved, nowUs); // True for a node of another cell.
         if (_peer.IsPersistent)
             return;
         var reapUs = _node.Settings.IdleReapUs;

@@ -86,8 +86,15 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     public long DeadlineUs =>
         Math.Max(
             _lastCheckAtUs + RecheckDelayUs,
-            Math.Min(LastRoundTripUs + UnreachableAfterUs, Suspected ? Never : _awaitingAckSinceUs + SuspectAfterUs)
+            Math.Min(SilentSinceUs + UnreachableAfterUs, Suspected ? Never : _awaitingAckSinceUs + SuspectAfterUs)
         );
+
+    /// <summary>
+    /// Gets or sets whether silence counts only while an acknowledgement is outstanding, because keep-alives may be rare.
+    /// </summary>
+    public bool IsOnDemand { get; set; }
+
+    private long SilentSinceUs => IsOnDemand ? Math.Max(LastRoundTripUs, _awaitingAckSinceUs) : LastRoundTripUs;
 
     private long UnreachableAfterUs => _multiplier * settings.UnreachableAfterUs;
 
@@ -171,7 +178,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     {
         if (nowUs < DeadlineUs)
             return false;
-        var silentUs = nowUs - LastRoundTripUs;
+        var silentUs = nowUs - SilentSinceUs;
         var isUnreachable = silentUs >= UnreachableAfterUs;
         // Suspect the peer only after repeated probe timeouts. Postpone any state change while the socket has unread datagrams,
         // because they may contain the missing acknowledgement.
@@ -209,13 +216,18 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
 /// <param name="nowUs">The current time in microseconds.</param>
 internal sealed class Keepalive(long intervalUs, long nowUs)
 {
+    private const int IdleFactor = 10;
+
     private long _lastUs = nowUs;
+
+    /// <summary>Gets or sets whether keep-alives are sent at a tenth of the normal rate.</summary>
+    public bool IsSlow { get; set; }
 
     /// <summary>Gets whether the next packet must contain a PING frame.</summary>
     public bool IsDue { get; private set; }
 
     /// <summary>Gets the time at which <see cref="OnTimer"/> must be called, in microseconds.</summary>
-    public long DeadlineUs => _lastUs + intervalUs;
+    public long DeadlineUs => _lastUs + (IsSlow ? IdleFactor * intervalUs : intervalUs);
 
     /// <summary>Makes a keep-alive due immediately.</summary>
     public void Trigger() => IsDue = true;

@@ -25,6 +25,9 @@ internal sealed class Session
     /// </summary>
     public const int MinPayload = Gcm.NonceSize + Gcm.TagSize;
 
+    // How long an on-demand session keeps the normal keep-alive rate after it has sent data, because a response may be due.
+    private const long ResponseExpectedUs = 500_000;
+
     private readonly ISessionOwner _owner;
     private readonly PacketEnvelope _envelope;
     private readonly AssociationTable _associations;
@@ -34,6 +37,7 @@ internal sealed class Session
     private readonly FailureDetector _failureDetector;
     private readonly Keepalive _keepalive;
     private readonly long _keepaliveExtraDelayUs;
+    private long _lastDataUs;
     private readonly FrameReader _reader;
     private readonly PacketBuilder _builder;
 
@@ -200,7 +204,24 @@ internal sealed class Session
     /// </param>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>The length of the datagram in bytes, or 0 if there is nothing to send.</returns>
-    public int Build(Span<byte> datagram, long nowUs) => _builder.Build(datagram, nowUs);
+    public int Build(Span<byte> datagram, long nowUs)
+    {
+        if (_failureDetector.IsOnDemand && _associations.HasData)
+            _lastDataUs = nowUs;
+        _keepalive.IsSlow = _failureDetector.IsOnDemand && Reachable && nowUs - _lastDataUs > ResponseExpectedUs;
+        return _builder.Build(datagram, nowUs);
+    }
+
+    /// <summary>
+    /// Sets whether the session sends keep-alives at the normal rate only shortly after it has sent data. A node can then have
+    /// sessions with many peers that it rarely uses.
+    /// </summary>
+    public void SetOnDemand(bool isOnDemand, long nowUs)
+    {
+        if (_failureDetector.IsOnDemand && !isOnDemand)
+            _failureDetector.RestartTimeout(nowUs);
+        _failureDetector.IsOnDemand = isOnDemand;
+    }
 
     /// <summary>
     /// Builds a datagram with a BYE frame. The frame is not retransmitted, so the peer falls back to its timeout if the datagram

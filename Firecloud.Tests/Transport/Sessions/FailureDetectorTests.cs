@@ -45,6 +45,19 @@ public class FailureDetectorTests
     }
 
     [Fact]
+    public void FailureDetector_on_demand_counts_silence_only_while_an_acknowledgement_is_pending()
+    {
+        const long SentAtUs = StartUs + 1_000_000;
+        _detector.IsOnDemand = true;
+
+        Assert.False(_detector.DetectFailure(probeTimeouts: 0, SentAtUs));
+        _detector.OnAckElicitingSent(SentAtUs);
+        Assert.False(_detector.DetectFailure(probeTimeouts: 2, SentAtUs + 50_000));
+        Assert.True(_detector.Suspected);
+        Assert.True(_detector.DetectFailure(probeTimeouts: 2, SentAtUs + 350_000));
+    }
+
+    [Fact]
     public void FailureDetector_suspects_a_peer_only_after_both_the_suspicion_timeout_and_two_probe_timeouts()
     {
         var sentAtUs = StartUs + 200_000;
