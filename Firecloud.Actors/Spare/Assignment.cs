@@ -40,8 +40,10 @@ internal sealed record Assignment(Placement Placement, int Slot)
         if (!map.IsOfSameCluster(Placement.Map))
             return false;
         var cell = Placement.Map.Merge(map).FindCell(Placement.Cell)!;
-        return cell.State == CellState.Removed
-            || cell.Configuration.Members.ElementAtOrDefault(Slot)?.HasSameStore(Configuration.Members[Slot]) != true;
+        var (own, current) = (Configuration.Members[Slot], cell.Configuration.Members.ElementAtOrDefault(Slot) ?? Member.Vacant);
+        // A cell that has lost all stores bootstraps again, and then lists all of its members as initial members.
+        var isRefounded = current.HasSameAddress(own) && current.JoinedInEpoch < own.JoinedInEpoch;
+        return cell.State == CellState.Removed || !(current.HasSameStore(own) || isRefounded);
     }
 
     /// <summary>Returns the settings that turn the configuration of a spare into that of the member.</summary>

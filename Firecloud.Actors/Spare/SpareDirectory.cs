@@ -16,10 +16,11 @@ internal sealed class SpareDirectory(StorageSettings storage)
     private string Parent => Path.GetDirectoryName(storage.DataDirectory)!;
 
     /// <summary>Returns the stored assignment, or null if there is none.</summary>
+    /// <param name="isReadOnly">True to omit the check that an assignment can be written.</param>
     /// <exception cref="StoreRefusedException">
     /// The directory cannot be used. The message gives the reason and the remedy.
     /// </exception>
-    public Assignment? Load()
+    public Assignment? Load(bool isReadOnly = false)
     {
         if (!storage.IsOnDisk)
             return null;
@@ -27,16 +28,14 @@ internal sealed class SpareDirectory(StorageSettings storage)
         {
             if (File.Exists(FilePath))
                 return Assignment.Decode(File.ReadAllBytes(FilePath));
+            RequireUnused();
+            if (isReadOnly)
+                return null;
             // Fail now, and not when a cell needs this node.
             Directory.CreateDirectory(Parent);
             File.WriteAllBytes(FilePath + ".new", []);
             File.Delete(FilePath + ".new");
-            return Directory.Exists(storage.DataDirectory) && Directory.EnumerateFileSystemEntries(storage.DataDirectory).Any()
-                ? throw new StoreRefusedException(
-                    $"The data directory {storage.DataDirectory} is not empty, and {FilePath} does not exist. "
-                        + "Start a spare with an empty data directory."
-                )
-                : null;
+            return null;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or MalformedBytesException)
         {
@@ -49,16 +48,18 @@ internal sealed class SpareDirectory(StorageSettings storage)
     }
 
     /// <summary>Stores an assignment durably.</summary>
+    /// <exception cref="StoreRefusedException">Another node has used the data directory since <see cref="Load"/>.</exception>
     public void Save(Assignment assignment)
     {
         if (!storage.IsOnDisk)
             return;
+        RequireUnused();
         using (var file = File.Create(FilePath + ".new"))
         {
             file.Write(assignment.Encode());
             file.Flush(flushToDisk: true);
         }
-        File.Move(FilePath + ".new", FilePath, overwrite: true);
+        File.Move(FilePath + ".new", FilePath, overwrite: false);
         StoreDirectory.SyncDirectory(Parent);
     }
 
@@ -81,4 +82,19 @@ internal sealed class SpareDirectory(StorageSettings storage)
 
     /// <summary>Returns the free space for the data directory in bytes, or null if the node stores its data in memory.</summary>
     public long? GetFreeBytes() => storage.IsOnDisk ? new DriveInfo(Parent).AvailableFreeSpace : null;
+
+    // The assignment permits Clear to delete everything that is checked here, so none of it may belong to another node.
+    private void RequireUnused()
+    {
+        var directory = storage.DataDirectory;
+        var problem =
+            File.Exists(FilePath) ? $"Another node has created {FilePath}."
+            : Directory.Exists(directory) && Directory.EnumerateFileSystemEntries(directory).Any()
+                ? $"The data directory {directory} is not empty, and {FilePath} does not exist."
+            : StoreDirectory.GetPreviousStores(directory) is [var previous, ..]
+                ? $"{previous} contains an earlier store, and {FilePath} does not exist. Move that store away."
+            : null;
+        if (problem is not null)
+            throw new StoreRefusedException($"{problem} Start each spare with an empty data directory of its own.");
+    }
 }

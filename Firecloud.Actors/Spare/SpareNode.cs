@@ -34,6 +34,7 @@ internal sealed class SpareNode : IAsyncDisposable
     private readonly Config _config;
     private readonly NodeSettings _settings;
     private readonly Func<ActorSystem, FirecloudNode, Task<IAsyncDisposable?>> _startServers;
+    private readonly Func<Task<IAsyncDisposable?>>? _startProbes;
     private readonly SpareDirectory _directory;
     private readonly ActorSystem _system;
     private readonly ILoggingAdapter _log;
@@ -47,10 +48,18 @@ internal sealed class SpareNode : IAsyncDisposable
     /// <param name="startServers">
     /// A function that starts the servers of a data node. The result is disposed when the node stops.
     /// </param>
+    /// <param name="startProbes">
+    /// A function that starts serving the health probes of a waiting spare. The result is disposed before the data node starts.
+    /// </param>
     /// <exception cref="ConfigurationException">A setting is invalid.</exception>
     /// <exception cref="StoreRefusedException">The data directory cannot be used.</exception>
-    public SpareNode(Config config, Func<ActorSystem, FirecloudNode, Task<IAsyncDisposable?>> startServers)
+    public SpareNode(
+        Config config,
+        Func<ActorSystem, FirecloudNode, Task<IAsyncDisposable?>> startServers,
+        Func<Task<IAsyncDisposable?>>? startProbes = null
+    )
     {
+        _startProbes = startProbes;
         (_config, _settings, _startServers) = (config, NodeSettings.From(config), startServers);
         _directory = new SpareDirectory(_settings.Storage);
         var assignment = _directory.Load();
@@ -110,6 +119,7 @@ internal sealed class SpareNode : IAsyncDisposable
         );
         ControlPlane? control = null;
         (ulong ClusterId, long? FreeBytes) advertised = default;
+        var probes = _startProbes is null ? null : await _startProbes().ConfigureAwait(false);
         try
         {
             for (; ; await Task.Delay(_settings.Control.Interval, cancellationToken).ConfigureAwait(false))
@@ -135,6 +145,8 @@ internal sealed class SpareNode : IAsyncDisposable
         finally
         {
             await (control?.StopAsync() ?? Task.CompletedTask).ConfigureAwait(false);
+            if (probes is not null)
+                await probes.DisposeAsync().ConfigureAwait(false);
         }
     }
 

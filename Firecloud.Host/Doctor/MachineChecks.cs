@@ -34,7 +34,7 @@ internal static class MachineChecks
             .. await CheckUdpPortAsync(new UdpSettings(config.GetConfig(UdpSettings.Section)), address),
             .. await StartupChecks.FindAsync(config, settings),
             .. await CheckRoutesAsync(settings, address),
-            .. settings.Storage.IsOnDisk ? CheckDataDirectory(settings, address) : [],
+            .. settings.Storage.IsOnDisk ? CheckDataDirectory(config, settings, address) : [],
         ];
     }
 
@@ -150,7 +150,7 @@ internal static class MachineChecks
         return null;
     }
 
-    private static List<Finding> CheckDataDirectory(NodeSettings settings, string address)
+    private static List<Finding> CheckDataDirectory(Config config, NodeSettings settings, string address)
     {
         var dataDirectory = settings.Storage.DataDirectory;
         return StoreDirectory.IsLocked(dataDirectory)
@@ -162,7 +162,7 @@ internal static class MachineChecks
                     "Stop that process before you start the node."
                 ),
             ]
-            : [.. CheckDisk(dataDirectory, address), .. StartupChecks.CheckStore(settings)];
+            : [.. CheckDisk(dataDirectory, address), .. StartupChecks.CheckStore(config, settings)];
     }
 
     private static List<Finding> CheckDisk(string dataDirectory, string address)

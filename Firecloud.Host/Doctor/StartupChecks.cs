@@ -2,6 +2,7 @@ using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Actors.Spare;
 using Firecloud.Host.Startup;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Connections;
@@ -70,11 +71,14 @@ internal static class StartupChecks
     }
 
     /// <summary>Checks that the data directory is empty or contains a store that this member can open.</summary>
-    public static List<Finding> CheckStore(NodeSettings settings)
+    public static List<Finding> CheckStore(Config config, NodeSettings settings)
     {
         try
         {
-            FirecloudNode.InspectStore(settings);
+            if (settings.Join is null)
+                FirecloudNode.InspectStore(settings);
+            else if (new SpareDirectory(settings.Storage).Load(isReadOnly: true) is { } assignment)
+                FirecloudNode.InspectStore(NodeSettings.From(assignment.ToConfig(settings).WithFallback(config)));
             return [];
         }
         catch (StoreCorruptedException e)

@@ -6,6 +6,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Actors.Spare;
 using Firecloud.Server;
 using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Web;
 using Firecloud.Transport;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
@@ -32,7 +33,7 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
         cancellationToken.ThrowIfCancellationRequested();
         if (settings.Join is not null)
         {
-            _spare = new SpareNode(config, StartServersAsync);
+            _spare = new SpareNode(config, StartServersAsync, () => SpareProbeServer.StartAsync(settings));
             // Stopping during the startup would look like a termination signal, and hide the spare's error.
             var completion = _spare.Completion;
             host.ApplicationStarted.Register(() => completion.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default));

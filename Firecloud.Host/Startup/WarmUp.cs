@@ -16,7 +16,10 @@ internal static class WarmUp
     private const int TimeoutMs = 2000;
     private const long TimeToLiveMs = 1000;
 
-    /// <summary>Runs the warm-up requests. A request is retried only while the node has no quorum or is not ready.</summary>
+    /// <summary>
+    /// Runs the warm-up requests. A request is retried only while the node's own cell has no quorum or is not ready, so that the
+    /// readiness of the node does not depend on another cell.
+    /// </summary>
     public static async Task RunAsync(FirecloudNode node)
     {
         node.IsWarmingUp = true;
@@ -34,13 +37,19 @@ internal static class WarmUp
         ];
         foreach (var operation in operations)
         {
-            while (await SubmitAsync(node, key, operation) is { Reason: RefusalCode.NoQuorum or RefusalCode.NotReady })
+            while (
+                await SubmitAsync(node, key, operation) is { Reason: RefusalCode.NoQuorum or RefusalCode.NotReady }
+                && IsInOwnCell(node.Configuration, key)
+            )
                 await Task.Delay(100);
         }
         var range = new RangeRequest(KeyInterval.All, 1, TimeoutMs) { WithValues = true };
         await node.ReadRangeAsync(range, new Principal("warm-up", AccessLevel.Read, []), CancellationToken.None);
         node.IsWarmingUp = false;
     }
+
+    private static bool IsInOwnCell(Configuration configuration, Key key) =>
+        configuration.Placement?.Serves(key, key.Shard(configuration.Shards)) != false;
 
     private static Task<OperationResult> SubmitAsync(FirecloudNode node, Key key, Operation operation)
     {

@@ -20,8 +20,6 @@ internal sealed record BalancerPlan(IReadOnlyList<BalancerAction> Actions, strin
 /// <summary>Plans the replacement of failed members and the moves of shards. The methods have no side effects.</summary>
 internal static class Balancer
 {
-    // A store temporarily needs twice the size of its data during compactions.
-    private const int DiskSpaceFactor = 2;
     private const int MaxSentences = 8;
 
     /// <summary>Returns the commands that can be sent now. It returns none unless the balancer's mode is running.</summary>
@@ -102,7 +100,7 @@ internal static class Balancer
             return (null, "a membership change is in progress. If it cannot finish, run 'firecloud member abort'.");
         if (spares.Count == 0)
             return (null, "there is no spare node. Start one with 'firecloud serve --join'.");
-        var neededBytes = DiskSpaceFactor * survey.GetStoreBytes(cell.Id);
+        var neededBytes = CellPlanner.DiskSpaceFactor * survey.GetStoreBytes(cell.Id);
         var largeEnough = spares.FindAll(spare => (spare.FreeDiskBytes ?? long.MaxValue) >= neededBytes);
         if (largeEnough.Count == 0)
             return (null, "no spare has free disk space for twice the cell's data. Start a spare with a larger disk.");
@@ -176,6 +174,10 @@ internal static class Balancer
     private static string? FindMoveObstacle(BalancerSurvey survey, BalancerHistory history, Cell cell)
     {
         var statuses = survey.GetStatuses(cell.Id);
+        // A cell that has not bootstrapped has no map, so its statuses are not attributed to the cluster.
+        if (!statuses.Any() && !survey.Map.HasData(cell.Id))
+            return $"Cell {cell.Id} starts when all of its members are running. If one of them has failed, "
+                + $"run 'firecloud cell remove {cell.Id}' and add a cell again.";
         if (cell.Members.FirstOrDefault(member => !statuses.Any(s => s.Address == $"{member}" && IsHealthy(s))) is { } unhealthy)
             return $"Cell {cell.Id} takes part in no move until {unhealthy} is voting, "
                 + "reaches all members and has no membership change in progress.";
@@ -204,7 +206,7 @@ internal static class Balancer
             .GetStatuses(move.Target)
             .FirstOrDefault(status =>
                 status.Store is { Kind: "disk" } store
-                && (store.Full || Math.Max(0, store.FreeBytes) < DiskSpaceFactor * movedBytes)
+                && (store.Full || Math.Max(0, store.FreeBytes) < CellPlanner.DiskSpaceFactor * movedBytes)
             )
             ?.Address;
     }

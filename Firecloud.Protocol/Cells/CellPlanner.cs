@@ -15,8 +15,8 @@ internal sealed record CellPlan(IReadOnlyList<string> Members, string? Refusal);
 /// <summary>Checks the zones and the disk space before a cell is added or removed. The methods have no side effects.</summary>
 internal static class CellPlanner
 {
-    // A store needs room for the records that it receives, and temporarily as much again to compact them.
-    private const int SpaceFactor = 2;
+    /// <summary>The free space that a store needs for each byte that it receives, which includes room to compact it.</summary>
+    public const int DiskSpaceFactor = 2;
 
     private static readonly StringComparer AddressComparer = StringComparer.OrdinalIgnoreCase;
 
@@ -167,7 +167,7 @@ internal static class CellPlanner
     {
         var known = cells.Where(usage => usage.Stores.Count > 0).ToArray();
         var bytes = known.Sum(usage => usage.Stores.Max(member => member.Store.SizeBytes));
-        return (long)((double)SpaceFactor * bytes * shards / Math.Max(1, known.Sum(usage => usage.Cell.Shards)));
+        return (long)((double)DiskSpaceFactor * bytes * shards / Math.Max(1, known.Sum(usage => usage.Cell.Shards)));
     }
 
     private static string DescribeDiskShortage(long neededBytes, IEnumerable<(string Address, long FreeBytes)> nodes) =>

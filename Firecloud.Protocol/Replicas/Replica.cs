@@ -242,6 +242,9 @@ internal sealed class Replica
         // with.
         if (!record.IsNewerThan(_store.Configuration) || record.Configuration.Epoch < Epoch)
             return;
+        // An empty store has no cluster ID yet, and another cell may list the same address in the same slot.
+        if (_configuration.Placement is { } own && own.Cell != (record.Configuration.Placement?.Cell ?? 0))
+            return;
         // A node that has never been a member, or whose address has changed, ignores configurations until one of them includes
         // it.
         var isIncluded = record.Configuration.IsInSlot(_member, _self);

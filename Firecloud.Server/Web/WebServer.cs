@@ -3,7 +3,6 @@
 using System.Collections;
 using System.Diagnostics.Metrics;
 using System.Net;
-using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Event;
@@ -14,16 +13,10 @@ using Firecloud.Server.Access;
 using Firecloud.Server.Shared;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
-using Microsoft.AspNetCore.Hosting;
-using Microsoft.AspNetCore.Hosting.Server;
-using Microsoft.AspNetCore.Hosting.Server.Features;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Routing;
-using Microsoft.AspNetCore.Server.Kestrel.Core;
-using Microsoft.AspNetCore.Server.Kestrel.Https;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
-using Microsoft.Extensions.Hosting;
 using OpenTelemetry.Metrics;
 using OpenTelemetry.Resources;
 using OpenTelemetry.Trace;
@@ -34,15 +27,6 @@ namespace Firecloud.Server.Web;
 internal sealed class WebServer : IAsyncDisposable
 {
     public const int MaxConnections = ConnectionQuota.MaxHttpConnections;
-
-    // The input that is buffered for each connection. The request line and the headers must fit.
-    private const int ReadBufferBytes = 64 << 10;
-
-    // With the smallest output buffer, a request ends only when the socket has its response, which an eviction would discard.
-    private const int WriteBufferBytes = 2;
-    private static readonly MinDataRate MinTransferRate = new(bytesPerSecond: 10_000, gracePeriod: TimeSpan.FromSeconds(5));
-    private static readonly TimeSpan IdleTimeout = TimeSpan.FromSeconds(30);
-    private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(1);
 
     private readonly WebApplication _app;
     private readonly ClusterStatusPoller _statusPoller;
@@ -58,35 +42,9 @@ internal sealed class WebServer : IAsyncDisposable
         Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs);
         Memory = RequestAccount.CreateMemory(node.Settings.HttpMemoryBytes, system.Time());
         var timeout = TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs);
-        var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
-        builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>();
-        builder.Services.AddSingleton(Work).AddLogging().AddRoutingCore();
+        var builder = WebListener.CreateBuilder(node.Settings, address, Connections, tls, _revocations);
+        builder.Services.AddSingleton(Work).AddRoutingCore();
         AddTelemetry(builder);
-        builder
-            .WebHost.UseKestrelCore()
-            .UseSockets(options => (options.MaxReadBufferSize, options.MaxWriteBufferSize) = (ReadBufferBytes, WriteBufferBytes))
-            .UseKestrelHttpsConfiguration()
-            .ConfigureKestrel(options =>
-            {
-                options.AddServerHeader = false;
-                options.Limits.MaxRequestBodySize = Math.Max(node.Settings.Limits.MaxValueBytes, 10_000);
-                (options.Limits.MinRequestBodyDataRate, options.Limits.MinResponseDataRate) = (MinTransferRate, MinTransferRate);
-                (options.Limits.KeepAliveTimeout, options.Limits.RequestHeadersTimeout) = (IdleTimeout, IdleTimeout);
-                options.Listen(address, listen =>
-                {
-                    listen.Protocols = HttpProtocols.Http1;
-                    listen.Use(next => context => Connections.RunAsync(context, next));
-                    if (tls is null)
-                        return;
-                    var https = tls.CreateKestrelOptions(_ => { });
-                    // Make the certificate optional in the TLS handshake, because health probes have none. WebAccess requires a
-                    // certificate for all other requests.
-                    if (tls.RequiresClientCertificate)
-                        https.ClientCertificateMode = ClientCertificateMode.AllowCertificate;
-                    listen.UseHttps(https);
-                    listen.Use(next => context => _revocations.TrackAsync(context, next));
-                });
-            });
         _app = builder.Build();
         Audit = new AuditLog(node.Settings.Resp.Audit, Logging.GetLogger(system, "http"), system.Time());
         var access = new WebAccess(node.Settings, users, Audit, tls?.RequiresClientCertificate == true);
@@ -152,17 +110,13 @@ internal sealed class WebServer : IAsyncDisposable
         var server = new WebServer(system, node, users, await listen.ResolveAsync(), ServerTls.Load(node.Settings.Resp));
         try
         {
-            await server._app.StartAsync();
-            var bound = new Uri(
-                server._app.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First()
-            );
-            server.Address = new IPEndPoint(IPAddress.Parse(bound.Host.Trim('[', ']')), bound.Port);
+            server.Address = await WebListener.StartAsync(server._app, listen);
             return server;
         }
-        catch (Exception e) when (e is IOException or SocketException)
+        catch (ConfigurationException)
         {
             await server.DisposeAsync();
-            throw new ConfigurationException($"Cannot listen on TCP address {listen} (firecloud.http.listen): {e.Message}", e);
+            throw;
         }
     }
 
@@ -221,9 +175,7 @@ internal sealed class WebServer : IAsyncDisposable
     {
         await _revocations.DisposeAsync();
         await _statusPoller.DisposeAsync();
-        using var deadline = new CancellationTokenSource(ShutdownTimeout);
-        await _app.StopAsync(deadline.Token);
-        await _app.DisposeAsync();
+        await WebListener.StopAsync(_app);
         Audit.LogRefusalCounts();
         _metrics.Dispose();
         Work.Dispose();

@@ -1,5 +1,10 @@
+using System.Net;
 using System.Text;
 using Firecloud.Actors.Control;
+using Firecloud.Actors.Settings;
+using Firecloud.Host.Doctor;
+using Firecloud.Host.Startup;
+using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -35,6 +40,7 @@ public sealed class ControlPlaneTests
         await cluster.CrashAsync(failed);
         await UntilMemberAsync();
         await spares.StopAsync(4);
+        Assert.Empty(StartupChecks.CheckStore(spares.CreateConfig(4), NodeSettings.From(spares.CreateConfig(4))));
         await cluster.UntilAsync(survivor, s => !s.Members[failed].Reachable);
         spares.Start(4, $"firecloud.join.seeds = [\"{cluster.GetEndpoint(5)}\"]");
         await UntilMemberAsync();
@@ -90,6 +96,62 @@ public sealed class ControlPlaneTests
 
         Task UntilFourSparesAsync() =>
             UntilAsync(cluster, 0, control => control.Nodes.Count(node => node is { Spare: true, Reachable: true }) == 4);
+    }
+
+    [Fact]
+    public async Task Spare_found_through_DNS_stays_live_and_returns_when_its_cell_never_starts()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(votes: [1], settings: TestSpares.Settings, spares: 3);
+        await using var spares = new TestSpares(cluster);
+        // A spare contacts the discovered hosts at the port of its own address.
+        var (spare, port) = (new Member("127.0.0.2", cluster.Ports[0]), FreePorts.Tcp(1)[0]);
+        using var http = new HttpClient { BaseAddress = new Uri($"http://127.0.0.1:{port}") };
+        spares.Start(
+            1,
+            $$"""
+            firecloud.join { address = "{{spare}}", seeds = [], discovery = dns, service = localhost }
+            firecloud.http.listen = "127.0.0.1:{{port}}"
+            """
+        );
+        await UntilAsync(cluster, 0, control => control.Nodes.Any(node => node is { Spare: true, Reachable: true }));
+        await AssertProbesAsync("is a spare");
+
+        Member[] members = [spare, .. cluster.Ports.Skip(1).Select(unused => new Member("127.0.0.1", unused))];
+        await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Add) { Members = members });
+        await UntilAsync(cluster, 0, control =>
+            spares[1].Node is not null
+            && control.Nodes.Count == 1
+            && control.Decision?.Contains("cell remove 1", StringComparison.Ordinal) == true
+        );
+        await AssertProbesAsync("not serving");
+
+        await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Drain) { Cell = 1 });
+        await UntilAsync(cluster, 0, control =>
+            spares[1].Node is null && control.Nodes.Any(node => node is { Spare: true, Reachable: true })
+        );
+        await AssertProbesAsync("is a spare");
+
+        async Task AssertProbesAsync(string reason)
+        {
+            Assert.Equal("ok\n", await http.GetStringAsync("/livez"));
+            using var readiness = await http.GetAsync("/readyz");
+            Assert.Equal(HttpStatusCode.ServiceUnavailable, readiness.StatusCode);
+            Assert.Contains(reason, await readiness.Content.ReadAsStringAsync());
+        }
+    }
+
+    [Fact]
+    public async Task Warm_up_ends_when_the_cell_of_its_key_is_down()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(votes: [1], spares: 4);
+        Member[] members = [.. cluster.Ports.Skip(1).Select(unused => new Member("127.0.0.1", unused))];
+        await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Add) { Members = members });
+        var map = cluster.GetMap();
+        await cluster.StartMoveAsync(new ShardMove(0, 1, [.. map.GetShards(0).Where(shard => shard != map.PinnedShard)]));
+
+        await WarmUp.RunAsync(cluster.Node(0)).WaitAsync(TimeSpan.FromSeconds(30));
+
+        await cluster.UntilAsync(0, status => status.Serving);
     }
 
     [Fact]

@@ -3,6 +3,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Actors.Spare;
 using Firecloud.Host.Commands;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
 using Xunit;
 
@@ -60,15 +61,33 @@ public sealed class SpareTests
 
         Assert.True(assignment.IsRevokedBy(replaced));
         Assert.True(assignment.IsRevokedBy(CreateMap(Address with { JoinedInEpoch = 7 }, epoch: 7)));
-        Assert.True(assignment.IsRevokedBy(Map.With(Map.Cells[0] with { State = CellState.Removed })));
-        Assert.False(assignment.IsRevokedBy(Map.With(Map.Cells[0] with { State = CellState.Draining })));
+        Assert.True(assignment.IsRevokedBy(Map.With(Map.Cells[1] with { State = CellState.Removed })));
+        Assert.False(assignment.IsRevokedBy(Map.With(Map.Cells[1] with { State = CellState.Draining })));
         Assert.False(assignment.IsRevokedBy(CreateMap(new Member("old", 1), epoch: 4)));
         Assert.False(assignment.IsRevokedBy(CreateMap(Address with { Host = "moved" }, epoch: 6)));
+        Assert.False(assignment.IsRevokedBy(CreateMap(Address with { JoinedInEpoch = 0 }, epoch: 6)));
         Assert.False(assignment.IsRevokedBy(replaced with { ClusterId = 2 }));
     }
 
     [Theory]
+    [InlineData(0, false)]
+    [InlineData(1, false)]
+    [InlineData(2, true)]
+    public void Empty_store_installs_only_a_record_of_its_own_cell(int cell, bool isInstalled)
+    {
+        var own = SampleMaps.CreateMap(cells: 3).ToRecord(cell: 2).Configuration;
+        using var store = new MemoryRecordStore(own.Shards, own.Members.Count) { Identity = new StoreIdentity(1) };
+        var replica = new Replica(own, 0, store, new ReplicaLimits(1000, new AntiEntropyLimits(100, 10, 1000)), new Random(1));
+        var sameMembers = own.WithPlacement(own.Placement! with { Cell = cell });
+
+        replica.OnConfigurationCommitted(new ConfigurationRecord(sameMembers).WithEpoch(5));
+
+        Assert.Equal(isInstalled, store.Configuration is not null);
+    }
+
+    [Theory]
     [InlineData("store/CURRENT", "is not empty")]
+    [InlineData("store.damaged-1/CURRENT", "earlier store")]
     [InlineData("store.assignment", "corrupt")]
     public void Spare_refuses_files_that_it_has_not_written(string file, string message)
     {
@@ -76,10 +95,14 @@ public sealed class SpareTests
         try
         {
             var store = parent.CreateSubdirectory("store");
-            File.WriteAllText(Path.Combine(parent.FullName, file), "other");
             var directory = new SpareDirectory(NodeSettings.From(Join + $"firecloud.storage.data-dir = \"{store}\"").Storage);
+            Assert.Null(directory.Load());
+            var path = Path.Combine(parent.FullName, file);
+            Directory.CreateDirectory(Path.GetDirectoryName(path)!);
+            File.WriteAllText(path, "other");
 
-            Assert.Contains(message, Assert.Throws<StoreRefusedException>(directory.Load).Message);
+            Assert.Throws<StoreRefusedException>(() => directory.Save(Assignment.Find(Map, Address)!));
+            Assert.Contains(message, Assert.Throws<StoreRefusedException>(() => directory.Load()).Message);
         }
         finally
         {
@@ -88,5 +111,13 @@ public sealed class SpareTests
     }
 
     private static ClusterMap CreateMap(Member third, uint epoch) =>
-        ClusterMap.Create(1, cell: 1, Configuration.Create([new Member("a", 1), Member.Vacant, third], [2, 0, 1], 16, epoch));
+        SampleMaps
+            .CreateMap(cells: 1, shards: 16)
+            .With(
+                new Cell(
+                    1,
+                    CellState.Active,
+                    Configuration.Create([new Member("a", 1), Member.Vacant, third], [2, 0, 1], 16, epoch)
+                )
+            );
 }

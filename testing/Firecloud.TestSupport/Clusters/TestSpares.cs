@@ -1,6 +1,10 @@
+using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
 using Firecloud.Actors.Spare;
+using Firecloud.Server;
+using Firecloud.Server.Web;
 
 namespace Firecloud.TestSupport.Clusters;
 
@@ -25,6 +29,16 @@ internal sealed class TestSpares(InProcessCluster cluster) : IAsyncDisposable
     /// <param name="overrides">HOCON settings that override the defaults.</param>
     public void Start(int node, string overrides = "")
     {
+        var config = CreateConfig(node, overrides);
+        _spares.Add(node, new SpareNode(config, StartServersAsync, () => SpareProbeServer.StartAsync(NodeSettings.From(config))));
+
+        static async Task<IAsyncDisposable?> StartServersAsync(ActorSystem system, FirecloudNode started) =>
+            await FirecloudServers.StartAsync(system, started);
+    }
+
+    /// <summary>Returns the configuration with which <see cref="Start"/> starts a spare.</summary>
+    public Config CreateConfig(int node, string overrides = "")
+    {
         var storage = cluster.IsOnDisk ? $"data-dir = \"{cluster.GetDataDirectory(node)}\"" : "kind = memory";
         var config = ConfigurationFactory.ParseString(
             $$"""
@@ -36,7 +50,7 @@ internal sealed class TestSpares(InProcessCluster cluster) : IAsyncDisposable
             {{overrides}}
             """
         );
-        _spares.Add(node, new SpareNode(FirecloudNode.SystemConfig(config), (_, _) => Task.FromResult<IAsyncDisposable?>(null)));
+        return FirecloudNode.SystemConfig(config);
     }
 
     /// <summary>Stops a spare, which keeps its files.</summary>

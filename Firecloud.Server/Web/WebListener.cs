@@ -1,0 +1,95 @@
+using System.Net;
+using System.Net.Sockets;
+using Akka.Configuration;
+using Firecloud.Actors.Settings;
+using Firecloud.Server.Access;
+using Firecloud.Server.Shared;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Hosting;
+using Microsoft.AspNetCore.Hosting.Server;
+using Microsoft.AspNetCore.Hosting.Server.Features;
+using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.AspNetCore.Server.Kestrel.Https;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>Configures, starts and stops Kestrel on the address in <c>firecloud.http.listen</c>.</summary>
+internal static class WebListener
+{
+    // The input that is buffered for each connection. The request line and the headers must fit.
+    private const int ReadBufferBytes = 64 << 10;
+
+    // With the smallest output buffer, a request ends only when the socket has its response, which an eviction would discard.
+    private const int WriteBufferBytes = 2;
+    private static readonly MinDataRate MinTransferRate = new(bytesPerSecond: 10_000, gracePeriod: TimeSpan.FromSeconds(5));
+    private static readonly TimeSpan IdleTimeout = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(1);
+
+    /// <summary>Creates the builder of an application that has the node's connection limits and TLS settings.</summary>
+    public static WebApplicationBuilder CreateBuilder(
+        NodeSettings settings,
+        IPEndPoint address,
+        HttpConnections connections,
+        ServerTls? tls,
+        RevocationMonitor? revocations
+    )
+    {
+        var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
+        builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>().AddLogging();
+        builder
+            .WebHost.UseKestrelCore()
+            .UseSockets(options => (options.MaxReadBufferSize, options.MaxWriteBufferSize) = (ReadBufferBytes, WriteBufferBytes))
+            .UseKestrelHttpsConfiguration()
+            .ConfigureKestrel(options =>
+            {
+                options.AddServerHeader = false;
+                options.Limits.MaxRequestBodySize = Math.Max(settings.Limits.MaxValueBytes, 10_000);
+                (options.Limits.MinRequestBodyDataRate, options.Limits.MinResponseDataRate) = (MinTransferRate, MinTransferRate);
+                (options.Limits.KeepAliveTimeout, options.Limits.RequestHeadersTimeout) = (IdleTimeout, IdleTimeout);
+                options.Listen(address, listen =>
+                {
+                    listen.Protocols = HttpProtocols.Http1;
+                    listen.Use(next => context => connections.RunAsync(context, next));
+                    if (tls is null)
+                        return;
+                    var https = tls.CreateKestrelOptions(_ => { });
+                    // Make the certificate optional in the TLS handshake, because health probes have none. WebAccess requires a
+                    // certificate for all other requests.
+                    if (tls.RequiresClientCertificate)
+                        https.ClientCertificateMode = ClientCertificateMode.AllowCertificate;
+                    listen.UseHttps(https);
+                    if (revocations is not null)
+                        listen.Use(next => context => revocations.TrackAsync(context, next));
+                });
+            });
+        return builder;
+    }
+
+    /// <summary>Starts an application and returns the endpoint on which it listens.</summary>
+    /// <exception cref="ConfigurationException">The application cannot listen on the address.</exception>
+    public static async Task<IPEndPoint> StartAsync(WebApplication app, ListenAddress listen)
+    {
+        try
+        {
+            await app.StartAsync();
+        }
+        catch (Exception e) when (e is IOException or SocketException)
+        {
+            throw new ConfigurationException($"Cannot listen on TCP address {listen} (firecloud.http.listen): {e.Message}", e);
+        }
+        var bound = new Uri(
+            app.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First()
+        );
+        return new IPEndPoint(IPAddress.Parse(bound.Host.Trim('[', ']')), bound.Port);
+    }
+
+    /// <summary>Stops and disposes an application. Requests in progress are aborted after one second.</summary>
+    public static async Task StopAsync(WebApplication app)
+    {
+        using var deadline = new CancellationTokenSource(ShutdownTimeout);
+        await app.StopAsync(deadline.Token);
+        await app.DisposeAsync();
+    }
+}
