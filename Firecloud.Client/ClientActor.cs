@@ -177,13 +177,9 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private void SubmitRequest(PendingRequest request)
     {
         if (_sizeLimits?.ValidateRequest(request.Key, request.Operation) is { } sizeError)
-        {
             request.Complete(OperationResult.Refused(RefusalCode.BadRequest, sizeError));
-        }
         else if (request.Operation.ValidationError is { } validationError)
-        {
             request.Complete(OperationResult.Refused(RefusalCode.BadRequest, $"{validationError} Nothing was written."));
-        }
         else if (_gateway is not null)
         {
             request.ReceivedTimestamp = Stopwatch.GetTimestamp();
@@ -192,9 +188,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 _hedges!.Add(get, NowMs);
         }
         else
-        {
             _awaitingConnection.Add(request, NowMs);
-        }
     }
 
     private void OnFrame(Frame frame)
@@ -214,8 +208,10 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         {
             if (_otherCells?.TryHandleReusedAddress(reply) == true)
                 return;
-            if (_seeds.Verify(Sender.Path.Address, Codec.PeekClusterId(frame.Bytes.Span), ReachableMembers.All(IsFrom)))
-                OnConfiguration(reply);
+            var isOnlyNode = ReachableMembers.All(IsFrom) && _otherCells?.IsContradictedByOtherCell(reply) != true;
+            var previousId = _seeds.ClusterId;
+            if (_seeds.Verify(Sender.Path.Address, Codec.PeekClusterId(frame.Bytes.Span), isOnlyNode))
+                OnConfiguration(reply, isRecreated: previousId != 0 && previousId != _seeds.ClusterId);
             else if (_gateway is not null)
                 UpdateRouting();
         }
@@ -261,10 +257,12 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     private bool MayUse(int member) => !_nodes[member].IsNobody() && _seeds.MayUse(_nodes[member].Path.Address);
 
-    private void OnConfiguration(ConfigurationReply reply)
+    private void OnConfiguration(ConfigurationReply reply, bool isRecreated)
     {
         _rights = reply.Rights;
-        if ((_configuration is null || reply.Epoch > _configuration.Epoch) && !TryInstallConfiguration(reply))
+        // A recreated cluster cannot serve requests that are based on the map or on the higher epochs of its predecessor.
+        var mustReset = isRecreated && (reply.Epoch < _configuration?.Epoch || _otherCells?.Placement is not null);
+        if ((mustReset || _configuration is null || reply.Epoch > _configuration.Epoch) && !TryInstall(reply, mustReset))
             return;
         if (!IsFrom(reply.From))
             return;
@@ -279,7 +277,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             SubmitRequest(request);
     }
 
-    private bool TryInstallConfiguration(ConfigurationReply reply)
+    private bool TryInstall(ConfigurationReply reply, bool mustReset)
     {
         if (ConfigurationParser.Parse(reply) is not { } configuration)
             return false;
@@ -310,9 +308,11 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             _reachability.OnResponseReceived(i);
             _voting |= voting & MemberSet.Of(i);
         }
-        if (_gateway is null)
+        if (_gateway is null || mustReset)
         {
-            _gateway = new Gateway(configuration, -1, _clientId, _limits, new Random((int)_clientId));
+            _gateway?.Close("The cluster has been recreated.");
+            _requestedEpoch = 0;
+            _gateway = new Gateway(configuration, -1, RandomId.Next(), _limits, new Random((int)_clientId));
             _gateway.RequestCompleted = _reporter.Add;
             _hedges = new HedgedGets(_gateway);
             _otherCells = new CellLinks(_gateway, FrameBytes, m => _remoteActors.IsLinkUp(m.Host, m.Port)) { Changed = Publish };

@@ -40,8 +40,14 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
         var (address, access) = (sender.Path.Address, node.Settings.Access);
         var peer = PeerDirectory.For(system).Find(address, frame.MayBeFromClient);
         // The address alone proves nothing, because a client can claim a host name before that name becomes a member's.
-        if ((!access.HasSecret || peer is { Client: null }) && (node.IsMemberAddress(address) || node.IsCellAddress(address)))
-            return new Caller(AccessPolicy.Member, new Requester(address, Principal: null, IsTrusted: true));
+        if (!access.HasSecret || peer is { Client: null })
+        {
+            var member = new Requester(address, Principal: null, IsTrusted: true);
+            if (node.IsMemberAddress(address))
+                return new Caller(AccessPolicy.Member, member);
+            if (node.IsCellAddress(address))
+                return new Caller(AccessPolicy.Member, member with { IsOfOtherCell = true });
+        }
         // The dead-letter actor does not count as local, because Akka substitutes it when a remote message has no sender.
         if (address.HasLocalScope && !sender.Equals(system.DeadLetters))
             return new Caller(Local, new Requester(address, Local.Name, IsTrusted: false));

@@ -74,6 +74,10 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         return sender.Map.ClusterId == 0 || sender.Map.IsOfSameCluster(known.Map);
     }
 
+    /// <summary>Returns true if another cell still responds, but a node does not report a map of that cell's cluster.</summary>
+    public bool IsContradictedByOtherCell(ConfigurationReply reply) =>
+        FindResponsive() is not null && reply.Placement?.Map.IsOfSameCluster(Placement!.Map) != true;
+
     /// <summary>Returns true if the map lists a node as a member of another cell.</summary>
     public bool Contains(Member node) => _byAddress.ContainsKey((node.Host, node.Port));
 

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.IO.Hashing;
 using System.Runtime.InteropServices;
 
@@ -21,6 +22,8 @@ internal sealed class Flow(string principal)
     /// <summary>The flow of the application that runs in the same process.</summary>
     public static readonly Flow Local = new("(local)");
 
+    private static readonly ConcurrentDictionary<ushort, Flow> ByTag = [];
+
     private volatile bool _isClosed;
 
     public string Principal => principal;
@@ -33,6 +36,9 @@ internal sealed class Flow(string principal)
 
     /// <summary>Gets a value indicating whether the work that has not started should be discarded.</summary>
     public bool IsClosed => _isClosed;
+
+    /// <summary>Returns the flow of a principal of which only the <see cref="PrincipalTag"/> is known.</summary>
+    public static Flow ForTag(ushort tag) => ByTag.GetOrAdd(tag, static tag => new Flow($"(tag {tag})"));
 
     /// <summary>Marks the flow as closed, because its client no longer waits for results. Any thread may call this.</summary>
     public void Close() => _isClosed = true;

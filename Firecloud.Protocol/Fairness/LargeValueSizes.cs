@@ -4,7 +4,8 @@ namespace Firecloud.Protocol.Fairness;
 
 /// <summary>
 /// Remembers which keys hold large values, so that a small request such as a get or an append can be charged for the value before
-/// it is executed. The local store writes the table, and any thread may read it. The table is lossy and only a hint.
+/// it is executed. The local store writes the table, and so does the gateway for the keys of other cells. Any thread may read it.
+/// The table is lossy and only a hint.
 /// </summary>
 internal sealed class LargeValueSizes
 {

@@ -8,7 +8,8 @@ namespace Firecloud.Protocol.Gateways;
 /// <param name="self">The index of the member whose coordinator runs in the same actor, or -1 if there is none.</param>
 /// <param name="gatewayId">The ID of the gateway.</param>
 /// <param name="maxBatches">The maximum number of unacknowledged batches per member.</param>
-internal sealed class CellRoute(Configuration configuration, int self, ulong gatewayId, int maxBatches)
+/// <param name="requestWindow">The window that limits the requests in flight to the cell.</param>
+internal sealed class CellRoute(Configuration configuration, int self, ulong gatewayId, int maxBatches, CellWindow requestWindow)
 {
     private readonly BatchWindow[] _windows = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new BatchWindow(maxBatches))];
 
@@ -16,6 +17,8 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
 
     /// <summary>Gets the index of the member whose coordinator runs in the same actor, or -1 if there is none.</summary>
     public int Self => self;
+
+    public CellWindow Window => requestWindow;
 
     public ShardKnowledge Shards { get; } = new(configuration.Shards);
 

@@ -69,7 +69,12 @@ internal static class FailureResults
     {
         var message =
             $"Disks are full: the members with free space have only {votes} of the {requiredVotes} required votes. "
-            + "Gets and deletes still work. Run 'firecloud status' to find the full disks, and free some space.";
+            + (
+                pending.Operation.IsRead
+                    ? "The key is moving to these disks and cannot be read yet. "
+                    : "Gets and deletes still work. "
+            )
+            + "Run 'firecloud status' to find the full disks, and free some space.";
         return Create(pending, RefusalCode.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
     }
 }

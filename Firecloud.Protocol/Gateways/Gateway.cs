@@ -59,8 +59,8 @@ internal sealed class Gateway
         _limits = limits;
         _jitter = jitter;
         _queue = new GatewayQueue(limits, Start, Deliver);
-        _home = new CellRoute(configuration, self, gatewayId, limits.MaxBatches);
-        Router = new CellRouter(_home, other => new CellRoute(other, -1, gatewayId, limits.MaxBatches));
+        _home = new CellRoute(configuration, self, gatewayId, limits.MaxBatches, _queue.HomeWindow);
+        Router = new CellRouter(_home, other => new CellRoute(other, -1, gatewayId, limits.MaxBatches, _queue.AddWindow()));
     }
 
     public CellRouter Router { get; }
@@ -124,10 +124,11 @@ internal sealed class Gateway
     public void Submit(PendingRequest pending)
     {
         pending.DeadlineMs = _nowMs + pending.TimeoutMs - pending.QueuedMs;
-        _queue.Submit(pending);
+        pending.Shard = pending.Key.Shard(_home.Configuration.Shards);
+        _queue.Submit(pending, Router.Select(pending).Window);
     }
 
-    /// <inheritdoc cref="GatewayQueue.StartWaiting"/>
+    /// <inheritdoc cref="GatewayQueue.StartWaiting(long)"/>
     public void StartWaiting() => _queue.StartWaiting(_nowMs);
 
     /// <summary>Cancels a pending request. The result is unknown if an attempt may already have been applied.</summary>
@@ -171,6 +172,8 @@ internal sealed class Gateway
         if (reply.Status == ReplyStatus.Done)
         {
             route.LastDoneMs = _nowMs;
+            if (route != _home && (pending.Operation.IsGet || pending.Operation.IsBlind))
+                RecordValueSize(pending.Key, pending.Operation.IsGet ? reply.Value : pending.Operation.Value);
             OnDone(pending, reply);
             return;
         }
@@ -221,12 +224,10 @@ internal sealed class Gateway
                 break;
             case ReplyStatus.Waiting:
                 pending.RetryAtMs = _nowMs + TransactionLock.MaxWaitMs + _limits.AttemptTimeoutMs;
-                _queue.ReleaseCharge(pending);
-                StartWaiting();
+                _queue.YieldWindow(pending, _nowMs); // The lock's holder may need the capacity.
                 break;
             default:
                 BackOff(pending);
-                YieldWindow(pending);
                 break;
         }
     }
@@ -284,7 +285,6 @@ internal sealed class Gateway
             return;
         }
         pending.Id = pending.RetryOf?.Id ?? new RequestId(_gatewayId, ++_lastNumber);
-        pending.Shard = pending.Key.Shard(_home.Configuration.Shards);
         pending.Route = Router.Select(pending);
         pending.Attempt = pending.RetryOf is null ? 1 : 2;
         pending.Floor = pending.RetryOf?.Floor ?? RecordVersion.None;
@@ -307,6 +307,10 @@ internal sealed class Gateway
         if (!pending.MayHaveRun && remainingMs < Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs))
             Finish(pending, FailureResults.Busy($"{pending.Route.GetMemberName(from)} is overloaded."));
     }
+
+    // The local store cannot record the size of a value in another cell, but later requests must be charged for that size.
+    private void RecordValueSize(Key key, byte[]? value) =>
+        _limits.LargeValues?.Set(key, value?.Length ?? 0, previousBytes: _limits.LargeValues.Get(key));
 
     private void OnDone(PendingRequest pending, Reply reply)
     {
@@ -360,7 +364,8 @@ internal sealed class Gateway
         var forwardMode = route.Responsive == route.Configuration.Votes.AllMembers ? RequestMode.Any : RequestMode.Forward;
         pending.MayBeReordered |= forwardMode != RequestMode.Any;
         var orderingMode = pending.MayBeReordered ? RequestMode.RequireHigherBallot : RequestMode.Any;
-        var waitMode = isClient && pending.DeadlineMs - _nowMs < _limits.AttemptTimeoutMs ? RequestMode.NoWait : RequestMode.Any;
+        var isDeadlineNear = pending.DeadlineMs - _nowMs < _limits.AttemptTimeoutMs;
+        var waitMode = route.Self < 0 && isDeadlineNear ? RequestMode.NoWait : RequestMode.Any;
         route
             .Outbox[to]
             .Add(
@@ -417,7 +422,6 @@ internal sealed class Gateway
         if (pending.MayHaveRun || pending.IsQuorumSuspected || canReachQuorum || isInGracePeriod)
         {
             BackOff(pending);
-            YieldWindow(pending);
             return;
         }
         Finish(pending, FailureResults.NoQuorum(pending, route.GetMemberName(from), votes, quorum));
@@ -435,19 +439,12 @@ internal sealed class Gateway
             return;
         }
         (pending.Target, pending.RetryAtMs) = (-1, _nowMs + _limits.BackoffMs);
-        if (Router.HasSeveralCells && !pending.MayHaveRun && _nowMs - route.LastQuorumMs > ConnectGraceMs * TimeoutMultiplier)
-            Finish(pending, FailureResults.CellUnreachable(pending));
-        else
-            YieldWindow(pending);
-    }
-
-    // The requests for an unavailable cell must not fill the window, which the requests for all other cells share.
-    private void YieldWindow(PendingRequest pending)
-    {
         if (!Router.HasSeveralCells)
             return;
-        _queue.ReleaseCharge(pending);
-        StartWaiting();
+        if (!pending.MayHaveRun && _nowMs - route.LastQuorumMs > ConnectGraceMs * TimeoutMultiplier)
+            Finish(pending, FailureResults.CellUnreachable(pending));
+        else
+            _queue.YieldWindow(pending, _nowMs); // The waiting requests would otherwise be refused as busy, which is misleading.
     }
 
     // Schedules a retry after a delay. The retry may go to any coordinator, including those that reported no quorum.
@@ -471,8 +468,9 @@ internal sealed class Gateway
             _queue.Release(pending);
         if (result.Kind == ResultKind.Refused)
             pending.MarkNotApplied();
+        var window = pending.Window;
         Deliver(pending, result);
-        StartWaiting();
+        _queue.StartWaiting(window, _nowMs);
     }
 
     private bool IsPending(PendingRequest request) => _pending.TryGetValue(request.Id, out var current) && current == request;

@@ -17,61 +17,82 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
     private const int MaxWaitingForSweepPerTick = 1024;
     private const int SweepIntervalMs = 500;
 
-    private readonly RequestScheduler<PendingRequest> _scheduler = limits.CreateScheduler<PendingRequest>();
+    private readonly List<CellWindow> _windows = [new(limits)];
     private long _bytes;
-    private long _nextSweepMs;
-    private bool _isStarting;
+
+    /// <summary>Gets the window of the home cell.</summary>
+    public CellWindow HomeWindow => _windows[0];
 
     /// <summary>Gets the number of requests that are waiting or in flight.</summary>
     public int Count { get; private set; }
 
     /// <summary>Gets a value indicating whether no request is waiting or in flight, and all capacity is free.</summary>
-    public bool IsIdle => Count == 0 && _bytes == 0 && _scheduler.IsIdle;
+    public bool IsIdle => Count == 0 && _bytes == 0 && _windows.TrueForAll(window => window.Scheduler.IsIdle);
 
-    public bool HasBacklog => _scheduler.WaitingCount > 0;
+    /// <summary>Gets a value indicating whether requests are waiting for the window of the home cell.</summary>
+    public bool HasBacklog => HomeWindow.Scheduler.WaitingCount > 0;
+
+    /// <summary>Creates the window of another cell. That cell paces the large requests itself.</summary>
+    public CellWindow AddWindow()
+    {
+        _windows.Add(new CellWindow(limits with { Pacer = null }));
+        return _windows[^1];
+    }
 
     /// <summary>Starts, queues or refuses a new request.</summary>
-    public void Submit(PendingRequest request)
+    /// <param name="request">The request.</param>
+    /// <param name="window">The window of the key's cell. The request stays in this window even if its shard moves.</param>
+    public void Submit(PendingRequest request, CellWindow window)
     {
-        // A full gateway still serves the principals that have not filled it, up to a hard limit.
-        var fullReason = GetFullReason(1);
-        var canStart = (fullReason is null || _scheduler.WaitingCount > 0) && _scheduler.TryStart(request);
+        request.Window = window;
+        // A full gateway still serves the cells and the principals that have not filled it, up to a hard limit.
+        var (scheduler, fullReason) = (window.Scheduler, GetFullReason(HasSmallShare(window) ? 2 : 1));
+        var canStart = (fullReason is null || scheduler.WaitingCount > 0) && scheduler.TryStart(request);
         if (!canStart && fullReason is not null && !MayExceedLimits(request))
         {
             refuse(request, FailureResults.Busy(fullReason));
             return;
         }
-        Count++;
-        _bytes += request.Operation.SizeInBytes;
+        AddToTotals(request, 1);
         request.IsWaiting = !canStart;
         if (canStart)
             start(request);
         else
         {
-            _scheduler.Enqueue(request, request.IsUrgent);
-            _nextSweepMs = Math.Min(_nextSweepMs, request.DeadlineMs);
+            scheduler.Enqueue(request, request.IsUrgent);
+            window.NextSweepMs = Math.Min(window.NextSweepMs, request.DeadlineMs);
         }
     }
 
-    /// <summary>Releases the capacity of a request that has started. Call <see cref="StartWaiting"/> afterwards.</summary>
+    /// <summary>Releases the capacity of a request that has started. The waiting requests must be started afterwards.</summary>
     public void Release(PendingRequest request)
     {
-        _scheduler.Release(request);
-        Count--;
-        _bytes -= request.Operation.SizeInBytes;
+        request.Window.Scheduler.Release(request);
+        AddToTotals(request, -1);
     }
 
-    /// <summary>Frees the window capacity of a request that waits for a lock, so that the lock's holder can use it.</summary>
-    public void ReleaseCharge(PendingRequest request) => _scheduler.Release(request);
+    /// <summary>Gives the window capacity of a pending request to the waiting requests.</summary>
+    public void YieldWindow(PendingRequest request, long nowMs)
+    {
+        request.Window.Scheduler.Release(request);
+        StartWaiting(request.Window, nowMs);
+    }
 
-    /// <summary>Starts the waiting requests that fit into the window.</summary>
+    /// <summary>Starts the waiting requests that fit into their windows.</summary>
     public void StartWaiting(long nowMs)
     {
+        for (var i = 0; i < _windows.Count; i++)
+            StartWaiting(_windows[i], nowMs);
+    }
+
+    /// <summary>Starts the waiting requests that fit into one window.</summary>
+    public void StartWaiting(CellWindow window, long nowMs)
+    {
         // A request can complete while it starts, which calls this method again.
-        if (_isStarting || _scheduler.WaitingCount == 0)
+        if (window.IsStarting || window.Scheduler.WaitingCount == 0)
             return;
-        _isStarting = true;
-        while (_scheduler.TryStartNext(out var request))
+        window.IsStarting = true;
+        while (window.Scheduler.TryStartNext(out var request))
         {
             if (MustNotStart(request, nowMs))
             {
@@ -81,7 +102,7 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
             request.IsWaiting = false;
             start(request);
         }
-        _isStarting = false;
+        window.IsStarting = false;
     }
 
     /// <summary>Refuses a request if it is waiting. The request leaves the queue at the next sweep.</summary>
@@ -96,27 +117,47 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
     /// <summary>Refuses the waiting requests that are too close to their deadline or whose flow has been closed.</summary>
     public void OnTick(long nowMs)
     {
-        if (_scheduler.WaitingCount == 0 || (_scheduler.WaitingCount > MaxWaitingForSweepPerTick && nowMs < _nextSweepMs))
-            return;
-        _nextSweepMs = nowMs + SweepIntervalMs;
-        foreach (var request in _scheduler.RemoveWaiting(MustRefuse))
-            Discard(request, GetRefusal(request));
-
-        bool MustRefuse(PendingRequest request)
+        for (var i = 0; i < _windows.Count; i++)
         {
-            if (MustNotStart(request, nowMs))
-                return true;
-            _nextSweepMs = Math.Min(_nextSweepMs, request.DeadlineMs);
-            return false;
+            var waiting = _windows[i].Scheduler.WaitingCount;
+            if (waiting > 0 && (waiting <= MaxWaitingForSweepPerTick || nowMs >= _windows[i].NextSweepMs))
+                Sweep(_windows[i], nowMs);
         }
     }
 
     /// <summary>Refuses all waiting requests.</summary>
     public void Close(in OperationResult refusal)
     {
-        foreach (var request in _scheduler.RemoveWaiting(_ => true))
+        foreach (var request in _windows.SelectMany(window => window.Scheduler.RemoveWaiting(_ => true)))
             Discard(request, refusal);
     }
+
+    private void Sweep(CellWindow window, long nowMs)
+    {
+        window.NextSweepMs = nowMs + SweepIntervalMs;
+        foreach (var request in window.Scheduler.RemoveWaiting(MustRefuse))
+            Discard(request, GetRefusal(request));
+
+        bool MustRefuse(PendingRequest request)
+        {
+            if (MustNotStart(request, nowMs))
+                return true;
+            window.NextSweepMs = Math.Min(window.NextSweepMs, request.DeadlineMs);
+            return false;
+        }
+    }
+
+    private void AddToTotals(PendingRequest request, int sign)
+    {
+        var (window, bytes) = (request.Window, sign * request.Operation.SizeInBytes);
+        (Count, _bytes) = (Count + sign, _bytes + bytes);
+        (window.Count, window.Bytes) = (window.Count + sign, window.Bytes + bytes);
+    }
+
+    private bool HasSmallShare(CellWindow window) =>
+        _windows.Count > 1
+        && window.Count < limits.MaxPending / _windows.Count
+        && window.Bytes < limits.MaxPendingBytes / _windows.Count;
 
     private static bool MustNotStart(PendingRequest request, long nowMs) =>
         !request.IsWaiting
@@ -139,7 +180,7 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
 
     // An urgent request may remove the lock for which the requests that have filled the gateway are waiting.
     private bool MayExceedLimits(PendingRequest request) =>
-        (request.IsUrgent || _scheduler.HasSmallShare(request.Flow.Principal)) && GetFullReason(2) is null;
+        (request.IsUrgent || request.Window.Scheduler.HasSmallShare(request.Flow.Principal)) && GetFullReason(2) is null;
 
     private string? GetFullReason(int factor) =>
         Count / factor >= limits.MaxPending

@@ -78,6 +78,9 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// <summary>Gets or sets a value indicating whether the request is waiting in the gateway's queue.</summary>
     internal bool IsWaiting { get; set; }
 
+    /// <summary>Gets or sets the window to which the request is charged. The gateway's queue sets it on submission.</summary>
+    internal CellWindow Window { get; set; } = null!;
+
     internal RequestId Id { get; set; }
 
     internal int Shard { get; set; }

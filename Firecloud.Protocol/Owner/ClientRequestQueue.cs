@@ -6,8 +6,8 @@ using Firecloud.Protocol.Safety;
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>
-/// Decides when the requests of remote clients start. A client has its own gateway, but the node cannot rely on that gateway's
-/// limits. Holding a request is safe, because it is equivalent to network delay.
+/// Decides when the requests of remote clients and of other cells start. Each sender has its own gateway, but the node cannot
+/// rely on that gateway's limits. Holding a request is safe, because it is equivalent to network delay.
 /// </summary>
 /// <param name="limits">The limits of the node's gateway, which apply separately to the remote clients.</param>
 /// <param name="rules">The protocol's safety rules.</param>
@@ -77,5 +77,6 @@ internal sealed class ClientRequestQueue(
     // The reply must arrive before the client's attempt times out, or the client would have to treat the write as possibly
     // applied. A closed flow belongs to an evicted gateway.
     private bool MustNotStart(RemoteRequest request, long nowMs) =>
-        !rules.AtMostOnce.MayStartAfterWaiting(request.Flow.IsClosed) || nowMs - request.ArrivedMs >= limits.AttemptTimeoutMs / 3;
+        !rules.AtMostOnce.MayStartAfterWaiting(request.Gateway.Flow.IsClosed)
+        || nowMs - request.ArrivedMs >= limits.AttemptTimeoutMs / 3;
 }

@@ -174,7 +174,7 @@ internal sealed class Coordinator
             var remote = new RemoteRequest(peer, request, _context.NowMs);
             // The table's entry decides, not the batch. A sender that has just become a member would otherwise overtake its own
             // waiting requests.
-            if (!IsReady || peer.From.Principal is null || request.ValidationError is not null)
+            if (!IsReady || peer.From is { Principal: null, IsOfOtherCell: false } || request.ValidationError is not null)
                 Start(remote);
             else
                 _clientRequests.Submit(remote);

@@ -19,7 +19,14 @@ namespace Firecloud.Protocol.Owner;
 /// True if the peer has authenticated as a cluster member. Members are exempt from the limits on how far and how often a client
 /// may raise a ballot.
 /// </param>
-internal readonly record struct Requester(object? Address, string? Principal, bool IsTrusted);
+internal readonly record struct Requester(object? Address, string? Principal, bool IsTrusted)
+{
+    /// <summary>
+    /// Gets a value indicating whether the sender is a member of another cell. Such a member cannot know the cost of its
+    /// requests, because it does not store their values, so they wait in the same queue as the requests of clients.
+    /// </summary>
+    public bool IsOfOtherCell { get; init; }
+}
 
 /// <summary>The state that a coordinator keeps for a remote gateway, which belongs to another node or to a client.</summary>
 /// <param name="id">The random ID of the gateway.</param>

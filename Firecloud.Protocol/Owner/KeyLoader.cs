@@ -33,8 +33,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         var newest = call.GetNewest(votes, rules).Record;
         if (!newest.Exists && state.Latest is null && owner.Role == ShardRole.Importing)
         {
-            context.Calls.RetainMemory(call);
-            context.Outbox.Pulls.Add(new PendingPull(call, context.Configuration.Placement!.GetArrivalEpoch(owner.Shard)));
+            StartPull(state, call);
             return;
         }
         state.PendingPrepare = null;
@@ -66,13 +65,32 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
             var status = result.Reason is RefusalCode.TimedOut or RefusalCode.Busy
                 ? ReplyStatus.Busy
                 : ReplyStatus.SourceUnavailable;
-            foreach (var waiting in state.TakeWaiting())
-                context.Outbox.Reply(waiting.Origin, owner.Replies.NotExecuted(waiting.Request, status));
+            Refuse(state, status);
             return;
         }
         var rules = context.Rules.Moves;
         Load(state, rules.AdoptPulled(pulled, purgeWatermark), isDecided: !pulled.Exists || !rules.RewritesPulledRecord);
         owner.OnLoaded(state, prepare.Initiator);
+    }
+
+    // A pull stores the record, so the gets of the copy would exhaust disks that are already full. The writes that full disks
+    // admit, such as deletes, may still pull.
+    private void StartPull(KeyState state, RecordCall prepare)
+    {
+        if (!context.Reachability.HasDiskSpace && state.Waiting.All(waiting => waiting.Request.Operation.IsRead))
+        {
+            state.PendingPrepare = null;
+            Refuse(state, ReplyStatus.DiskFull);
+            return;
+        }
+        context.Calls.RetainMemory(prepare);
+        context.Outbox.Pulls.Add(new PendingPull(prepare, context.Configuration.Placement!.GetArrivalEpoch(owner.Shard)));
+    }
+
+    private void Refuse(KeyState state, ReplyStatus status)
+    {
+        foreach (var waiting in state.TakeWaiting())
+            context.Outbox.Reply(waiting.Origin, owner.Replies.NotExecuted(waiting.Request, status));
     }
 
     private void Load(KeyState state, Record record, bool isDecided)

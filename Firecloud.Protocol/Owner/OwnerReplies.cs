@@ -15,7 +15,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             Shard = owner.Shard,
             Ballot = owner.HighestSeen,
             Chosen = owner.NewestChosen,
-            VotesReachable = context.Reachability.Votes,
+            VotesReachable =
+                status == ReplyStatus.DiskFull ? context.Reachability.VotesWithDiskSpace : context.Reachability.Votes,
         };
 
     /// <summary>Creates the reply for a get or a Peek.</summary>

@@ -13,7 +13,7 @@ internal sealed class PendingPull : PendingRequest
     // The waiting requests must receive a reply before their gateways time out and make another member take over the shard.
     private const int PullTimeoutMs = 900;
 
-    // The requests that wait for a pull can fill the gateway's window, so pulls use the reserve of their own flow.
+    // Pulls have their own flow, so that they do not wait behind the clients of the source cell.
     private static readonly Flow Pulls = new("(pulls)");
 
     private readonly RecordCall _prepare;

@@ -379,10 +379,13 @@ internal sealed class Proposer
         : !Reachability.HasDiskSpace && request.Attempt == 1 && RequiresDiskSpace(request) ? ReplyStatus.DiskFull
         : null;
 
+    // A change of the configuration is admitted, because it is how full disks are replaced or relieved of their shards.
     private static bool RequiresDiskSpace(Request request) =>
         TransactionKeys.IsSlot(request.Key.Span)
             ? CommitRecord.StoresValues(request.Operation.Value)
-            : request.Operation.RequiresDiskSpace && request.Key != TransactionKeys.RunningBackups;
+            : request.Operation.RequiresDiskSpace
+                && request.Key != TransactionKeys.RunningBackups
+                && request.Key != ConfigurationRecord.Key;
 
     private void OnQuorumLost()
     {

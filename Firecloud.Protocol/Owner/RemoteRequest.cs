@@ -22,7 +22,7 @@ internal sealed class RemoteRequest(GatewayPeer gateway, Request request, long a
     /// </summary>
     public bool IsForwardable { get; set; }
 
-    public Flow Flow => gateway.Flow;
+    public Flow Flow => gateway.From.IsOfOtherCell ? Flow.ForTag(request.PrincipalTag) : gateway.Flow;
 
     /// <summary>Gets the tag of the principal to which the request is charged. Only a member may name the principal.</summary>
     public ushort PrincipalTag => gateway.From.Principal is null ? request.PrincipalTag : Flow.PrincipalTag;

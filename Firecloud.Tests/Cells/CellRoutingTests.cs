@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -15,13 +16,14 @@ public sealed class CellRoutingTests
 {
     private static readonly Member OtherMaster = GetMembers(1)[0];
 
+    private readonly LargeValueSizes _largeValues = new();
     private readonly Gateway _gateway;
     private readonly CellLinks _links;
 
     public CellRoutingTests()
     {
         // The window has room for only a few requests.
-        var limits = GatewayHarness.Limits with { WindowBytes = 4096, ReserveBytes = 0 };
+        var limits = GatewayHarness.Limits with { WindowBytes = 4096, ReserveBytes = 0, LargeValues = _largeValues };
         _gateway = new Gateway(CreateMap().Cells[0].Configuration, self: -1, gatewayId: 7, limits, new Random(1));
         _links = new CellLinks(_gateway, frameBytes: 1 << 16, _ => true);
         _links.OnHomePlacement(new Placement(0, CreateMap()));
@@ -122,6 +124,62 @@ public sealed class CellRoutingTests
         _gateway.OnTick(3001);
 
         Assert.All(calls, call => GatewayHarness.AssertRefused(call, RefusalCode.NoQuorum));
+    }
+
+    [Fact]
+    public void Slow_cell_leaves_the_window_and_a_share_of_the_pending_limit_to_other_cells()
+    {
+        Confirm(CreateSealedMap());
+        PendingCall[] calls = [.. Enumerable.Range(0, GatewayHarness.Limits.MaxPending + 1).Select(_ => Submit(MovedKey))];
+        GatewayHarness.AssertRefused(calls[^1], RefusalCode.Busy);
+
+        Submit(GetKeys(PinnedShard).First());
+
+        TakeHomeRequest();
+        Assert.InRange(TakeOtherRequests().Length, 1, 5);
+        _gateway.Close("Closed.");
+        Assert.True(_gateway.Queue.IsIdle);
+    }
+
+    [Fact]
+    public void Retries_stay_within_the_window_while_their_cell_changes_its_epoch()
+    {
+        Confirm(CreateSealedMap());
+        for (var i = 0; i < 50; i++)
+            Submit(MovedKey);
+
+        var replies = TakeOtherRequests().Select(sent => CreateReply(sent.Request, ReplyStatus.NotReady));
+        _links.TryHandle(OtherMaster, new ReplyBatch(0, [.. replies]));
+        _gateway.OnTick(100);
+
+        Assert.InRange(TakeOtherRequests().Length, 1, 5);
+    }
+
+    [Fact]
+    public void Node_without_the_map_is_contradicted_only_while_another_cell_responds()
+    {
+        var recreated = CreateConfiguration(0, placement: null);
+        Assert.False(_links.IsContradictedByOtherCell(recreated));
+
+        Confirm(CreateMap());
+
+        Assert.True(_links.IsContradictedByOtherCell(recreated));
+        Assert.False(_links.IsContradictedByOtherCell(CreateConfiguration(0, new Placement(0, CreateMap()))));
+    }
+
+    [Fact]
+    public void Gateway_learns_the_size_of_a_value_in_another_cell_from_each_get()
+    {
+        Confirm(CreateSealedMap());
+        foreach (var size in (int[])[100_000, 0])
+        {
+            _gateway.Submit(new PendingCall(MovedKey, Operation.Get, 5000));
+            var (to, get) = Assert.Single(TakeOtherRequests());
+
+            _links.TryHandle(to, new ReplyBatch(0, [CreateReply(get, ReplyStatus.Done) with { Value = new byte[size] }]));
+
+            Assert.Equal(size, _largeValues.Get(MovedKey));
+        }
     }
 
     [Fact]

@@ -132,6 +132,34 @@ public sealed class PullTests
     }
 
     [Fact]
+    public void Target_with_full_disks_pulls_a_record_for_a_delete_but_not_for_a_get()
+    {
+        _target.Proposer.Context.Reachability.DiskFullMembers = [0, 1, 2];
+
+        Submit(1, Operation.Get);
+        Assert.Empty(_target.Proposer.Outbox.Pulls);
+        Assert.Equal((ReplyStatus.DiskFull, 1), (_target.ReplyTo(1)!.Status, _target.ReplyTo(1)!.VotesReachable));
+
+        Submit(2, Operation.Delete());
+        Assert.Single(_target.Proposer.Outbox.Pulls);
+    }
+
+    [Fact]
+    public void Cell_with_full_disks_can_change_its_configuration()
+    {
+        _source.Proposer.Context.Reachability.DiskFullMembers = [0, 1, 2, 3];
+        var owner = _source.Proposer.GetOwner(PinnedShard);
+        owner.BecomeOwner();
+
+        _source.Submit(
+            Make.Request(1, Operation.CompareAndSet(RecordVersion.None, [1]), owner.Ballot, key: ConfigurationRecord.Key)
+        );
+        _source.DeliverAll();
+
+        Assert.Equal(ReplyStatus.Done, _source.ReplyTo(1)!.Status);
+    }
+
+    [Fact]
     public void Owner_ignores_the_round_of_a_ballot_from_the_previous_cell()
     {
         _target.Submit(Make.Request(1, Make.Put("v"), Make.Ballot(1_000_000, node: 7), attempt: 2, key: MovedKey));

@@ -1,7 +1,9 @@
 using System.Text;
+using Firecloud.Client;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -58,6 +60,36 @@ public sealed class ShardMoveTests(ITestOutputHelper output)
         await cluster.UntilMovesFinishedAsync();
 
         await AssertKeysAsync(cluster, node: 5);
+    }
+
+    [Fact]
+    public async Task Move_survives_a_restart_from_disk_and_a_client_forgets_it_when_the_cluster_is_recreated()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(settings: TestCells.FastMoves, onDisk: true, spares: 4);
+        var options = new FirecloudClientOptions { OperationTimeout = TimeSpan.FromSeconds(30) };
+        await using var client = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(0)], options);
+        await WriteKeysAsync(cluster);
+        await cluster.AddCellAsync(1);
+        await cluster.StartMoveAsync(ShardBalance.Plan(cluster.GetMap(), _ => true)[0]);
+
+        await Task.WhenAll(cluster.RunningNodes.ToArray().Select(cluster.CrashAsync));
+        for (var node = 0; node < 8; node++)
+            cluster.StartCellNode(node);
+        await cluster.UntilMovesFinishedAsync();
+        await AssertKeysAsync(cluster, node: 5);
+        await WriteWithClientAsync();
+
+        await Task.WhenAll(cluster.RunningNodes.ToArray().Select(cluster.CrashAsync));
+        foreach (var node in TestCells.GetNodes(0))
+        {
+            cluster.Wipe(node);
+            cluster.StartCellNode(node);
+        }
+        await UdpSystem.Until(() => client.Nodes.Map is null, "the client has discarded the map", 30);
+        await cluster.UntilAsync(0, status => status.Members.All(member => member.Voting));
+        await WriteWithClientAsync();
+
+        Task WriteWithClientAsync() => Task.WhenAll(Enumerable.Range(0, 50).Select(i => client.PutAsync($"key {i}", "v")));
     }
 
     // Every tenth value is larger than the values that a quorum read returns to another member.

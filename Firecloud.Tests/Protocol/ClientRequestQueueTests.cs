@@ -108,6 +108,20 @@ public sealed class ClientRequestQueueTests
         Assert.Equal([1ul], TakeForwarded());
     }
 
+    [Fact]
+    public void Requests_from_another_cell_wait_for_the_window_and_their_principals_take_turns()
+    {
+        var member = new Requester("address", Principal: null, IsTrusted: true) { IsOfOtherCell = true };
+        for (var number = 1ul; number <= 5; number++)
+            Send(number, from: member, tag: number < 5 ? (ushort)1 : (ushort)2);
+        foreach (var number in (ulong[])[1, 2, 5, 3, 4])
+        {
+            Assert.Equal([number], TakeForwarded());
+            Reply(number);
+        }
+        Assert.False(_node.HasClientRequests);
+    }
+
     private static Coordinator CreateNode(long windowBytes)
     {
         var gateway = GatewayHarness.Limits with { WindowBytes = windowBytes };
@@ -118,9 +132,9 @@ public sealed class ClientRequestQueueTests
         return node;
     }
 
-    private void Send(ulong number, RequestMode mode = RequestMode.Any, Requester? from = null)
+    private void Send(ulong number, RequestMode mode = RequestMode.Any, Requester? from = null, ushort tag = 0)
     {
-        var request = Make.Request(number, Make.Put("v"), mode: mode | RequestMode.Forward);
+        var request = Make.Request(number, Make.Put("v"), mode: mode | RequestMode.Forward) with { PrincipalTag = tag };
         _node.OnRequests(new RequestBatch(55, ++_serial, [request]), new ReplyTarget("client"), from ?? Client);
     }
 

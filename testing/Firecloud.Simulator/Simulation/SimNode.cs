@@ -360,6 +360,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         )
         {
             Principal = endpoint < simulation.NodeCount ? null : Hosts[endpoint],
+            IsOfOtherCell = endpoint < simulation.NodeCount && simulation.Nodes[endpoint].Group != group,
         };
 
     public void Submit(PendingRequest call)
