@@ -193,7 +193,7 @@ internal sealed partial class Simulation
             Cells?.Operator.Start();
             RunUntil(IsFinished);
         }
-        catch (Exception e) when (e is InvariantViolationException or InvalidOperationException)
+        catch (Exception e) when (e is InvariantViolationException or InvalidOperationException or MalformedBytesException)
         {
             violation = e.ToString();
         }
