@@ -35,7 +35,7 @@ internal sealed class BalancerRunner(ControlSettings settings, NodeQueries queri
             catch (Exception e)
             {
                 if (!cancellationToken.IsCancellationRequested)
-                    Report($"The balancer has failed and is retried: {e.Message}");
+                    Report($"The balancer has failed and will retry: {e.Message}");
             }
             await Task.Delay(settings.Interval, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }

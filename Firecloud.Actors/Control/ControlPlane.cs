@@ -14,7 +14,7 @@ namespace Firecloud.Actors.Control;
 internal sealed class ControlPlane
 {
     // The following durations are in multiples of firecloud.control.interval.
-    private const int FoundingDelay = 10;
+    private const int BootstrapDelay = 10;
     private const int JoinTimeout = 20;
     private const int RetryDelay = 5;
     private const int SplitConfirmations = 3;
@@ -80,7 +80,7 @@ internal sealed class ControlPlane
                 var error = e.GetBaseException().Message;
                 if (!_stop.Task.IsCompleted && error != lastError)
                     _log.Warning(
-                        "F262 The control plane (firecloud.control.port = {Port}) has failed and is retried. "
+                        "F262 The control plane (firecloud.control.port = {Port}) has failed and will restart. "
                             + "Requests are not affected. Cause: {Error}",
                         _settings.Control.Port,
                         error
@@ -150,7 +150,7 @@ internal sealed class ControlPlane
             var rank = Array.FindIndex(statuses, status =>
                 status is { Serving: true, ScaleOut.Cell: 0 } && status.Address == $"{_settings.Address}"
             );
-            if (rank >= 0 && round >= rank * FoundingDelay)
+            if (rank >= 0 && round >= rank * BootstrapDelay)
                 return system.Address;
             await Task.Delay(Interval, cancellationToken).ConfigureAwait(false);
         }
@@ -172,7 +172,7 @@ internal sealed class ControlPlane
                 ? splitRounds + 1
                 : 0;
             if (splitRounds == SplitConfirmations)
-                return "a member of cell 0 belongs to a separately founded control plane";
+                return "a member of cell 0 belongs to a separately bootstrapped control plane";
         }
         return "it lost contact with the majority of the members";
     }

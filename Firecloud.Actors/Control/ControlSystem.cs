@@ -51,7 +51,7 @@ internal sealed class ControlSystem
     private IEnumerable<AkkaMember> LiveMembers =>
         _cluster.State.Members.Where(member => member.Status is MemberStatus.Joining or MemberStatus.WeaklyUp or MemberStatus.Up);
 
-    /// <summary>Joins the Akka cluster of the given control address, or founds one if the address is this system's.</summary>
+    /// <summary>Joins the Akka cluster of the given control address, or bootstraps one if the address is this system's.</summary>
     public void Join(string address) => _cluster.Join(Akka.Actor.Address.Parse($"akka.udp://{Name}@{address}"));
 
     /// <summary>Makes this system a candidate for running the given actor as the cluster singleton.</summary>

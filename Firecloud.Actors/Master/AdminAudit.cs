@@ -56,15 +56,15 @@ internal sealed class AdminAudit(AuditKind kind, ILoggingAdapter log, TimeProvid
 
     private static byte[][] GetArguments(CellRequest request)
     {
-        var target = request.Command switch
+        string[] arguments = request.Command switch
         {
-            CellCommand.Add => string.Join(",", request.Members),
-            CellCommand.Drain => $"{request.Cell}",
-            CellCommand.Move => $"{request.Shards.Count} shards to cell {request.Cell}",
-            CellCommand.SetBalancer => $"{request.Mode}",
-            _ => "",
+            CellCommand.Add => [string.Join(",", request.Members)],
+            CellCommand.Drain => [$"{request.Cell}"],
+            CellCommand.Move => [$"shards={request.Shards.Count}", $"target={request.Cell}"],
+            CellCommand.SetBalancer => [$"{request.Mode}"],
+            _ => [],
         };
-        return Encode([target, request.IsDryRun ? "--dry-run" : ""]);
+        return Encode([.. arguments, request.IsDryRun ? "--dry-run" : ""]);
     }
 
     private static byte[][] Encode(string[] arguments) => [.. arguments.Where(a => a.Length > 0).Select(Encoding.UTF8.GetBytes)];

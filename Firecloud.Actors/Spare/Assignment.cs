@@ -13,6 +13,9 @@ internal sealed record Assignment(Placement Placement, int Slot)
 {
     private Configuration Configuration => Placement.Map.FindCell(Placement.Cell)!.Configuration;
 
+    /// <summary>Gets the address under which the cell listed the spare.</summary>
+    public Member Address => Configuration.Members[Slot];
+
     /// <summary>Returns the place that a map gives to an address, or null if it gives none.</summary>
     public static Assignment? Find(ClusterMap map, Member address) =>
         map.FindCell(address) is { } cell

@@ -79,6 +79,24 @@ internal sealed class SpareDirectory(StorageSettings storage)
         StoreDirectory.SyncDirectory(Parent);
     }
 
+    /// <summary>
+    /// Deletes an assignment that belongs to another address and has no store. Such an assignment remains after a spare was
+    /// started with a member's address by mistake, and resuming it would make the spare act as that member.
+    /// </summary>
+    /// <returns>The assignment, or null if it was deleted.</returns>
+    public Assignment? DiscardIfForeign(Assignment? assignment, Member address)
+    {
+        if (
+            assignment is null
+            || assignment.Address.HasSameAddress(address)
+            || (Directory.Exists(storage.DataDirectory) && Directory.EnumerateFileSystemEntries(storage.DataDirectory).Any())
+            || StoreDirectory.GetPreviousStores(storage.DataDirectory) is [_, ..]
+        )
+            return assignment;
+        Clear();
+        return null;
+    }
+
     /// <summary>Returns the free space for the data directory in bytes, or null if the node stores its data in memory.</summary>
     public long? GetFreeBytes() => storage.IsOnDisk ? new DriveInfo(Parent).AvailableFreeSpace : null;
 }

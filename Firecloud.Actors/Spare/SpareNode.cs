@@ -53,7 +53,7 @@ internal sealed class SpareNode : IAsyncDisposable
     {
         (_config, _settings, _startServers) = (config, NodeSettings.From(config), startServers);
         _directory = new SpareDirectory(_settings.Storage);
-        var assignment = _directory.Load();
+        var assignment = _directory.DiscardIfForeign(_directory.Load(), _settings.Address);
         _system = AkkaOverUdp.CreateSystem("firecloud-spare", PollingConfig.WithFallback(config));
         (_log, _queries) = (Logging.GetLogger(_system, "spare"), new NodeQueries(_system, NodeSystemName));
         try

@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.Globalization;
 using Firecloud.Client;
 using Firecloud.Host.Doctor;
 using Firecloud.Host.Shared;
@@ -36,18 +37,17 @@ internal static class CellCommands
             foreach (var token in result.Tokens)
             {
                 if (HostPort.ParseOrGetError(token.Value, out _, out _) is { } error)
-                    result.AddError($"'{token.Value}': {error}");
+                    result.AddError(error);
             }
         });
         var force = new Option<bool>("--force") { Description = "Add the cell even if the failure of one zone would stop it." };
         var number = new Argument<int>("CELL") { Description = "The number of the cell, as printed by 'firecloud cell list'." };
         number.Validators.Add(result =>
         {
-            if (result.GetValueOrDefault<int>() is < 0 or > ushort.MaxValue)
-                result.AddError($"Cell {result.GetValueOrDefault<int>()} is out of range. Specify 0 to {ushort.MaxValue}.");
+            if (result.Tokens is [{ Value: var text }] && !ushort.TryParse(text, CultureInfo.InvariantCulture, out _))
+                result.AddError($"'{text}' is not a valid cell number. Specify 0 to {ushort.MaxValue}.");
         });
-        var mode = new Argument<string>("MODE") { Description = "The new mode: run, dry-run or pause." };
-        mode.AcceptOnlyFromAmong([.. Modes.Keys]);
+        var mode = ChoiceArgument.Create("MODE", "The new mode", [.. Modes.Keys]);
         Option[] changeOptions = [MemberCommands.DryRun, MemberCommands.NoWait, ChangeTracker.WaitOption];
         return new Command(
             "cell",
@@ -108,11 +108,8 @@ internal static class CellCommands
             : new CellRequest(CellCommand.Add) { Members = ClientSystem.ParseAddresses(plan.Members) };
     }
 
-    // Cell 0 refuses to remove itself or an unknown cell, and that reason takes precedence over the disk space.
     private static CellRequest PlanRemoval(CellOverview cluster, int id) =>
-        id != 0
-        && cluster.FindCell(id) is { Status.IsActive: true }
-        && CellPlanner.CheckRemoval([.. cluster.Cells.Select(cell => cell.Usage)], id) is { } refusal
+        cluster.CheckRemoval(id) is { } refusal
             ? throw new FirecloudRefusedException(refusal)
             : new CellRequest(CellCommand.Drain) { Cell = id };
 

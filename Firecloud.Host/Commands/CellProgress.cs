@@ -26,10 +26,10 @@ internal sealed class CellProgress(int cellId, bool isRemoval, ConfigurationReco
                 : Pending($"Cell {cellId} serves {cell.Shards} shards and exports {cell.Exporting}.");
         }
         if (cell is null && !_wasListed)
-            return Pending($"Waiting for cell {cellId} to appear in the map.");
+            return Pending($"Waiting for cell {cellId} to appear in the cluster map.");
         _wasListed = true;
         return cell is not { IsActive: true }
-                ? new ChangeProgress(ChangeState.Abandoned, $"Cell {cellId} was added, but another command removes it again.")
+                ? new ChangeProgress(ChangeState.Abandoned, $"Cell {cellId} was added, but another command is removing it.")
             : cluster.IsBalanced ? new ChangeProgress(ChangeState.Completed)
             : Pending($"Cell {cellId} serves {cell.Shards} of {reference.Shards} shards.");
 

@@ -50,8 +50,7 @@ internal static class CompletionCommand
 
     public static Command Create()
     {
-        var shell = new Argument<string>("SHELL") { Description = "The shell: bash, zsh, fish or pwsh." };
-        shell.AcceptOnlyFromAmong("bash", "zsh", "fish", "pwsh");
+        var shell = ChoiceArgument.Create("SHELL", "The shell", "bash", "zsh", "fish", "pwsh");
         var command = new Command(
             "completion",
             "Print a shell completion script. The first line of the script shows how to load it."

@@ -142,7 +142,7 @@ internal static class MemberCommands
         {
             var text = result.GetValueOrDefault<string>();
             if (HostPort.ParseOrGetError(text, out _, out _) is { } error)
-                result.AddError($"'{text}': {error}");
+                result.AddError(error);
         });
         return argument;
     }
@@ -239,7 +239,7 @@ internal static class MemberCommands
         return cell is not null && cell != (status.ScaleOut?.Cell ?? 0)
                 ? $"Cell {cell} does not exist. The cells are {string.Join(", ", cells)}."
             : cell is null && cells.Length > 1 && request is { Member: "" }
-                ? $"The cluster has the cells {string.Join(", ", cells)}. Select one of them with --cell."
+                ? $"The cluster has several cells ({string.Join(", ", cells)}). Select one of them with --cell."
             : null;
     }
 

@@ -102,12 +102,13 @@ internal static class CellChecks
                 "Allow UDP traffic between the control ports of all nodes (firecloud.control.port), and check the logs of cell 0."
             );
         }
-        if (control is not null && cluster.Spares.Count == 0)
+        // Spares are optional, so their absence is reported only if a member needs one.
+        if (control is not null && cluster.Spares.Count == 0 && cluster.Cells.Any(cell => cell.NeedsSpare))
         {
             yield return new Finding(
                 address,
-                "The cluster has no reachable spare, so a failed member cannot be replaced automatically.",
-                $"Start a node with 'firecloud serve --address HOST:PORT --join {address}'."
+                "The cluster has no reachable spare, so the unresponsive member cannot be replaced automatically.",
+                $"If the member does not return, start a spare with 'firecloud serve --address HOST:PORT --join {address}'."
             );
         }
     }

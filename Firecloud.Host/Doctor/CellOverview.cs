@@ -17,12 +17,16 @@ internal sealed record SurveyedCell(CellStatus Status, IReadOnlyList<NodeProbeRe
 
     public bool IsMoving => Status.Importing + Status.Exporting > 0;
 
+    /// <summary>Gets a value indicating whether a member is down while the cell still has the quorum to replace it.</summary>
+    public bool NeedsSpare => IsServing && Nodes.Any(n => n.Status is null);
+
     /// <summary>Gets the copied fraction of the shards that the cell exports, or null if no member copies any.</summary>
     public double? ExportProgress => Statuses.Max(s => s.ScaleOut?.ExportProgress);
 
     /// <summary>Gets the reason why the cell is not fully healthy as a clause, or null if the cell is healthy.</summary>
     public string? Fault =>
-        Nodes.Select(DescribeFault).FirstOrDefault(fault => fault is not null)
+        (IsServing ? null : "none of its members is serving requests")
+        ?? Nodes.Select(DescribeFault).FirstOrDefault(fault => fault is not null)
         ?? (Statuses.Any(s => s.Change is not null) ? "a membership change is in progress" : null);
 
     public CellUsage Usage => new(Status, [.. Statuses.Where(s => s.Store is not null).Select(s => (s.Address, s.Store!))]);
@@ -107,6 +111,17 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
         status.ScaleOut?.Cells.SelectMany(cell => cell.Members) ?? [];
 
     public SurveyedCell? FindCell(int id) => Cells.FirstOrDefault(cell => cell.Id == id);
+
+    /// <summary>Returns the reason why the removal of a cell could not finish, or null if there is none.</summary>
+    public string? CheckRemoval(int id) =>
+        // Cell 0 refuses to remove itself or an unknown cell, and that reason takes precedence.
+        id == 0
+        || FindCell(id) is not { Status.IsActive: true } cell
+            ? null
+        : cell is { IsServing: false, Status.Shards: > 0 }
+            ? $"No member of cell {id} is serving requests, so its {cell.Status.Shards} shards cannot be moved to other cells. "
+                + "Restore the cell first. Nothing was changed."
+        : CellPlanner.CheckRemoval([.. Cells.Select(c => c.Usage)], id);
 
     /// <summary>
     /// Groups nodes by cell. A node that is not in the map is grouped with the cell whose cluster ID it reports, or else with

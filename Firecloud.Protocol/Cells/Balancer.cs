@@ -39,7 +39,7 @@ internal static class Balancer
         };
         List<string> sentences = [.. actions.Select(action => $"{subject} {action.Description}."), .. notes];
         if (sentences.Count > MaxSentences)
-            sentences = [.. sentences.Take(MaxSentences), $"{sentences.Count - MaxSentences} further items are omitted."];
+            sentences = [.. sentences.Take(MaxSentences), $"{sentences.Count - MaxSentences} more messages are omitted."];
         return new BalancerPlan(
             mode == BalancerMode.Running ? actions : [],
             sentences.Count == 0 ? null : string.Join(' ', sentences)
@@ -63,8 +63,8 @@ internal static class Balancer
             if (failed is null)
             {
                 notes.Add(
-                    $"{missing[0]} of cell {cell.Id} does not respond, "
-                        + "and is replaced if it stays away for firecloud.control.replace-after."
+                    $"{missing[0]} of cell {cell.Id} is not responding, "
+                        + "and will be replaced if it remains unreachable for the time in firecloud.control.replace-after."
                 );
                 continue;
             }
@@ -101,7 +101,7 @@ internal static class Balancer
         if (survey.GetStatuses(cell.Id).Any(status => status.Goal is not null))
             return (null, "a membership change is in progress. If it cannot finish, run 'firecloud member abort'.");
         if (spares.Count == 0)
-            return (null, "there is no spare node. Start one with 'firecloud serve --join'.");
+            return (null, "there is no spare node. Start one with 'firecloud serve --address HOST:PORT --join MEMBER'.");
         var neededBytes = DiskSpaceFactor * survey.GetStoreBytes(cell.Id);
         var largeEnough = spares.FindAll(spare => (spare.FreeDiskBytes ?? long.MaxValue) >= neededBytes);
         if (largeEnough.Count == 0)
@@ -150,7 +150,8 @@ internal static class Balancer
             else
                 ready.Add(cell);
         }
-        // A target without room is excluded and the plan is repeated, so that its source can give shards to another cell.
+        // A target without enough free disk space is excluded and the plan is repeated, so that its source can give shards to
+        // another cell.
         var moves = ShardBalance.Plan(map, ready.Contains);
         while (
             moves.Select(move => (move, Member: FindFullMember(survey, move))).FirstOrDefault(m => m.Member is not null)
@@ -159,7 +160,7 @@ internal static class Balancer
         {
             notes.Add(
                 $"Cell {move.Target} cannot receive {move.Shards.Count} shards, "
-                    + $"because {member} has no free disk space for twice their data. Enlarge its disk."
+                    + $"because {member} has less free disk space than twice their size. Enlarge its disk."
             );
             ready.Remove(move.Target);
             moves = ShardBalance.Plan(map, ready.Contains);
@@ -177,7 +178,7 @@ internal static class Balancer
     {
         var statuses = survey.GetStatuses(cell.Id);
         if (cell.Members.FirstOrDefault(member => !statuses.Any(s => s.Address == $"{member}" && IsHealthy(s))) is { } unhealthy)
-            return $"Cell {cell.Id} takes part in no move until {unhealthy} is voting, "
+            return $"Cell {cell.Id} cannot send or receive shards until {unhealthy} is voting, "
                 + "reaches all members and has no membership change in progress.";
         // The cell's own members know best which shards it has. A plan from an older map would move too many or too few.
         var shards = survey.Map.GetShards(cell.Id).Count();

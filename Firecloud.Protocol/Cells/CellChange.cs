@@ -49,7 +49,10 @@ internal static class CellChange
             return (null, $"The cluster has {map.Shards.Count} shards (firecloud.shards), so another cell would receive none.");
         var configuration = new Configuration(members, new Votes(NewCellVotes), map.Shards.Count);
         var cell = new Cell(map.Cells[^1].Id + 1, CellState.Active, configuration);
-        return (map.With(cell), $"Cell {cell.Id} consists of {MemberChange.FormatMembers(configuration)}.");
+        return (
+            map.With(cell),
+            $"The new cell {cell.Id} has these members and votes: {MemberChange.FormatMembers(configuration)}."
+        );
     }
 
     private static (ClusterMap?, string) Drain(ClusterMap map, int id) =>
@@ -58,7 +61,7 @@ internal static class CellChange
         : id == 0 ? (null, "Cell 0 cannot be removed. To retire its machines, run 'firecloud member replace' for each of them.")
         : (
             map.With(cell with { State = CellState.Draining }),
-            $"Cell {id} is removed when its shards have moved to the other cells."
+            $"Cell {id} will be removed when its shards have moved to the other cells."
         );
 
     private static (ClusterMap?, string) Move(int own, ClusterMap map, CellRequest request, uint epoch)

@@ -90,11 +90,11 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = 
             && map.FindCell(own.Cell) is { } listed
             && listed.Members.Any(member => own.Map.FindCell(member) is not null);
         var current = isFirstMap ? own.Map with { ClusterId = map.ClusterId } : own.Map;
-        return map.ClusterId != 0 && current.IsOfSameCluster(map) && HasRoomToGrow(map) ? current.Merge(map) : null;
+        return map.ClusterId != 0 && current.IsOfSameCluster(map) && HasSafeCounters(map) ? current.Merge(map) : null;
     }
 
     // No cluster reaches these numbers. After a merge of such a map, the next change would overflow them.
-    private static bool HasRoomToGrow(ClusterMap map) =>
+    private static bool HasSafeCounters(ClusterMap map) =>
         map.Balancer.Revision <= MaxCounter
         && map.Shards.All(shard => shard.Epoch <= MaxCounter)
         && map.Cells.All(cell => cell.Id <= int.MaxValue / 2 && cell.Configuration.Epoch <= MaxCounter);

@@ -49,5 +49,5 @@ internal sealed record CellRequest(CellCommand Command)
 
 /// <summary>Sends a cell's committed map to a member of another cell, which merges it and responds with the result.</summary>
 /// <param name="Sender">The number and the map of the sender's cell.</param>
-/// <param name="IsResponse">True if the message is a response and must not be answered.</param>
+/// <param name="IsResponse">True if the message is a response, to which the receiver must not respond.</param>
 internal sealed record MapUpdate(Placement Sender, bool IsResponse);

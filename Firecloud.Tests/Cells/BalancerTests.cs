@@ -133,8 +133,8 @@ public sealed class BalancerTests
         var plan = Plan();
 
         Assert.Equal(3, ((CellRequest)plan.Actions.Single().Command).Cell);
-        Assert.Contains("Cell 1 takes part in no move", plan.Decision);
-        Assert.Contains("c2:4 has no free disk space", plan.Decision);
+        Assert.Contains("Cell 1 cannot send or receive shards", plan.Decision);
+        Assert.Contains("c2:4 has less free disk space", plan.Decision);
     }
 
     [Fact]

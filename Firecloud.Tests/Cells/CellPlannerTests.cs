@@ -80,7 +80,7 @@ public sealed class CellPlannerTests
     }
 
     [Fact]
-    public void PlanAddition_uses_only_spares_with_room_for_twice_their_share()
+    public void PlanAddition_uses_only_spares_with_free_space_for_twice_their_share()
     {
         CellUsage[] cells = [CreateCell(0, 256, sizeBytes: 1000 * MiB)];
         var spares = CreateSpares("-----", freeBytes: 1000 * MiB);

@@ -20,7 +20,7 @@ public sealed class CellRoutingTests
 
     public CellRoutingTests()
     {
-        // The window has room for only a few requests.
+        // The window holds only a few requests.
         var limits = GatewayHarness.Limits with { WindowBytes = 4096, ReserveBytes = 0 };
         _gateway = new Gateway(CreateMap().Cells[0].Configuration, self: -1, gatewayId: 7, limits, new Random(1));
         _links = new CellLinks(_gateway, frameBytes: 1 << 16, _ => true);

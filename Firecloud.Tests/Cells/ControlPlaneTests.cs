@@ -93,7 +93,7 @@ public sealed class ControlPlaneTests
     }
 
     [Fact]
-    public async Task Separately_founded_control_planes_converge()
+    public async Task Separately_bootstrapped_control_planes_converge()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [2, 1], settings: TestSpares.Settings);
         await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));
@@ -123,7 +123,7 @@ public sealed class ControlPlaneTests
     }
 
     [Fact]
-    public async Task Downed_control_system_restarts_and_founds_again_when_half_of_the_members_fail()
+    public async Task Downed_control_system_restarts_and_bootstraps_again_when_half_of_the_members_fail()
     {
         // The resolver keeps the half with the lowest control address, so the survivor downs itself.
         var ports = FreePorts.Udp(2).Order().ToArray();

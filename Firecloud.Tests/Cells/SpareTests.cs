@@ -87,6 +87,35 @@ public sealed class SpareTests
         }
     }
 
+    [Theory]
+    [InlineData("s", false, true)]
+    [InlineData("other", true, true)]
+    [InlineData("other", false, false)]
+    public void Spare_discards_an_assignment_only_when_it_has_another_address_and_no_store(
+        string host,
+        bool hasStore,
+        bool isKept
+    )
+    {
+        var parent = Directory.CreateTempSubdirectory("firecloud-");
+        try
+        {
+            var store = Path.Combine(parent.FullName, "store");
+            var directory = new SpareDirectory(NodeSettings.From(Join + $"firecloud.storage.data-dir = \"{store}\"").Storage);
+            directory.Save(Assignment.Find(Map, Address)!);
+            if (hasStore)
+                File.WriteAllText(Path.Combine(Directory.CreateDirectory(store).FullName, "CURRENT"), "");
+
+            var assignment = directory.DiscardIfForeign(directory.Load(), new Member(host, 1));
+
+            Assert.Equal((isKept, isKept), (assignment is not null, directory.Load() is not null));
+        }
+        finally
+        {
+            parent.Delete(recursive: true);
+        }
+    }
+
     private static ClusterMap CreateMap(Member third, uint epoch) =>
         ClusterMap.Create(1, cell: 1, Configuration.Create([new Member("a", 1), Member.Vacant, third], [2, 0, 1], 16, epoch));
 }

@@ -67,6 +67,10 @@ public sealed class CommandLineTests
     [InlineData("FILE must not be empty", "export", "")]
     [InlineData("--secret-file must not be empty", "get", "key", "--secret-file", "")]
     [InlineData("many", "member", "add", "a:1", "--votes", "many")]
+    [InlineData("'stop' is not a valid MODE. Specify run, dry-run or pause.", "cell", "balancer", "stop")]
+    [InlineData("'csh' is not a valid SHELL", "completion", "csh")]
+    [InlineData("'x' is not a valid cell number", "cell", "remove", "x")]
+    [InlineData("'-1' is not a valid cell number", "cell", "remove", "-1")]
     [InlineData("Required argument", "get", "--key-base64")]
     public void Parse_rejects_invalid_arguments_with_a_reason(string reason, params string[] arguments) =>
         Assert.Contains(reason, GetParseError(arguments), StringComparison.Ordinal);

@@ -15,6 +15,7 @@ public sealed class CellChecksTests
     private static readonly ControlPlaneStatus Control = new("a:2", true, [new("s:1", null, true, true, null)], "y:1", null);
     private static readonly ScaleOutStatus Healthy = new(0, [Zero, One], "running", null, Control);
     private static readonly ScaleOutStatus Empty = Healthy with { Cells = [Zero with { Shards = 4 }, One with { Shards = 0 }] };
+    private static readonly ScaleOutStatus NoSpare = Healthy with { ControlPlane = Control with { Nodes = [] } };
     private static readonly ScaleOutStatus Moving = Healthy with
     {
         Cells = [Zero with { Exporting = 2 }, One with { Importing = 2 }],
@@ -36,7 +37,7 @@ public sealed class CellChecksTests
         ["a:1 The balancer is in the mode 'paused'"] = (Healthy with { Balancer = "paused" }, ""),
         ["a:1 No member has joined the control plane"] = (Healthy with { ControlPlane = null }, ""),
         ["a:1 No node runs the balancer"] = (Healthy with { ControlPlane = Control with { BalancerNode = null } }, ""),
-        ["a:1 The cluster has no reachable spare"] = (Healthy with { ControlPlane = Control with { Nodes = [] } }, ""),
+        ["a:1 The cluster has no reachable spare"] = (NoSpare, "z"),
         ["x:1 Cell 1 loses its quorum if zone 'east' fails."] = (
             Healthy with
             {
@@ -60,8 +61,8 @@ public sealed class CellChecksTests
     }
 
     [Fact]
-    public void Doctor_reports_nothing_for_healthy_cells_even_during_a_move() =>
-        Assert.All([Survey(Healthy), Survey(Moving)], survey =>
+    public void Doctor_reports_nothing_for_healthy_cells_even_during_a_move_or_without_a_spare() =>
+        Assert.All([Survey(Healthy), Survey(Moving), Survey(NoSpare)], survey =>
             Assert.Empty(ClusterChecks.FindProblems(survey.Nodes, survey.Cells))
         );
 
@@ -108,6 +109,18 @@ public sealed class CellChecksTests
     }
 
     [Fact]
+    public void Removal_is_refused_when_a_cell_with_shards_is_not_serving()
+    {
+        Assert.StartsWith(
+            "No member of cell 1 is serving",
+            Survey(Healthy, "xyz").Cells!.CheckRemoval(1),
+            StringComparison.Ordinal
+        );
+        Assert.Null(Survey(Healthy, "z").Cells!.CheckRemoval(1));
+        Assert.Null(Survey(Empty, "xyz").Cells!.CheckRemoval(1));
+    }
+
+    [Fact]
     public void Progress_names_every_reason_for_a_delay()
     {
         var stuck = Empty with { Balancer = "paused", ControlPlane = Control with { Decision = "It waits." } };
@@ -116,6 +129,7 @@ public sealed class CellChecksTests
             "^Cell 1 serves 0 of 4 shards.*Cell 1 is not healthy, because z:1 is not responding.*'paused'.*It waits.$",
             Evaluate(CreateProgress(isRemoval: false), stuck, down: "z").Detail
         );
+        Assert.Equal("none of its members is serving requests", Survey(Healthy, "xyz").Cells!.Cells[1].Fault);
         Assert.Empty(Survey(Healthy with { ControlPlane = stuck.ControlPlane }).Cells!.DescribeActivity());
     }
 
