@@ -25,6 +25,35 @@ public sealed class SpareTests
     public void Invalid_setting_is_refused_with_the_remedy(string setting, string message) =>
         Assert.Contains(message, Assert.Throws<ConfigurationException>(() => NodeSettings.From(Join + setting)).Message);
 
+    [Theory]
+    [InlineData("s", false, true)]
+    [InlineData("other", true, true)]
+    [InlineData("other", false, false)]
+    public void Spare_discards_an_assignment_only_when_it_has_another_address_and_no_store(
+        string host,
+        bool hasStore,
+        bool isKept
+    )
+    {
+        var parent = Directory.CreateTempSubdirectory("firecloud-");
+        try
+        {
+            var store = Path.Combine(parent.FullName, "store");
+            var directory = new SpareDirectory(NodeSettings.From(Join + $"firecloud.storage.data-dir = \"{store}\"").Storage);
+            directory.Save(Assignment.Find(Map, Address)!);
+            if (hasStore)
+                File.WriteAllText(Path.Combine(Directory.CreateDirectory(store).FullName, "CURRENT"), "");
+
+            var assignment = directory.DiscardIfForeign(directory.Load(), new Member(host, 1));
+
+            Assert.Equal((isKept, isKept), (assignment is not null, directory.Load() is not null));
+        }
+        finally
+        {
+            parent.Delete(recursive: true);
+        }
+    }
+
     [Fact]
     public void Serve_options_configure_a_spare_without_a_file()
     {
@@ -60,8 +89,8 @@ public sealed class SpareTests
 
         Assert.True(assignment.IsRevokedBy(replaced));
         Assert.True(assignment.IsRevokedBy(CreateMap(Address with { JoinedInEpoch = 7 }, epoch: 7)));
-        Assert.True(assignment.IsRevokedBy(Map.With(Map.Cells[0] with { State = CellState.Removed })));
-        Assert.False(assignment.IsRevokedBy(Map.With(Map.Cells[0] with { State = CellState.Draining })));
+        Assert.True(assignment.IsRevokedBy(Map.With(Map.Cells[1] with { State = CellState.Removed })));
+        Assert.False(assignment.IsRevokedBy(Map.With(Map.Cells[1] with { State = CellState.Draining })));
         Assert.False(assignment.IsRevokedBy(CreateMap(new Member("old", 1), epoch: 4)));
         Assert.False(assignment.IsRevokedBy(CreateMap(Address with { Host = "moved" }, epoch: 6)));
         Assert.False(assignment.IsRevokedBy(replaced with { ClusterId = 2 }));
@@ -87,35 +116,14 @@ public sealed class SpareTests
         }
     }
 
-    [Theory]
-    [InlineData("s", false, true)]
-    [InlineData("other", true, true)]
-    [InlineData("other", false, false)]
-    public void Spare_discards_an_assignment_only_when_it_has_another_address_and_no_store(
-        string host,
-        bool hasStore,
-        bool isKept
-    )
-    {
-        var parent = Directory.CreateTempSubdirectory("firecloud-");
-        try
-        {
-            var store = Path.Combine(parent.FullName, "store");
-            var directory = new SpareDirectory(NodeSettings.From(Join + $"firecloud.storage.data-dir = \"{store}\"").Storage);
-            directory.Save(Assignment.Find(Map, Address)!);
-            if (hasStore)
-                File.WriteAllText(Path.Combine(Directory.CreateDirectory(store).FullName, "CURRENT"), "");
-
-            var assignment = directory.DiscardIfForeign(directory.Load(), new Member(host, 1));
-
-            Assert.Equal((isKept, isKept), (assignment is not null, directory.Load() is not null));
-        }
-        finally
-        {
-            parent.Delete(recursive: true);
-        }
-    }
-
     private static ClusterMap CreateMap(Member third, uint epoch) =>
-        ClusterMap.Create(1, cell: 1, Configuration.Create([new Member("a", 1), Member.Vacant, third], [2, 0, 1], 16, epoch));
+        SampleMaps
+            .CreateMap(cells: 1, shards: 16)
+            .With(
+                new Cell(
+                    1,
+                    CellState.Active,
+                    Configuration.Create([new Member("a", 1), Member.Vacant, third], [2, 0, 1], 16, epoch)
+                )
+            );
 }
