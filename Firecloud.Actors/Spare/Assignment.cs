@@ -13,6 +13,9 @@ internal sealed record Assignment(Placement Placement, int Slot)
 {
     private Configuration Configuration => Placement.Map.FindCell(Placement.Cell)!.Configuration;
 
+    /// <summary>Gets the address under which the cell listed the spare.</summary>
+    public Member Address => Configuration.Members[Slot];
+
     /// <summary>Returns the place that a map gives to an address, or null if it gives none.</summary>
     public static Assignment? Find(ClusterMap map, Member address) =>
         map.FindCell(address) is { } cell
@@ -42,8 +45,8 @@ internal sealed record Assignment(Placement Placement, int Slot)
         var cell = Placement.Map.Merge(map).FindCell(Placement.Cell)!;
         var (own, current) = (Configuration.Members[Slot], cell.Configuration.Members.ElementAtOrDefault(Slot) ?? Member.Vacant);
         // A cell that has lost all stores bootstraps again, and then lists all of its members as initial members.
-        var isRefounded = current.HasSameAddress(own) && current.JoinedInEpoch < own.JoinedInEpoch;
-        return cell.State == CellState.Removed || !(current.HasSameStore(own) || isRefounded);
+        var isBootstrappedAgain = current.HasSameAddress(own) && current.JoinedInEpoch < own.JoinedInEpoch;
+        return cell.State == CellState.Removed || !(current.HasSameStore(own) || isBootstrappedAgain);
     }
 
     /// <summary>Returns the settings that turn the configuration of a spare into that of the member.</summary>

@@ -26,6 +26,35 @@ public sealed class SpareTests
     public void Invalid_setting_is_refused_with_the_remedy(string setting, string message) =>
         Assert.Contains(message, Assert.Throws<ConfigurationException>(() => NodeSettings.From(Join + setting)).Message);
 
+    [Theory]
+    [InlineData("s", false, true)]
+    [InlineData("other", true, true)]
+    [InlineData("other", false, false)]
+    public void Spare_discards_an_assignment_only_when_it_has_another_address_and_no_store(
+        string host,
+        bool hasStore,
+        bool isKept
+    )
+    {
+        var parent = Directory.CreateTempSubdirectory("firecloud-");
+        try
+        {
+            var store = Path.Combine(parent.FullName, "store");
+            var directory = new SpareDirectory(NodeSettings.From(Join + $"firecloud.storage.data-dir = \"{store}\"").Storage);
+            directory.Save(Assignment.Find(Map, Address)!);
+            if (hasStore)
+                File.WriteAllText(Path.Combine(Directory.CreateDirectory(store).FullName, "CURRENT"), "");
+
+            var assignment = directory.DiscardIfForeign(directory.Load(), new Member(host, 1));
+
+            Assert.Equal((isKept, isKept), (assignment is not null, directory.Load() is not null));
+        }
+        finally
+        {
+            parent.Delete(recursive: true);
+        }
+    }
+
     [Fact]
     public void Serve_options_configure_a_spare_without_a_file()
     {
