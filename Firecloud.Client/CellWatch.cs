@@ -18,7 +18,7 @@ internal sealed class CellWatch : IDisposable
     private readonly StallMonitor _monitor;
     private readonly CancellationTokenSource _stop;
     private readonly Queue<Key[]> _batches = [];
-    private Task<WatchResponse>? _request;
+    private Task<(WatchResponse Response, long ArrivedMs)>? _request;
     private Task<List<(Key Key, OperationResult Result)>>? _read;
     private WatchEvent? _heldBack; // The last event carries the resume token, so it waits until no further event follows.
     private WatchToken? _token; // The token of the last response, until the response's events have been delivered.
@@ -46,7 +46,7 @@ internal sealed class CellWatch : IDisposable
             return Step;
         return _batches.TryDequeue(out var batch)
             ? _read = WatchReads.ReadAsync(_client, _monitor, batch, _stop.Token)
-            : _request = _monitor.WaitAsync(_nodes.RequestAsync(_reader.NextRequest, _stop.Token), () => _nodes.LastError);
+            : _request = RequestAsync();
     }
 
     /// <summary>Ends the completed step, and returns the events to deliver. An error of the step is rethrown.</summary>
@@ -57,7 +57,10 @@ internal sealed class CellWatch : IDisposable
         List<WatchEvent> events = _heldBack is { } first ? [first] : [];
         _heldBack = null;
         if (request is not null)
-            OnResponse(await request.ConfigureAwait(false), coverage, events, nowMs);
+        {
+            var (response, arrivedMs) = await request.ConfigureAwait(false);
+            OnResponse(response, coverage, events, arrivedMs);
+        }
         foreach (var (key, result) in read is null ? [] : await read.ConfigureAwait(false))
         {
             _reader.OnRead(key, result.Value is null ? result.Chosen : result.Version, nowMs);
@@ -97,10 +100,18 @@ internal sealed class CellWatch : IDisposable
     /// <summary>Observes the error of a task, so that the application does not get an UnobservedTaskException event.</summary>
     internal static void Abandon(Task? task) => _ = task?.ContinueWith(t => t.Exception, TaskScheduler.Default);
 
-    private void OnResponse(WatchResponse response, WatchCoverage coverage, List<WatchEvent> events, long nowMs)
+    // A response can arrive during a listing and then wait for the application. Only its arrival time shows that it may be older
+    // than the listing.
+    private async Task<(WatchResponse, long)> RequestAsync()
+    {
+        var request = _nodes.RequestAsync(_reader.NextRequest, _stop.Token);
+        return (await _monitor.WaitAsync(request, () => _nodes.LastError).ConfigureAwait(false), _client.Time.MonotonicMs());
+    }
+
+    private void OnResponse(WatchResponse response, WatchCoverage coverage, List<WatchEvent> events, long arrivedMs)
     {
         var hasGap = _reader.RequiresFullRead(response);
-        var (changes, keysToRead) = _reader.ProcessResponse(response, nowMs, _options.NeedsValue);
+        var (changes, keysToRead) = _reader.ProcessResponse(response, arrivedMs, _options.NeedsValue);
         coverage.OnResponse(Cell, response.Fingerprint, hasGap);
         // The listing may have to wait for another cell. The new channel must not report older states in the meantime.
         if (hasGap && !_options.OnlyChanges)

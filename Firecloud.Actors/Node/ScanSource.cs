@@ -1,4 +1,5 @@
 using Akka.Actor;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
@@ -29,7 +30,7 @@ internal sealed class ScanSource(FirecloudNode node, Configuration configuration
             return new ScanSource(node, node.Configuration);
         var members = view.Responsive.GetValueOrDefault(cell, []);
         if (members.Count == 0)
-            throw Refuse(RefusalCode.NoQuorum, "None of its members responds. It is safe to try again.");
+            throw new KeyScanException(FailureResults.NoResponsiveMember(view.Placement.Map.FindCell(cell)!));
         var member = members[Random.Shared.Next(members.Count)];
         var codec = new Codec(Votes.MaxMembers, node.Configuration.Shards);
         var response = await AskAsync(node.Resolve(member, ActorNames.Clients), new ConfigurationRequest(), codec)

@@ -85,7 +85,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
     private async Task RaiseCellsAsync(uint epoch, CancellationToken cancellationToken)
     {
         var (reader, clock) = (new RangeScanReader(client, AdoptionTimeout), Stopwatch.StartNew());
-        while (await reader.GetLowestEpochAsync(cancellationToken).ConfigureAwait(false) is var lowest && lowest < epoch)
+        while (await GetLowestEpochAsync().ConfigureAwait(false) is var lowest && lowest < epoch)
         {
             try
             {
@@ -101,6 +101,18 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
             if (clock.Elapsed > 2 * AdoptionTimeout)
                 throw CreateError(epoch, $"A cell is still at epoch {lowest}.");
             await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
+        }
+
+        async Task<uint> GetLowestEpochAsync()
+        {
+            try
+            {
+                return await reader.GetLowestEpochAsync(cancellationToken).ConfigureAwait(false);
+            }
+            catch (FirecloudException e)
+            {
+                throw CreateError(epoch, e.Message);
+            }
         }
 
         Task RaiseCellAsync(ClusterMap map, Cell cell) =>

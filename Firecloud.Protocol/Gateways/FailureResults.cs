@@ -18,6 +18,13 @@ internal static class FailureResults
             Message = $"The keys of cell {cell} could not be listed. {refusal.Message}",
         };
 
+    /// <summary>Returns the refusal of a listing that needs a cell without responsive members.</summary>
+    public static OperationResult NoResponsiveMember(Cell cell) =>
+        OperationResult.Refused(RefusalCode.NoQuorum, "None of its members responds. It is safe to retry.") with
+        {
+            VotesNeeded = cell.Configuration.Votes.Quorum,
+        };
+
     /// <summary>Returns an unknown outcome if an earlier attempt may have been applied, and a refusal otherwise.</summary>
     public static OperationResult Create(PendingRequest pending, RefusalCode reason, string message) =>
         pending.MayHaveRun
@@ -58,12 +65,17 @@ internal static class FailureResults
         return result with { VotesNeeded = pending.Route.Configuration.Votes.Quorum };
     }
 
-    public static OperationResult SourceUnavailable(PendingRequest pending) =>
-        Create(
+    // The quorum of the key's current cell stands in for that of its previous cell if the map does not show the move.
+    public static OperationResult SourceUnavailable(PendingRequest pending, ClusterMap? map)
+    {
+        var source = map?.Shards[pending.Shard].Source is { } location ? map.FindCell(location.Cell) : null;
+        var result = Create(
             pending,
             RefusalCode.NoQuorum,
             "The key is moving to another cell, and its previous cell is unavailable. Run 'firecloud cell list' to find that cell."
         );
+        return result with { VotesNeeded = (source?.Configuration ?? pending.Route.Configuration).Votes.Quorum };
+    }
 
     public static OperationResult DiskFull(PendingRequest pending, int votes, int requiredVotes)
     {

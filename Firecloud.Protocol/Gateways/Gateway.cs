@@ -189,7 +189,7 @@ internal sealed class Gateway
                 Send(pending);
                 break;
             case ReplyStatus.SourceUnavailable when !pending.MayHaveRun:
-                Finish(pending, FailureResults.SourceUnavailable(pending));
+                Finish(pending, FailureResults.SourceUnavailable(pending, Router.Placement?.Map));
                 break;
             case ReplyStatus.Deposed:
                 // The owner lost the shard after it assigned a version to the first attempt, and no retry can receive a lower

@@ -5,10 +5,10 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Ranges;
 
 /// <summary>Obtains one cell's response to a range request. If a member is slow or refuses, the next member is asked.</summary>
-/// <param name="cell">The number of the cell.</param>
+/// <param name="cell">The cell that must respond.</param>
 /// <param name="request">The request, whose nonce and timeout are replaced for each member.</param>
 /// <param name="startedMs">The time at which the call started, on a monotonic clock in milliseconds.</param>
-internal sealed class CellCall(int cell, CellRangeRequest request, long startedMs)
+internal sealed class CellCall(Cell cell, CellRangeRequest request, long startedMs)
 {
     private const int HedgeDelayMs = 250;
     private const int MaxHedgeDelayMs = 2000;
@@ -18,7 +18,7 @@ internal sealed class CellCall(int cell, CellRangeRequest request, long startedM
     private long _nextSendMs = startedMs;
     private long _hadMembersMs = startedMs;
 
-    public int Cell => cell;
+    public int Cell => cell.Id;
 
     public CellRangeRequest Request => request;
 
@@ -59,10 +59,9 @@ internal sealed class CellCall(int cell, CellRangeRequest request, long startedM
     public OperationResult GetRefusal(IReadOnlyList<Member> responsive)
     {
         var refusal =
-            responsive.Count == 0
-                ? OperationResult.Refused(RefusalCode.NoQuorum, "None of its members responds. It is safe to retry.")
+            responsive.Count == 0 ? FailureResults.NoResponsiveMember(cell)
             : _refusals.Count > 0 ? _refusals.Values.MaxBy(result => result.Reason == RefusalCode.NoQuorum)
             : OperationResult.Refused(RefusalCode.TimedOut, "Its members did not respond in time. It is safe to retry.");
-        return FailureResults.InCell(cell, refusal);
+        return FailureResults.InCell(cell.Id, refusal);
     }
 }

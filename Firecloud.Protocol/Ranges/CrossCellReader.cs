@@ -90,8 +90,12 @@ internal sealed class CrossCellReader(
             return;
         foreach (var read in _reads.ToArray())
             Advance(read, nowMs);
-        foreach (var principal in _byPrincipal.Keys.ToArray())
+        foreach (var (principal, reads) in _byPrincipal.ToArray())
+        {
+            // The reads that have ended no longer count towards any limit, so they must not stay in the queue.
+            reads.Waiting.RemoveAll(read => !_reads.Contains(read));
             StartWaiting(principal, nowMs);
+        }
     }
 
     private static IReadOnlyList<Member> GetMembers(CellView view, int cell) =>
@@ -114,8 +118,6 @@ internal sealed class CrossCellReader(
         var reads = _byPrincipal[principal];
         while (reads.Running < MaxRunningPerPrincipal && reads.Waiting.TryDequeue(out var read))
         {
-            if (!_reads.Contains(read))
-                continue;
             read.IsRunning = true;
             reads.Running++;
             Advance(read, nowMs);
@@ -170,7 +172,7 @@ internal sealed class CrossCellReader(
             var limit = Math.Min(request.Limit, (int)(share * Math.Min(request.Limit, RangeRead.MaxRecords)) + ExtraKeys);
             var maxBytes = Math.Max(MinCellBytes, (int)(share * RangeRead.MaxResponseBytes));
             var cellRequest = new CellRangeRequest(0, request with { Limit = limit }, scope, origin.Flow.Principal, maxBytes);
-            read.Calls.Add(new CellCall(cell, cellRequest, nowMs));
+            read.Calls.Add(new CellCall(map.FindCell(cell)!, cellRequest, nowMs));
         }
     }
 

@@ -36,7 +36,7 @@ internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = nu
 
     /// <summary>Processes a watch response from the node.</summary>
     /// <param name="response">The watch response.</param>
-    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <param name="nowMs">The time at which the response arrived, on a monotonic clock in milliseconds.</param>
     /// <param name="needsValue">
     /// A function that returns false if a key's large value is not needed. The state is then reported without its value.
     /// </param>

@@ -94,6 +94,8 @@ public sealed class CellRoutingTests
         _gateway.OnReply(0, CreateReply(TakeHomeRequest(), ReplyStatus.SourceUnavailable));
 
         Assert.Equal(expected, call.Task.IsCompleted ? GatewayHarness.GetResult(call).Kind : null);
+        if (!mayHaveRun)
+            Assert.Equal(3, GatewayHarness.GetResult(call).VotesNeeded);
     }
 
     [Fact]

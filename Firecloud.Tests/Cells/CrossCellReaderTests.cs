@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -32,6 +33,7 @@ public sealed class CrossCellReaderTests
 
     private readonly Configuration[] _configurations = [Create(0, 1), Create(1, 1).WithPlacement(new Placement(1, Initial))];
     private readonly MemoryRecordStore[] _stores = [new(Shards, 1), new(Shards, 1)];
+    private readonly BreakableRules _rules = new();
     private readonly RangeReader[] _readers;
     private readonly CrossCellReader _reader;
     private ClusterMap _knownMap = Initial;
@@ -40,12 +42,15 @@ public sealed class CrossCellReaderTests
 
     public CrossCellReaderTests()
     {
+        var rules = new Rules { Ranges = _rules };
         _readers =
         [
-            .. _configurations.Select((c, i) => new RangeReader(c, 0, 100, GraceMs, new Random(i)) { CountRecords = () => 5 }),
+            .. _configurations.Select(
+                (c, i) => new RangeReader(c, 0, 100, GraceMs, new Random(i), rules) { CountRecords = () => 5 }
+            ),
         ];
         _readers[0].SetView([0], [], 0);
-        _reader = new CrossCellReader(_readers[0], CreateView, GraceMs, new Random(2));
+        _reader = new CrossCellReader(_readers[0], CreateView, GraceMs, new Random(2), rules);
     }
 
     private List<(ReplyTarget ReplyTo, RangeResponse Response)> Responses => _readers[0].Responses;
@@ -95,6 +100,42 @@ public sealed class CrossCellReaderTests
         RunFor(500);
 
         Assert.Equal(Keys, GetKeys(Finish()));
+    }
+
+    [Theory]
+    [InlineData(1, 0, false)] // Only the source reports the shard.
+    [InlineData(1, 0, true)]
+    [InlineData(2, 1, false)] // Only the target reports the shard.
+    [InlineData(2, 1, true)]
+    public void Read_misses_keys_only_when_one_cell_of_a_move_may_cover_a_shard(int source, int target, bool isBroken)
+    {
+        _rules.AcceptsAnyRole = isBroken;
+        Arrange(source, target);
+        Start(All);
+        RunFor(100);
+
+        Arrange(source, source);
+        RunFor(500);
+
+        Assert.Equal(isBroken, Keys.Except(GetKeys(Finish())).Any());
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Read_misses_keys_only_when_a_response_may_continue_after_the_import_has_ended(bool isBroken)
+    {
+        _rules.ContinuesInNextEpoch = isBroken;
+        Arrange(2, 1);
+        // Each prefix takes one round, so the target lists the first prefix before it has all keys.
+        Start(All, new RangeScope([Make.Bytes("k0"), Make.Bytes("k1")]));
+        DeliverRequests();
+        ServePages(1);
+
+        Arrange(2, 2);
+        RunFor(500);
+
+        Assert.Equal(isBroken, Keys.Except(GetKeys(Finish())).Any());
     }
 
     [Theory]
@@ -189,7 +230,7 @@ public sealed class CrossCellReaderTests
         RunFor(1000);
 
         var refusal = Finish().Refusal!.Value;
-        Assert.Equal(RefusalCode.NoQuorum, refusal.Reason);
+        Assert.Equal((RefusalCode.NoQuorum, 0, 1), (refusal.Reason, refusal.VotesReachable, refusal.VotesNeeded));
         Assert.StartsWith("The keys of cell 1 could not be listed.", refusal.Message, StringComparison.Ordinal);
     }
 
@@ -220,6 +261,29 @@ public sealed class CrossCellReaderTests
 
         Assert.Equal(40, Responses.RemoveAll(r => r.Response.Refusal?.Reason == RefusalCode.Cancelled));
         Assert.Equal(Keys, GetKeys(Finish()));
+    }
+
+    [Fact]
+    public void Reader_releases_a_waiting_read_when_it_times_out_behind_the_running_reads()
+    {
+        Arrange(2, 2);
+        for (var i = 0; i < CrossCellReader.MaxRunningPerPrincipal; i++)
+            Start(All);
+        var request = StartShortRead();
+
+        _reader.OnTick(_nowMs += 20);
+
+        Assert.Equal(RefusalCode.TimedOut, Assert.Single(Responses).Response.Refusal!.Value.Reason);
+        GC.Collect();
+        Assert.False(request.IsAlive);
+
+        [MethodImpl(MethodImplOptions.NoInlining)]
+        WeakReference StartShortRead()
+        {
+            var shortRead = All with { TimeoutMs = 10 };
+            Start(shortRead);
+            return new WeakReference(shortRead);
+        }
     }
 
     private static Configuration Create(int cell, uint epoch) =>
@@ -267,13 +331,18 @@ public sealed class CrossCellReaderTests
             _readers[cell].OnPage(ScanServer.ReadPage(_stores[cell], _configurations[cell], 0, request, 48 << 10), _nowMs, 0);
     }
 
+    private void DeliverRequests()
+    {
+        foreach (var (_, request) in _reader.Requests)
+            _readers[1].OnCellRequest(request, new ReplyTarget("node"), new Flow(request.Principal), _nowMs);
+        _reader.Requests.Clear();
+    }
+
     private void DeliverAll()
     {
         do
         {
-            foreach (var (_, request) in _reader.Requests)
-                _readers[1].OnCellRequest(request, new ReplyTarget("node"), new Flow(request.Principal), _nowMs);
-            _reader.Requests.Clear();
+            DeliverRequests();
             foreach (var (cell, reader) in _readers.Index())
             {
                 ServePages(cell);
@@ -316,5 +385,17 @@ public sealed class CrossCellReaderTests
             Assert.Null(pages[^1].Refusal);
         }
         return pages;
+    }
+
+    private sealed class BreakableRules : RangeRules
+    {
+        public bool AcceptsAnyRole { get; set; }
+
+        public bool ContinuesInNextEpoch { get; set; }
+
+        public override bool EndsResponseWithEpoch => !ContinuesInNextEpoch && base.EndsResponseWithEpoch;
+
+        public override bool CoversShard(bool isServed, uint? imported, uint? exported) =>
+            base.CoversShard(isServed, imported, exported) || (AcceptsAnyRole && (imported ?? exported) is not null);
     }
 }

@@ -41,7 +41,7 @@ internal static class TestCells
         var directory = cluster.IsOnDisk ? $"firecloud.storage.data-dir = \"{cluster.GetDataDirectory(node)}\"" : "";
         cluster.StartNode(
             node,
-            $"firecloud.cell = {cell}\nfirecloud.node = {node % CellSize}\nfirecloud.members = [{members}]\n{directory}"
+            $"firecloud {{ cell = {cell}, node = {node % CellSize}, members = [{members}], votes = [2, 1, 1, 1] }}\n{directory}"
         );
     }
 
