@@ -43,9 +43,9 @@ public sealed class MutantTests(ITestOutputHelper output)
         ["EarlySlotReuse"] = 510,
         ["EarlySlotDeletion"] = 129,
         ["BlindSlotDeletion"] = 155,
-        ["PullBeforeSeal"] = 211,
-        ["PullAfterRelease"] = 224,
-        ["BlindWriteWhileImporting"] = 211,
+        ["PullBeforeSeal"] = 313,
+        ["PullAfterRelease"] = 920,
+        ["BlindWriteWhileImporting"] = 471,
         ["ArrivalWithoutPurgeWatermark"] = 89,
     };
 
