@@ -1,4 +1,3 @@
-using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Gateways;

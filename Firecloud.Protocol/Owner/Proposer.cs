@@ -105,7 +105,7 @@ internal sealed class Proposer
             return !isPull;
         var shard = request.Key.Shard(Configuration.Shards);
         return isPull
-            ? Rules.Moves.AnswersPull(placement, shard, (uint)request.Operation.Delta)
+            ? Rules.Moves.ServesPull(placement, shard, (uint)request.Operation.Delta)
             : Rules.Moves.Serves(placement, request.Key, shard);
     }
 

@@ -15,7 +15,7 @@ internal class MoveRules
     /// Returns true if a cell may respond to a pull. Its records are final only after the seal, and it erases them after the
     /// release. Mutation tests cover this rule with the mutants PullBeforeSeal and PullAfterRelease.
     /// </summary>
-    public virtual bool AnswersPull(Placement placement, int shard, uint moveEpoch) =>
+    public virtual bool ServesPull(Placement placement, int shard, uint moveEpoch) =>
         placement.GetRole(shard) == ShardRole.Exporting && placement.Map.Shards[shard].Epoch == moveEpoch;
 
     /// <summary>

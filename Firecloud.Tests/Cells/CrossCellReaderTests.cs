@@ -88,7 +88,7 @@ public sealed class CrossCellReaderTests
     [InlineData(2, 1, 2)] // The source has released the shard, but the target's listing may be older than the copy.
     [InlineData(3, 1, 3)] // The two cells are importing the shard in different moves.
     [InlineData(1, 1, 0)] // The node's map does not show the move.
-    public void Read_waits_and_starts_again_when_a_shard_is_not_covered(int source, int target, int known)
+    public void Read_waits_and_restarts_when_a_shard_is_not_covered(int source, int target, int known)
     {
         Arrange(source, target);
         _knownMap = Steps[known];

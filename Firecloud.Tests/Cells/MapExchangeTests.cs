@@ -66,9 +66,9 @@ public sealed class MapExchangeTests
         var initial = ClusterMap.Create(0, 1, CreateMap().Cells[1].Configuration);
         Start(CreateMap(cells: 1), initial);
 
-        Assert.False(IsAnswered(CreateMap(cells: 1)));
-        Assert.False(IsAnswered(CreateMap().With(CreateMap(cells: 3).Cells[2] with { Id = 1 })));
-        Assert.True(IsAnswered(CreateMap()));
+        Assert.False(HasResponse(CreateMap(cells: 1)));
+        Assert.False(HasResponse(CreateMap().With(CreateMap(cells: 3).Cells[2] with { Id = 1 })));
+        Assert.True(HasResponse(CreateMap()));
         Assert.Equal(ClusterId, _cells[1].Map.ClusterId);
     }
 
@@ -92,7 +92,7 @@ public sealed class MapExchangeTests
             },
         ];
 
-        Assert.All(ignored, each => Assert.False(IsAnswered(each)));
+        Assert.All(ignored, each => Assert.False(HasResponse(each)));
         Assert.Same(map, _cells[1].Map);
     }
 
@@ -126,12 +126,12 @@ public sealed class MapExchangeTests
 
     private void Start(params ClusterMap[] maps) => _cells.AddRange(maps.Select((map, id) => new TestCell(map.ToRecord(id))));
 
-    private bool IsAnswered(ClusterMap map)
+    private bool HasResponse(ClusterMap map)
     {
-        var isAnswered = false;
-        _cells[1].Members[0].Exchange.OnUpdate(new MapUpdate(new Placement(0, map), false), _ => isAnswered = true);
+        var hasResponse = false;
+        _cells[1].Members[0].Exchange.OnUpdate(new MapUpdate(new Placement(0, map), false), _ => hasResponse = true);
         _cells[1].ExecuteRequests();
-        return isAnswered;
+        return hasResponse;
     }
 
     private void Run(int seconds)
@@ -161,7 +161,7 @@ public sealed class MapExchangeTests
             .Exchange.OnUpdate(update, response =>
             {
                 if (!IsLost())
-                    sender.OnUpdate(response, _ => Assert.Fail("A response must not be answered."));
+                    sender.OnUpdate(response, _ => Assert.Fail("A response must not cause another response."));
             });
     }
 

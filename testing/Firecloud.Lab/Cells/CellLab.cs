@@ -105,7 +105,7 @@ internal sealed class CellLab
         }
     }
 
-    /// <summary>Records that a killed node is not started again.</summary>
+    /// <summary>Records that a killed node is not restarted.</summary>
     public void Retire(int node) => _retired.Add(node);
 
     private static async Task RunLoadAsync(

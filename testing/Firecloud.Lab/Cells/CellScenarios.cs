@@ -5,7 +5,6 @@ using Firecloud.Lab.Runs;
 using Firecloud.Lab.Stores;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using static Firecloud.TestSupport.Clusters.ProcessCells;

@@ -39,13 +39,13 @@ internal static class MoveMutants
 
     private sealed class PullBeforeSeal : MoveRules
     {
-        public override bool AnswersPull(Placement placement, int shard, uint moveEpoch) =>
-            placement.Map.Shards[shard].Epoch < moveEpoch || base.AnswersPull(placement, shard, moveEpoch);
+        public override bool ServesPull(Placement placement, int shard, uint moveEpoch) =>
+            placement.Map.Shards[shard].Epoch < moveEpoch || base.ServesPull(placement, shard, moveEpoch);
     }
 
     private sealed class PullAfterRelease : MoveRules
     {
-        public override bool AnswersPull(Placement placement, int shard, uint moveEpoch) =>
+        public override bool ServesPull(Placement placement, int shard, uint moveEpoch) =>
             placement.Map.Shards[shard].Epoch == moveEpoch && placement.Map.Shards[shard].Cell != placement.Cell;
     }
 

@@ -183,7 +183,7 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
             var attempt = _before.Attempts[i];
             if (attempt.Phase == AttemptPhase.Pulling && attempt.Cell != cell)
             {
-                if (!_rules.Moves.AnswersPull(placement, 0, GetPlacement(attempt.Cell, attempt.Stage).GetArrivalEpoch(0)))
+                if (!_rules.Moves.ServesPull(placement, 0, GetPlacement(attempt.Cell, attempt.Stage).GetArrivalEpoch(0)))
                     continue;
                 Execute(i, _rules.AdoptPulled(newest, purgeWatermark), newest.Version == 0 || !_rules.Moves.RewritesPulledRecord);
                 Emit(attempt.Cell, "pulls the record from a quorum of the other cell", i);

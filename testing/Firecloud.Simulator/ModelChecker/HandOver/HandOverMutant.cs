@@ -20,8 +20,8 @@ internal sealed class HandOverMutant(string name) : MoveRules
     public override bool Serves(Placement placement, Key key, int shard) =>
         base.Serves(placement, key, shard) || (name == "ServeSealedShard" && placement.IsExporting);
 
-    public override bool AnswersPull(Placement placement, int shard, uint moveEpoch) =>
-        base.AnswersPull(placement, shard, moveEpoch)
+    public override bool ServesPull(Placement placement, int shard, uint moveEpoch) =>
+        base.ServesPull(placement, shard, moveEpoch)
         || (name == "PullBeforeSeal" && placement.Map.Shards[shard].Epoch < moveEpoch)
         || (name == "PullAfterRelease" && placement.Map.Shards[shard].Epoch == moveEpoch);
 
