@@ -28,7 +28,10 @@ public sealed class CommandTableTests
     {
         Assert.All(CommandTable.Supported, spec =>
         {
-            Assert.True(spec.Plan is null != spec.Run is null, $"{spec.Name} must set exactly one of Plan and Run.");
+            Assert.True(
+                new object?[] { spec.Plan, spec.Run }.Count(handler => handler is not null) == (spec.RunsAcrossCells ? 2 : 1),
+                $"{spec.Name} must set exactly one of Plan and Run, or both if it runs across cells."
+            );
             Assert.EndsWith(".", spec.Summary.TrimEnd('`'), StringComparison.Ordinal);
             Assert.Equal(spec.Name, spec.Name.ToUpperInvariant());
             Assert.NotEqual(0, spec.Arity);

@@ -250,7 +250,8 @@ internal sealed class Replica
         // A node that has never been a member, or whose address has changed, ignores configurations until one of them includes
         // it.
         var isIncluded = record.Configuration.IsInSlot(_member, _self);
-        var hasMoved = !IsMember || (!_hasVoted && IsSameStoreInSlot(record.Configuration));
+        var members = record.Configuration.Members;
+        var hasMoved = !IsMember || (!_hasVoted && _self < members.Count && members[_self].HasSameStore(_member));
         if ((_store.Identity is { IsComplete: false, IsRecovering: false } || hasMoved) && !isIncluded)
             return;
         _store.Configuration = record;
@@ -408,9 +409,6 @@ internal sealed class Replica
         SendPromisesToCoordinator();
         SetView(_view, _nowMs);
     }
-
-    private bool IsSameStoreInSlot(Configuration configuration) =>
-        _self < configuration.Members.Count && configuration.Members[_self].HasSameStore(_member);
 
     private void StartRecovery()
     {
