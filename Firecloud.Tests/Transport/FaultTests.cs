@@ -1,6 +1,7 @@
 // Tests real actor systems with packet loss, duplication, reordering and partitions injected below the session layer.
 using Akka.Actor;
 using Akka.Remote;
+using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Xunit;
 using Xunit.Abstractions;
@@ -119,4 +120,36 @@ public class FaultTests(ITestOutputHelper output)
           }
         }
         """;
+
+    [Fact]
+    public async Task Member_sends_fewer_keepalives_to_an_idle_client_and_still_detects_its_failure()
+    {
+        const string Fast = "akka.remote.firecloud-udp.keepalive-interval = 20 ms" + UdpSystem.FailureDetection;
+        const string Silent = "akka.remote.firecloud-udp { keepalive-interval = 60 s, unreachable-after = 180 s }";
+        await using var member = UdpSystem.Start(hocon: Fast);
+        await using var standalone = UdpSystem.Start(hocon: Fast);
+        await using var client = UdpSystem.Start(hocon: Silent);
+        await member.Manage(new SetMembers([$"127.0.0.1:{member.Address.Port}", "127.0.0.1:1"]));
+        await client.AskUntilResponse(member);
+        await client.AskUntilResponse(standalone);
+
+        // The standalone system is the clock, so that a slow machine delays both counters.
+        await UdpSystem.Until(() => MeasureRatio() < 0.5, "the member sends fewer keep-alives");
+
+        var events = member.Subscribe(typeof(PeerUnreachable));
+        await client.SetFault(member, new LinkFault { DropIn = 1, DropOut = 1 });
+        await UdpSystem.Until(
+            () => events.OfType<PeerUnreachable>().Any(e => e.Peer == client.Address),
+            "the failure is reported"
+        );
+
+        double MeasureRatio()
+        {
+            var (fromMember, fromStandalone) = (CountSent(member), CountSent(standalone));
+            UdpSystem.Until(() => CountSent(standalone) >= fromStandalone + 30, "30 keep-alives").Wait();
+            return (CountSent(member) - fromMember) / 30.0;
+        }
+
+        long CountSent(UdpSystem sender) => sender.GetPeerStatistics(client).Result.DatagramsOut;
+    }
 }

@@ -475,7 +475,8 @@ internal sealed class PeerLink
         _handles.CloseUnclaimed(nowUs);
         if (_sessions.Current is { } current)
             current.Ids = _node.Network.GetHeaderIds(_peer.Member);
-        _sessions.Current?.SetOnDemand(!_peer.IsPersistent && _peer.IsReserved, nowUs); // True for a node of another cell.
+        // A member has sessions with many clients and with the nodes of other cells, and most of these sessions are idle.
+        _sessions.Current?.SetOnDemand(!_peer.IsPersistent && _node.Routes is not null, nowUs);
         if (_peer.IsPersistent)
             return;
         var reapUs = _node.Settings.IdleReapUs;
