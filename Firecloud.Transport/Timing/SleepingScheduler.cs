@@ -127,7 +127,8 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         private readonly ITimer _timer;
         private readonly SharedTimer? _sharedTimer;
         private CancellationTokenRegistration _registration;
-        private TimeSpan _remainingDelay; // The part of the delay that remains after the current timer period.
+        private TimeSpan _delay;
+        private long _armedAt; // The timestamp from which the delay is measured.
 
         // The job's lock protects this field and the timer, because a disposed timer must not be changed.
         private bool _isStopped;
@@ -163,8 +164,10 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
 
         private void OnTimer()
         {
-            if (_remainingDelay > TimeSpan.Zero)
-                Rearm(_remainingDelay);
+            // A long delay takes several timer periods. A timer can also fire early, because .NET reads a coarse clock.
+            var remaining = _delay - _scheduler.Time.GetElapsedTime(_armedAt);
+            if (remaining >= TimeSpan.FromMilliseconds(1))
+                Rearm(remaining);
             else
                 Run();
         }
@@ -194,7 +197,7 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
             var wait = TimeSpan.FromTicks(Math.Clamp(delay.Ticks, 0, MaxTimerDelay.Ticks));
             lock (_gate)
             {
-                _remainingDelay = delay - wait;
+                (_delay, _armedAt) = (TimeSpan.FromTicks(Math.Max(0, delay.Ticks)), _scheduler.Time.GetTimestamp());
                 if (!_isStopped)
                     _timer.Change(wait, Timeout.InfiniteTimeSpan);
             }
