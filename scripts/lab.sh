@@ -39,6 +39,8 @@ ensure_build # Use the same precompiled build as launch.sh, because JIT compilat
 export FIRECLOUD_DLL="$dll"
 build=$(dotnet build testing/Firecloud.Lab -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
 echo "commit $(git rev-parse --short HEAD 2>/dev/null || echo unknown), $(uname -sm)"
-# Twelve nodes share one machine and restart often. Keep them from spending its processors on recompilation and on garbage collector threads.
-if [[ "${1:-}" == cells ]]; then export DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=0x4000 DOTNET_gcServer=0; fi
+# Twelve nodes share one machine and restart often. These settings reduce the CPU time that the .NET runtime itself uses.
+if [[ "${1:-}" == cells ]]; then
+    export DOTNET_TieredCompilation=0 DOTNET_gcServer=0 DOTNET_EnableWriteXorExecute=0 DOTNET_ThreadPool_UnfairSemaphoreSpinLimit=0
+fi
 exec dotnet testing/Firecloud.Lab/bin/Release/net10.0/Firecloud.Lab.dll "$@"

@@ -38,8 +38,8 @@ internal static class CellsBench
         };
         keys.RequireRange(10_000, 1_000_000);
         var memory = new Option<bool>("--memory") { Description = "Use in-memory storage instead of disk storage." };
-        var (rounds, seconds) = (RunOptions.Rounds(3), RunOptions.Seconds(2));
-        var warm = RunOptions.Warm(25, "Duration of the unmeasured warm-up for each cell");
+        var (rounds, seconds) = (RunOptions.Rounds(5), RunOptions.Seconds(2));
+        var warm = RunOptions.Warm(40, "Duration of the unmeasured warm-up for each cell");
         var command = new Command("cells", "Compare the data and the CPU time per node of one cell and of three cells.")
         {
             keys,
@@ -84,9 +84,12 @@ internal static class CellsBench
 
         await LoadRun.RunAsync(one, mixed, TimeSpan.Zero, warmUp, seed: 0);
         await LoadRun.RunAsync(three, mixed with { Clients = Cells * CallersPerCell }, TimeSpan.Zero, Cells * warmUp, seed: 0);
-        var table = new Table("load", "cells", "callers", "per second", "busiest node, µs", "all nodes, µs", "client, µs");
+        var map = await large.UntilMovesFinishedAsync();
+        var table = new Table("load", "cells", "per second", "busiest node, µs", "all nodes, µs", "client, µs");
         foreach (var readFraction in (double[])[1, 0])
-            targets.AddRange(await CompareAsync(one, three, mixed with { ReadFraction = readFraction }, rounds, time, table));
+            targets.AddRange(
+                await CompareAsync(one, three, map, mixed with { ReadFraction = readFraction }, rounds, time, table)
+            );
         Console.WriteLine($"\n{table.ToMarkdown()}");
         await PrintIdleCpuAsync(one, three);
         targets.AddRange(await MeasureDataAsync(small, large, mixed));
@@ -144,59 +147,73 @@ internal static class CellsBench
         ];
     }
 
-    // The first two variants have the same number of callers per cell, and the last two have the same total number of callers.
-    private static async Task<List<MeasuredTarget>> CompareAsync(
+    // The targets apply to alternating runs, in which every caller uses all keys. Two effects then favor the single cell: it has
+    // all processors to itself, and its callers form larger batches. The controlled runs remove both effects. They load the two
+    // clusters simultaneously, so the CPU time of the load generator cannot be attributed to either one.
+    private static async Task<MeasuredTarget[]> CompareAsync(
         FirecloudLibrary one,
         FirecloudLibrary three,
+        ClusterMap map,
         Workload load,
         int rounds,
         TimeSpan time,
         Table table
     )
     {
-        (FirecloudLibrary Store, int Callers, List<Measurement> Runs)[] variants =
-        [
-            (one, CallersPerCell, []),
-            (three, Cells * CallersPerCell, []),
-            (one, Cells * CallersPerCell, []),
-        ];
+        await using var byCell = new CallersByCell(three, map, load.Keys);
+        List<Measurement[]> alternating = [],
+            controlled = [];
         for (var round = 0; round < rounds; round++)
         {
-            foreach (var (store, callers, runs) in round % 2 == 0 ? variants : Enumerable.Reverse(variants))
-                runs.Add(await LoadRun.RunAsync(store, load with { Clients = callers }, RampUp, time, seed: 1000 * round));
+            var runs = new Measurement[2];
+            foreach (var cluster in (int[])[round % 2, 1 - round % 2])
+                runs[cluster] = await RunAsync(cluster == 0 ? one : three, round);
+            alternating.Add(runs);
+            controlled.Add(await Task.WhenAll(RunAsync(one, round), RunAsync(byCell, round)));
         }
-        foreach (var (store, callers, runs) in variants)
-        {
-            var median = Measurement.Median(runs);
-            double[] values =
-            [
-                store == one ? 1 : Cells,
-                callers,
-                median.PerSecond,
-                median.BusiestCpu,
-                median.Cpu,
-                median.ClientCpu,
-            ];
-            table.Add([load.Mix, .. values.Select(Spread.Format)]);
-        }
-        (string Name, Func<Measurement, double> Metric, double Limit)[] metrics =
+        AddRows("alternating", alternating, hasClient: true);
+        AddRows("controlled", controlled, hasClient: false);
+        var (busiest, total) = (GetRatio(alternating, r => r.BusiestCpu), GetRatio(alternating, r => r.Cpu + r.ClientCpu));
+        var (busiestControlled, nodesControlled) = (GetRatio(controlled, r => r.BusiestCpu), GetRatio(controlled, r => r.Cpu));
+        PrintLine($"{load.Mix}, alternating: busiest node {busiest.DisplayText}, all nodes and the client {total.DisplayText}");
+        PrintLine(
+            $"{load.Mix}, controlled: busiest node {busiestControlled.DisplayText}, all nodes {nodesControlled.DisplayText}"
+        );
+        return
         [
-            ("CPU time of the busiest node", run => run.BusiestCpu, MaxBusiestCpuRatio),
-            ("CPU time of all nodes and the client", run => run.Cpu + run.ClientCpu, MaxTotalCpuRatio),
+            new($"{load.Mix}: failed calls", alternating.Concat(controlled).Sum(runs => runs.Sum(r => r.FailedCount)), 0),
+            new($"{load.Mix}: CPU time of the busiest node, relative to one cell", busiest.Median, MaxBusiestCpuRatio),
+            new($"{load.Mix}: CPU time of all nodes and the client, relative to one cell", total.Median, MaxTotalCpuRatio),
         ];
-        List<MeasuredTarget> targets = [new($"{load.Mix}: failed calls", variants.Sum(v => v.Runs.Sum(r => r.FailedCount)), 0)];
-        foreach (var (name, metric, limit) in metrics)
-        {
-            var (perCell, inTotal) = (GetRatio(variants[0].Runs), GetRatio(variants[2].Runs));
-            PrintLine(
-                $"{load.Mix}, {name}: {perCell.DisplayText} with equal callers per cell, {inTotal.DisplayText} with equal callers in total"
-            );
-            targets.Add(new MeasuredTarget($"{load.Mix}: {name}, relative to one cell", perCell.Median, limit));
 
-            Spread GetRatio(List<Measurement> baseline) =>
-                Spread.FromValues(variants[1].Runs.Zip(baseline, (grown, single) => metric(grown) / metric(single)));
+        Task<Measurement> RunAsync(IBenchmarkStore store, int round) =>
+            LoadRun.RunAsync(
+                store,
+                load with
+                {
+                    Clients = (store == one ? 1 : Cells) * load.Clients,
+                },
+                RampUp,
+                time,
+                1000 * round
+            );
+
+        void AddRows(string name, List<Measurement[]> results, bool hasClient)
+        {
+            foreach (var (cluster, cells) in ((int[])[1, Cells]).Index())
+            {
+                var median = Measurement.Median([.. results.Select(runs => runs[cluster])]);
+                double[] values = [cells, median.PerSecond, median.BusiestCpu, median.Cpu];
+                table.Add([
+                    $"{load.Mix}, {name}",
+                    .. values.Select(Spread.Format),
+                    hasClient ? Spread.Format(median.ClientCpu) : "",
+                ]);
+            }
         }
-        return targets;
+
+        static Spread GetRatio(List<Measurement[]> results, Func<Measurement, double> metric) =>
+            Spread.FromValues(results.Select(runs => metric(runs[1]) / metric(runs[0])));
     }
 
     // The CPU time that the nodes use without load is part of the CPU time per call, and weighs more on a small machine.

@@ -49,6 +49,14 @@ internal sealed class BankChecker(int accounts)
         }
     }
 
+    /// <summary>Returns true if the load has completed enough operations of each kind to pass.</summary>
+    /// <param name="backups">The number of backups that have been taken, which are checked only at the end.</param>
+    public bool HasEnoughLoad(int backups)
+    {
+        lock (_gate)
+            return Minimums.All(m => m.Kind == FinalReads || (m.Kind == Backups ? backups : _tallies[m.Kind].Done) >= m.Count);
+    }
+
     public static string Transfers(string protocol) => $"{protocol} transfers";
 
     public static string Audits(string protocol) => $"{protocol} audits";

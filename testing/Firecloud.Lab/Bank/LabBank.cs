@@ -39,6 +39,9 @@ internal sealed class LabBank : IAsyncDisposable
     /// <summary>Gets or sets the pause after a completed backup.</summary>
     public TimeSpan BackupInterval { get; set; } = BackupRetryDelay;
 
+    /// <summary>Gets a value indicating whether the load has completed enough operations of each kind to pass.</summary>
+    public bool HasEnoughLoad => _checker.HasEnoughLoad(_backups.Count);
+
     /// <summary>
     /// Creates the accounts, one Redis client per given connection, and the same number of .NET clients. The bank disposes the
     /// library client and the connections.

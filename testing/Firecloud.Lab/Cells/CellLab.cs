@@ -19,8 +19,10 @@ internal sealed class CellLab
     private const long SlowOperationUs = 300_000;
 
     private static readonly TimeSpan OperationTimeout = TimeSpan.FromSeconds(2);
-    private static readonly TimeSpan OperationInterval = TimeSpan.FromMilliseconds(40);
-    private static readonly TimeSpan WarmUp = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan WarmUp = TimeSpan.FromSeconds(10);
+
+    // Twelve nodes must leave two cores some idle time, or the gaps would measure the operating system's scheduler.
+    private static readonly TimeSpan OperationInterval = TimeSpan.FromMilliseconds(100);
 
     private readonly LabNetwork _network;
     private readonly LabLoad _load;
@@ -142,7 +144,7 @@ internal sealed class CellLab
             Accounts,
             OperationTimeout
         );
-        (bank.OperationInterval, bank.BackupInterval) = (4 * OperationInterval, TimeSpan.FromSeconds(8));
+        (bank.OperationInterval, bank.BackupInterval) = (8 * OperationInterval, TimeSpan.FromSeconds(8));
         // The ledger is created last, because it must stop before the bank and the load dispose the shared client.
         await using var ledger = new Ledger(library);
         await ledger.StartAsync(OperationTimeout);
@@ -171,6 +173,9 @@ internal sealed class CellLab
                     )
             );
         }
+        // A selection of a few trials can end before the bank has completed its minimum number of operations.
+        (bank.OperationInterval, bank.BackupInterval) = (OperationInterval, OperationInterval);
+        await cells.UntilAsync(() => "The bank completed too few operations.", () => Task.FromResult(bank.HasEnoughLoad));
         var (acquisitions, lockViolations) = await locks.StopAsync();
         var lost = await ledger.StopAsync();
         var bankCheck = await bank.StopAsync();

@@ -40,7 +40,7 @@ internal static class CellScenarios
 
     // An outage of a cell lasts longer than the three seconds after which a gateway gives up on the cell.
     private static readonly TimeSpan OutageDuration = TimeSpan.FromSeconds(3.5);
-    private static readonly TimeSpan SealPollInterval = TimeSpan.FromMilliseconds(25);
+    private static readonly TimeSpan SealPollInterval = TimeSpan.FromMilliseconds(100);
 
     // The fraction of the shards that has been copied at each step of a move.
     private static readonly (string Name, double Copied)[] Steps = [("seal", 0), ("copy", 0.3), ("release", 1)];

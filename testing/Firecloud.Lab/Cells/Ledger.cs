@@ -10,7 +10,7 @@ namespace Firecloud.Lab.Cells;
 internal sealed class Ledger(FirecloudClient client) : IAsyncDisposable
 {
     private const int InitialKeys = 1500;
-    private static readonly TimeSpan WriteInterval = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan WriteInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan BulkTimeout = TimeSpan.FromSeconds(30);
     private static readonly ParallelOptions Bulk = new() { MaxDegreeOfParallelism = 128 };
 

@@ -23,7 +23,7 @@ internal sealed class ProcessCells : IAsyncDisposable
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(200);
-    private static readonly TimeSpan StepPollInterval = TimeSpan.FromMilliseconds(15);
+    private static readonly TimeSpan StepPollInterval = TimeSpan.FromMilliseconds(40);
 
     private readonly FirecloudClientOptions _clientOptions;
     private readonly int _cells;
@@ -119,7 +119,7 @@ internal sealed class ProcessCells : IAsyncDisposable
     /// The number of shards that the cell keeps, which shows that a status includes the seal.
     /// </param>
     /// <param name="fraction">The fraction.</param>
-    /// <param name="pollInterval">The time between two requests, or null for 15 ms.</param>
+    /// <param name="pollInterval">The time between two requests, or null for 40 ms.</param>
     /// <returns>The copied fraction, or null if the shards have been released.</returns>
     public async Task<double?> UntilCopiedAsync(int master, int remainingShards, double fraction, TimeSpan? pollInterval = null)
     {
