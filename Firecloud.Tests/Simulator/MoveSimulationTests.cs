@@ -23,6 +23,13 @@ public sealed class MoveSimulationTests
     }
 
     [Fact]
+    public void Simulation_starts_the_final_operations_only_after_a_stalled_sync_has_completed()
+    {
+        var result = new Simulation(1501869, MoveSwarms.Mixed).Run();
+        Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+    }
+
+    [Fact]
     public void Simulation_repeats_a_run_exactly_when_shards_move()
     {
         foreach (var swarm in MoveSwarms.All)

@@ -1,7 +1,6 @@
 // Tests real actor systems with packet loss, duplication, reordering and partitions injected below the session layer.
 using Akka.Actor;
 using Akka.Remote;
-using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Xunit;
 using Xunit.Abstractions;

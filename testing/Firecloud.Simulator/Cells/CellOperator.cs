@@ -73,12 +73,15 @@ internal sealed class CellOperator(Simulation.Simulation simulation, SimCells ce
             TryBalance();
         else if (cells.Invariants.MoveCount == 0 && cells.Map.Cells.Count(cell => cell.State == CellState.Active) > 1)
             RequestMove();
-        else if (cells.FindUnfinishedWork() is null)
+        else if (cells.FindUnfinishedWork() is null && !Array.Exists(simulation.Nodes, HasDeferredEvents))
         {
             IsFinished = true;
             simulation.ScheduleFinalOperations();
         }
     }
+
+    // A node with a stalled sync cannot install the epoch of a command that is still in flight, so it is not healthy yet.
+    private bool HasDeferredEvents(SimNode node) => node.DeferredUntilMs > simulation.NowMs;
 
     private void RequestMove()
     {

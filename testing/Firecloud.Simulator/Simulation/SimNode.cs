@@ -63,6 +63,9 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
 
     public long PausedUntilMs => Scheduler.PausedUntilMs;
 
+    /// <inheritdoc cref="SimNodeScheduler.DeferredUntilMs"/>
+    public long DeferredUntilMs => Scheduler.DeferredUntilMs;
+
     private SimNodeScheduler Scheduler => field ??= new SimNodeScheduler(simulation, this);
 
     /// <summary>Gets or sets the free-space status of the node's disk.</summary>

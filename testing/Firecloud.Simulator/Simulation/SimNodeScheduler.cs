@@ -16,6 +16,12 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
 
     public long PausedUntilMs { get; private set; }
 
+    /// <summary>
+    /// Gets the time until which events may be deferred. <see cref="Resume"/> does not release the events that a pause has
+    /// already deferred, so a resumed node can still have a stalled sync.
+    /// </summary>
+    public long DeferredUntilMs { get; private set; }
+
     private Coordinator Coordinator => node.Coordinator!;
 
     private bool HasOutput
@@ -47,7 +53,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
 
     public void Pause(long durationMs) => (_pausedFromMs, PausedUntilMs) = (simulation.NowMs, simulation.NowMs + durationMs);
 
-    public void Resume() => PausedUntilMs = 0;
+    public void Resume() => (DeferredUntilMs, PausedUntilMs) = (Math.Max(DeferredUntilMs, PausedUntilMs), 0);
 
     /// <summary>Schedules a tick if the node has background work and no tick is scheduled yet.</summary>
     public void EnsureTickingIfBusy()
