@@ -21,7 +21,7 @@ internal sealed class CellLab
     private static readonly TimeSpan OperationTimeout = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan WarmUp = TimeSpan.FromSeconds(10);
 
-    // Twelve nodes must leave two cores some idle time, or the gaps would measure the operating system's scheduler.
+    // The load is light, because twelve nodes nearly saturate two cores, and every wait for a core lengthens the gaps.
     private static readonly TimeSpan OperationInterval = TimeSpan.FromMilliseconds(100);
 
     private readonly LabNetwork _network;
