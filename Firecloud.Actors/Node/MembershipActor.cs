@@ -241,6 +241,14 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         SendHeartbeat(member);
     }
 
+    // A member that was unreachable may have missed the first map, which starts no epoch. That member would never ask for the
+    // map, because only the members that have one poll the configuration record.
+    private void SendMapIfMemberReturned(int member)
+    {
+        if (!_reachability.IsReachable(member) && _node.Configuration.Placement is { Cell: 0 } && _node.Record.Revision > 0)
+            _node.Peers[member].Membership.Tell(_node.Encode(new ConfigurationUpdate(_node.Record)), Self);
+    }
+
     private void RespondToHeartbeat(Firecloud.Protocol.Messages.Heartbeat heartbeat)
     {
         _lastHeartbeats[heartbeat.From] = heartbeat;
@@ -293,6 +301,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 JoinHeartbeatRound();
                 break;
             case HeartbeatResponse response when response.From != _node.Self:
+                SendMapIfMemberReturned(response.From);
                 _reachability.OnResponseReceived(response.From);
                 _bootstrap.OnHeartbeatResponse(response);
                 if (_bootstrap.StaleStoreReason is not { } reason)

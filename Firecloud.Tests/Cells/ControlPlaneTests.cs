@@ -204,6 +204,19 @@ public sealed class ControlPlaneTests
         Assert.Equal(ResultKind.Done, (await cluster.PutAsync(0, "key", "value", 30_000)).Kind);
     }
 
+    [Fact]
+    public async Task Member_that_was_down_when_the_map_was_created_joins_the_control_plane()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(votes: [2, 1], settings: TestSpares.Settings, onDisk: true);
+        await cluster.CrashAsync(1);
+        await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));
+        await UntilAsync(cluster, 0, control => control.Joined);
+
+        cluster.StartNode(1);
+
+        await UntilAsync(cluster, 1, control => control is { Joined: true, Nodes.Count: 2 });
+    }
+
     private static Task UntilAsync(InProcessCluster cluster, int node, Func<ControlPlaneStatus, bool> condition) =>
         cluster.UntilAsync(node, status => status.ScaleOut?.ControlPlane is { } control && condition(control));
 }
