@@ -8,20 +8,29 @@ cd "$root"
 
 usage() {
     cat <<'TEXT'
-usage: scripts/test.sh           check the formatting, and run Firecloud.Tests and Firecloud.IntegrationTests
-       scripts/test.sh --fast    skip Firecloud.IntegrationTests; this needs only the .NET SDK
-       scripts/test.sh --soak    run only the long soak tests of both projects
+usage: scripts/test.sh [OPTION...]
+
+Checks the formatting and runs the tests. Only the .NET SDK is required. Tests that need another program or root privileges are
+skipped and listed if these are missing.
+
+  --fast       omit Firecloud.IntegrationTests
+  --soak       run only the long soak tests
+  --install    install the missing Debian packages first; this requires root
+  --no-skips   count every skipped test as a failure
 TEXT
 }
 
-filter="Category!=Soak" integration=yes
-case "$*" in
-    "") ;;
-    --fast) integration= ;;
-    --soak) filter="Category=Soak" ;;
-    -h|--help) usage; exit 0 ;;
-    *) usage >&2; fail "'$*' is not a valid option." ;;
-esac
+filter="Category!=Soak" integration=yes install= no_skips=
+for option in "$@"; do
+    case "$option" in
+        --fast) integration= ;;
+        --soak) filter="Category=Soak" ;;
+        --install) install=yes ;;
+        --no-skips) no_skips=yes ;;
+        -h|--help) usage; exit 0 ;;
+        *) usage >&2; fail "'$option' is not a valid option." ;;
+    esac
+done
 
 passed=0 failed=0 skipped=0
 results="$(mktemp -d)"
@@ -30,7 +39,23 @@ trap 'for job in $(jobs -p); do pkill -P "$job" || true; done; rm -rf "$results"
 
 step() { printf -- '--- [%d:%02d] %s\n' $((SECONDS / 60)) $((SECONDS % 60)) "$*"; }
 
+report_skipped() {
+    local packages
+    step "Skipped tests"
+    sort "$results/skipped" | awk -F '\t' '$1 != reason { reason = $1; print reason } { print "    " $2 }'
+    packages="$(missing_packages | xargs)"
+    if [[ -n "$packages" ]]; then
+        print_line "To install the missing programs on Debian or Ubuntu, run: sudo apt-get install $packages"
+    fi
+    if [[ "$(id -u)" != 0 ]]; then print_line "To include the tests that need root privileges, run this script as root."; fi
+    if [[ -n "$no_skips" ]]; then
+        print_line "The skipped tests count as failures because of --no-skips."
+        failed=$((failed + skipped)) skipped=0
+    fi
+}
+
 finish() {
+    if ((skipped > 0)); then report_skipped; fi
     local line="$passed passed, $failed failed"
     if ((skipped > 0)); then line+=", $skipped skipped"; fi
     step "Finished"
@@ -49,6 +74,11 @@ redis-server redis-server
 redis-cli redis-tools
 promtool prometheus
 strace strace
+openssl openssl
+curl curl
+node nodejs
+npm npm
+systemd-analyze systemd
 chromium chromium
 gcc gcc libc6-dev
 make make
@@ -74,7 +104,7 @@ install_packages() {
         { apt_install "${packages[@]}" || { apt-get update -q && apt_install "${packages[@]}"; }; } > "$log" 2>&1 && return
         tail -n 3 "$log"
     fi
-    print_line "These Debian packages could not be installed, so the tests that need them will fail or be skipped: ${packages[*]}"
+    print_line "These Debian packages could not be installed, so the tests that need them will be skipped: ${packages[*]}"
 }
 
 # The C library is not part of the solution, so the solution build does not download its compiler.
@@ -89,7 +119,7 @@ check_formatting() {
     local log="$results/format"
     if ! dotnet tool restore > "$log" 2>&1 < /dev/null; then
         tail -n 3 "$log"
-        print_line "CSharpier could not be restored from NuGet, so the formatting check is skipped."
+        printf 'CSharpier could not be restored from NuGet.\tThe formatting check\n' >> "$results/skipped"
         skipped=$((skipped + 1))
     elif dotnet csharpier check . > "$log" 2>&1 < /dev/null; then
         passed=$((passed + 1))
@@ -101,6 +131,14 @@ check_formatting() {
 }
 
 counter() { sed -n "s/.*<Counters [^>]*\b$1=\"\([0-9]*\)\".*/\1/p" "$2" | head -n 1; }
+
+# Prints the reason and the name of each skipped test in a TRX file, separated by a tab.
+skipped_tests() {
+    sed -n '/<UnitTestResult .*outcome="NotExecuted"/,/<\/UnitTestResult>/ {
+        /<UnitTestResult / { s/.*testName="\([^"]*\)".*/\1/; s/&quot;/"/g; h; }
+        /<Message>/ { s/.*<Message>//; s/<\/Message>.*//; G; s/\n/\t/; p; }
+    }' "$1"
+}
 
 # run_tests NAME PROJECT FILTER [PREFIX...] runs tests and stores their results under NAME. PREFIX wraps the command.
 run_tests() {
@@ -119,6 +157,7 @@ count_results() {
     code="$(< "$results/$name.code")"
     if [[ -f "$file" ]]; then
         total="$(counter total "$file")" executed="$(counter executed "$file")" ok="$(counter passed "$file")"
+        skipped_tests "$file" >> "$results/skipped"
     fi
     passed=$((passed + ok))
     failed=$((failed + executed - ok))
@@ -136,10 +175,8 @@ count_results() {
 export DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400
 
 require_sdk
-if [[ -n "$integration" ]]; then
-    install_packages &
-    installer=$!
-fi
+if [[ -n "$install" ]]; then install_packages; fi &
+installer=$!
 step "Build"
 if ! dotnet build Firecloud.sln -c Release -v q --nologo < /dev/null; then
     print_line "The build failed; see the errors above."

@@ -73,7 +73,7 @@ public sealed class ReportTests
         Assert.Null(ReportDirectory.ReplaceSection(page, "y", "new\n"));
     }
 
-    [Fact]
+    [ConditionalFact(Needs.Fonts)]
     public void Plot_uses_a_logarithmic_scale_on_both_axes()
     {
         var svg = XDocument.Parse(new Plot("a < b", "x", "y", [new Line("line", [(1, 10), (10, 100), (100, 1000)])]).ToSvg());
@@ -88,8 +88,7 @@ public sealed class ReportTests
         Assert.True(dots[2].Item1 > dots[0].Item1 && dots[2].Item2 < dots[0].Item2);
     }
 
-    // The plot can render its labels only if a font is installed on the machine.
-    [Fact]
+    [ConditionalFact(Needs.Fonts)]
     public void Benchmark_plot_contains_the_expected_text_labels()
     {
         var svg = XDocument.Parse(new Plot("a < b", "x", "y", [new Line("line", [(1, 100), (10, 2000)])]).ToSvg());

@@ -2,7 +2,6 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Net;
 using Firecloud.Actors.Settings;
-using Firecloud.IntegrationTests.Resp;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
@@ -60,7 +59,7 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         Directory.Delete(_directory, recursive: true);
     }
 
-    [ContainersFact]
+    [ConditionalFact(Needs.Containers)]
     public async Task Compose_file_starts_a_working_cluster_of_four_containers()
     {
         _registry = ServerProcess.Start(Command.Program("docker-registry", "serve", Path.Combine(_directory, "registry.yml")));
@@ -129,25 +128,5 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         var run = await Command.RunAsync(info, maxDuration: TimeSpan.FromMinutes(5));
         output.WriteLine($"{program} {string.Join(' ', arguments)}: {run}");
         return run;
-    }
-
-    /// <summary>
-    /// Marks a test that needs the Debian packages podman, podman-compose, runc and docker-registry, and a machine that is
-    /// allowed to run containers.
-    /// </summary>
-    [AttributeUsage(AttributeTargets.Method)]
-    private sealed class ContainersFactAttribute : FactAttribute
-    {
-        // The podman arguments that check whether this machine can run containers. The container uses the host's root file
-        // system, so no image is needed.
-        private static readonly string[] TrialRunArguments = ["run", "--rm", "--network", "podman", "--rootfs", "/:O", "true"];
-
-        public ContainersFactAttribute() =>
-            Skip = Programs.GetFailureReason("podman-compose", "--help")
-                ?? Programs.GetFailureReason("docker-registry", "--version")
-                ?? Programs.GetFailureReason(
-                    "podman",
-                    ["--runtime", Path.Combine(ScriptDirectory, "oci-runtime.py"), .. TrialRunArguments]
-                );
     }
 }

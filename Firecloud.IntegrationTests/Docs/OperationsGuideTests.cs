@@ -1,5 +1,4 @@
 using System.Text.RegularExpressions;
-using Firecloud.IntegrationTests.Lab;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 using Xunit.Abstractions;
@@ -13,7 +12,7 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
-    [LabFact]
+    [ConditionalFact(Needs.NetworkNamespaces)]
     public async Task Documented_setup_commands_produce_a_working_cluster_on_four_machines()
     {
         var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "deployment.md"));

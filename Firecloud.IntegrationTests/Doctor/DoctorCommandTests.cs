@@ -1,6 +1,5 @@
 using System.Net;
 using System.Net.Sockets;
-using Firecloud.IntegrationTests.Lab;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Xunit;
@@ -35,7 +34,7 @@ public sealed class DoctorCommandTests
         }
     }
 
-    [LabFact]
+    [ConditionalFact(Needs.NetworkNamespaces, Needs.Strace)]
     public async Task Doctor_reports_problems_with_the_machine_setup()
     {
         // This script runs the doctor command with three problems: the user does not own the data files, the MTU is too small,

@@ -18,11 +18,11 @@ public sealed class ShortLabTests(ITestOutputHelper output) : LabTests(output, t
 [Collection("Exclusive"), Trait("Category", "Soak")]
 public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 1)
 {
-    [LabFact]
+    [ConditionalFact(Needs.NetworkNamespaces)]
     public Task Remaining_nodes_keep_serving_when_the_master_is_killed() =>
         AssertAvailabilityAsync("kill-master", served: "abc", mayBeUnknown: 1);
 
-    [LabFact]
+    [ConditionalFact(Needs.NetworkNamespaces)]
     public Task Partition_with_the_master_keeps_serving_when_the_cluster_splits_in_half() =>
         AssertAvailabilityAsync("split", served: "Ma");
 }
@@ -35,15 +35,15 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
     // If the test machine pauses for this long or longer, errors and availability gaps cannot be attributed to the nodes.
     private const double MaxMachinePauseMs = 100;
 
-    [LabFact]
+    [ConditionalFact(Needs.NetworkNamespaces)]
     public Task All_nodes_keep_serving_in_a_chain_topology_with_the_master_at_one_end() =>
         AssertAvailabilityAsync("chain-end", served: "Mabc");
 
-    [LabFact]
+    [ConditionalFact(Needs.NetworkNamespaces)]
     public async Task Watchers_receive_every_change_during_a_sequence_of_faults() =>
         Assert.True((await RunScenarioAsync("watch")).WatchEvents > 0);
 
-    [LabFact]
+    [ConditionalFact(Needs.NetworkNamespaces)]
     public async Task Cleanup_removes_the_processes_and_network_devices_left_by_a_killed_test_run()
     {
         // Simulate a test run that was killed. Its lock is released, but its directory, network devices and processes remain.

@@ -8,7 +8,7 @@ namespace Firecloud.IntegrationTests.Lab;
 /// <summary>Checks the SVG timeline of a fault-injection scenario. The labels are rendered only if a font is installed.</summary>
 public sealed class TimelineSvgTests
 {
-    [Fact]
+    [ConditionalFact(Needs.Fonts)]
     public void Timeline_shows_labels_and_one_bar_per_nonempty_time_bucket()
     {
         const long endUs = 1_000_000;

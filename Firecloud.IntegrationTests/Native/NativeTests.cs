@@ -18,7 +18,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
-    [NativeFact]
+    [ConditionalFact(Needs.NativeCompiler, Needs.Python)]
     public async Task C_library_functions_behave_as_documented_in_the_header()
     {
         var program = await CompileAsync();
@@ -50,7 +50,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
         Assert.True(sampleRun is { ExitCode: 0, Output: "hello from C\n" }, $"{sampleRun}");
     }
 
-    [NativeFact]
+    [ConditionalFact(Needs.NativeCompiler, Needs.Python)]
     public async Task C_library_applies_concurrent_puts_at_most_once()
     {
         var program = await CompileAsync();
@@ -59,7 +59,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
         Assert.True(run.ExitCode == 0 && run.Output.EndsWith("fine\n", StringComparison.Ordinal), $"{run}");
     }
 
-    [NativeFact]
+    [ConditionalFact(Needs.NativeCompiler, Needs.Python)]
     public async Task C_library_applies_concurrent_puts_at_most_once_when_the_master_is_killed()
     {
         var program = await CompileAsync();
@@ -86,7 +86,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
         Assert.False(cluster.Node(0).IsRunning);
     }
 
-    [NativeFact]
+    [ConditionalFact(Needs.NativeCompiler, Needs.Python)]
     public async Task Documented_Python_example_prints_the_documented_output()
     {
         var document = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "reference", "kv739.md"));
@@ -106,7 +106,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
         Assert.Equal(string.Concat(expectedLines), run.Output);
     }
 
-    [NativeFact]
+    [ConditionalFact(Needs.NativeCompiler, Needs.Python)]
     public async Task Makefile_reports_a_missing_SDK_or_C_compiler()
     {
         // Create a PATH with only sh and grep, so that make finds neither dotnet nor a C compiler.

@@ -71,7 +71,7 @@ internal sealed class RunningScript(ProcessStartInfo command) : IDisposable
 
     public Task TypeAsync(string text) => _process.StandardInput.WriteAsync(text).WaitAsync(Timeout);
 
-    public Task SignalAsync(string name) => Command.RunAsync(Command.Program("kill", $"-{name}", $"{_process.Id}"));
+    public Task SignalAsync(string name) => Command.RunAsync(Command.Kill($"-{name}", $"{_process.Id}"));
 
     public async Task<int> ExitCodeAsync()
     {

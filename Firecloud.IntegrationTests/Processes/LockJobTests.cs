@@ -45,7 +45,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
         Assert.Equal(7, await job.ExitCodeAsync());
         Assert.DoesNotContain(leftovers, IsRunning);
         Assert.True(IsRunning(reader));
-        await Command.RunAsync(Command.Program("kill", reader));
+        await Command.RunAsync(Command.Kill(reader));
     }
 
     [Fact]

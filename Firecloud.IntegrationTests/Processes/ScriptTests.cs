@@ -111,7 +111,7 @@ public sealed class ScriptTests : IAsyncLifetime
         (_servers, _launchTimeoutSeconds) = (_servers[..2], "1");
         var launch = RunAsync("launch.sh");
         var processId = await WaitForServerProcessAsync(launch);
-        await Command.RunAsync(Command.Program("kill", "-STOP", processId.ToString(CultureInfo.InvariantCulture)));
+        await Command.RunAsync(Command.Kill("-STOP", processId.ToString(CultureInfo.InvariantCulture)));
         AssertOutput(1, "made no progress for 1 s", await launch);
         Assert.Empty(Directory.GetFiles(_stateDirectory, "*.pid"));
     }

@@ -108,7 +108,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
             Assert.Matches($@"{node} +voting, serving +5 \(quorum: 3\)", status.Output);
     }
 
-    [Fact]
+    [ConditionalFact(Needs.Python)]
     public async Task Text_protocol_applies_a_request_once_even_if_it_is_sent_to_every_node()
     {
         var ports = _cluster.Ports.Select(p => $"{p}");

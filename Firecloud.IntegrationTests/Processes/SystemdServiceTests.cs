@@ -1,6 +1,5 @@
 using System.Net.Sockets;
 using System.Text;
-using Firecloud.IntegrationTests.Resp;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Xunit;
@@ -31,7 +30,7 @@ public sealed class SystemdServiceTests : IDisposable
         }
     }
 
-    [SystemdFact]
+    [ConditionalFact(Needs.Systemd)]
     public async Task Service_file_passes_systemd_analyze_verify()
     {
         var text = await File.ReadAllTextAsync(Path.Combine(Command.Root, "deploy", "firecloud.service"));
@@ -41,7 +40,7 @@ public sealed class SystemdServiceTests : IDisposable
         Assert.True(run is { ExitCode: 0, Errors: "" }, $"{run}");
     }
 
-    [SystemdFact]
+    [ConditionalFact(Needs.Systemd)]
     public async Task Service_runs_as_its_own_user_in_a_sandbox()
     {
         var file = Path.Combine(Command.Root, "deploy", "firecloud.service");
@@ -49,12 +48,5 @@ public sealed class SystemdServiceTests : IDisposable
         // The exposure level ranges from 0 to 100, and the command fails above the threshold.
         var run = await Command.RunAsync(Command.Program("systemd-analyze", "security", "--offline=yes", "--threshold=20", file));
         Assert.True(run.ExitCode == 0, $"{run}");
-    }
-
-    /// <summary>Marks a test that needs systemd-analyze, which is part of the systemd package.</summary>
-    [AttributeUsage(AttributeTargets.Method)]
-    private sealed class SystemdFactAttribute : FactAttribute
-    {
-        public SystemdFactAttribute() => Skip = Programs.GetFailureReason("systemd-analyze", "--version");
     }
 }

@@ -11,13 +11,13 @@ namespace Firecloud.IntegrationTests.Resp;
 
 public sealed class ClientScenarioTests(ITestOutputHelper output)
 {
-    private static string ClientsDirectory => NodeRedisTheoryAttribute.ClientsDirectory;
+    private static string ClientsDirectory => Prerequisites.ClientsDirectory;
 
-    [PythonRedisFact]
+    [ConditionalFact(Needs.PythonRedis)]
     public async Task Redis_py_gets_the_expected_responses_for_the_client_scenario() =>
-        await RunClientScriptAsync(PythonRedisFactAttribute.Python, "calls.py");
+        await RunClientScriptAsync(Prerequisites.SystemPython, "calls.py");
 
-    [NodeRedisTheory]
+    [ConditionalTheory(Needs.NpmPackages)]
     [InlineData("2")]
     [InlineData("3")]
     public async Task NodeJs_redis_client_gets_the_expected_responses_to_the_scripted_commands(string protocol) =>

@@ -47,7 +47,7 @@ public sealed class RandomCollectionTests
             """.Split(',', StringSplitOptions.TrimEntries),
     ];
 
-    [Theory]
+    [ConditionalTheory(Needs.Redis)]
     [InlineData(2)]
     [InlineData(3)]
     public async Task Firecloud_responds_like_Redis_to_random_commands(int protocol)

@@ -93,16 +93,24 @@ internal sealed class RedisOrFirecloud : IAsyncDisposable
         new(server, ports, await ConnectionMultiplexer.ConnectAsync(GetOptions(ports)));
 }
 
-/// <summary>Runs a theory once for Firecloud and once for redis-server. The server's name is the first argument.</summary>
-/// <param name="arguments">The remaining arguments of the theory.</param>
+/// <summary>Runs a theory on Firecloud. The server's name precedes the given arguments.</summary>
 [AttributeUsage(AttributeTargets.Method, AllowMultiple = true)]
-internal sealed class BothServersAttribute(params object[] arguments) : DataAttribute
+internal sealed class OnFirecloudAttribute(params object[] arguments) : DataAttribute
 {
-    public IReadOnlyList<object> Arguments => arguments;
+    public override IEnumerable<object[]> GetData(MethodInfo testMethod) =>
+        [
+            [RedisOrFirecloud.FirecloudName, .. arguments],
+        ];
+}
+
+/// <summary>Runs a theory on redis-server, if it is installed. The server's name precedes the given arguments.</summary>
+[AttributeUsage(AttributeTargets.Method, AllowMultiple = true)]
+internal sealed class OnRedisAttribute(params object[] arguments) : DataAttribute
+{
+    public override string? Skip { get; set; } = Prerequisites.GetSkipReason(Needs.Redis);
 
     public override IEnumerable<object[]> GetData(MethodInfo testMethod) =>
         [
-            [RedisOrFirecloud.FirecloudName, .. Arguments],
-            [RedisOrFirecloud.RedisName, .. Arguments],
+            [RedisOrFirecloud.RedisName, .. arguments],
         ];
 }

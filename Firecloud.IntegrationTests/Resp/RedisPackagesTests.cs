@@ -13,7 +13,7 @@ namespace Firecloud.IntegrationTests.Resp;
 public sealed class RedisPackagesTests
 {
     [Theory]
-    [BothServers]
+    [OnFirecloud, OnRedis]
     public async Task RedisCache_stores_refreshes_expires_and_removes_entries(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
@@ -47,7 +47,7 @@ public sealed class RedisPackagesTests
     }
 
     [Theory]
-    [BothServers]
+    [OnFirecloud, OnRedis]
     public async Task StackExchange_Redis_lock_can_be_extended_and_released_only_by_its_holder(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
@@ -67,7 +67,7 @@ public sealed class RedisPackagesTests
     }
 
     [Theory]
-    [BothServers]
+    [OnFirecloud, OnRedis]
     public async Task StackExchange_Redis_transaction_commits_only_if_its_condition_holds(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
@@ -104,7 +104,7 @@ public sealed class RedisPackagesTests
     }
 
     [Theory]
-    [BothServers]
+    [OnFirecloud, OnRedis]
     public async Task DistributedLock_Redis_renews_its_lock_and_detects_a_lost_lock(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
@@ -136,7 +136,7 @@ public sealed class RedisPackagesTests
     }
 
     [Theory]
-    [BothServers]
+    [OnFirecloud, OnRedis]
     public async Task RedLock_net_renews_its_lock_and_excludes_other_clients(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);

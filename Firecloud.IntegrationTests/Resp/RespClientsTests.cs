@@ -9,7 +9,7 @@ namespace Firecloud.IntegrationTests.Resp;
 
 public sealed class RespClientsTests
 {
-    [Fact]
+    [ConditionalFact(Needs.Redis)]
     public async Task Redis_cli_works_with_every_node()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
@@ -28,7 +28,7 @@ public sealed class RespClientsTests
         );
     }
 
-    [Fact]
+    [ConditionalFact(Needs.Redis)]
     public async Task Redis_benchmark_completes_without_errors()
     {
         // Raise the request timeout. The benchmark keeps about 10,000 writes in flight, and a busy machine cannot complete that

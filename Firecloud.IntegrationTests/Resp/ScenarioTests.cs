@@ -21,7 +21,7 @@ public sealed class ScenarioTests
         AssertNoMismatches(await Scenario.RunAsync(cluster.RespPort(), protocol, isRedis: false));
     }
 
-    [Theory]
+    [ConditionalTheory(Needs.Redis)]
     [InlineData(2)]
     [InlineData(3)]
     public async Task Real_Redis_server_returns_the_responses_that_the_compatibility_scenario_expects(int protocol)
@@ -31,7 +31,7 @@ public sealed class ScenarioTests
     }
 
     // The scenario file uses a single connection, so it cannot describe the messages that another client receives.
-    [Theory]
+    [ConditionalTheory(Needs.Redis)]
     [InlineData(2)]
     [InlineData(3)]
     public async Task Firecloud_delivers_the_same_published_messages_as_Redis(int protocol)

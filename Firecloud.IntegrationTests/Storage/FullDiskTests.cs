@@ -16,7 +16,7 @@ public class FullDiskTests
         }
         """;
 
-    [SmallDiskFact]
+    [ConditionalFact(Needs.Root)]
     public async Task Cluster_refuses_puts_but_serves_gets_and_deletes_while_all_disks_are_full()
     {
         var root = Directory.CreateTempSubdirectory("firecloud-").FullName;
@@ -70,7 +70,7 @@ public class FullDiskTests
             Assert.Equal(i % 2 == 1, (await cluster.GetAsync(i % 4, $"key-{i}")).Value is not null);
     }
 
-    [SmallDiskFact]
+    [ConditionalFact(Needs.Root)]
     public async Task Node_with_a_full_disk_does_not_block_writes_and_catches_up_when_space_is_freed()
     {
         using var disk = new SmallDisk(48);

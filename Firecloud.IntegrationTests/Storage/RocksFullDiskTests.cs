@@ -22,7 +22,7 @@ public sealed class RocksFullDiskTests : IDisposable
         _disk?.Dispose();
     }
 
-    [SmallDiskFact]
+    [ConditionalFact(Needs.Root)]
     public void Store_allocates_its_disk_space_reserve_when_it_opens()
     {
         var store = Open();
@@ -31,7 +31,7 @@ public sealed class RocksFullDiskTests : IDisposable
         Assert.InRange(_disk!.FreeBytes, (64 << 20) - ReserveBytes - (8 << 20), (64 << 20) - ReserveBytes);
     }
 
-    [SmallDiskFact]
+    [ConditionalFact(Needs.Root)]
     public async Task Store_uses_reserved_space_to_process_deletes_on_a_full_disk()
     {
         var store = Open();
@@ -53,7 +53,7 @@ public sealed class RocksFullDiskTests : IDisposable
         Assert.Equal(400, store.Count);
     }
 
-    [SmallDiskFact]
+    [ConditionalFact(Needs.Root)]
     public async Task Store_retries_a_flush_that_failed_on_a_full_disk_and_loses_no_data()
     {
         var store = Open();

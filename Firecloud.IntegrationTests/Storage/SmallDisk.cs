@@ -50,14 +50,3 @@ internal sealed class SmallDisk : IDisposable
         return run.ExitCode == 0 ? null : $"{program}: {run.Errors}";
     }
 }
-
-/// <summary>Marks a test that mounts a file system. The test is skipped unless it runs as root on Linux.</summary>
-[AttributeUsage(AttributeTargets.Method)]
-internal sealed class SmallDiskFactAttribute : FactAttribute
-{
-    public SmallDiskFactAttribute()
-    {
-        if (!OperatingSystem.IsLinux() || !Environment.IsPrivilegedProcess)
-            Skip = "Mounting a tmpfs requires Linux and root privileges.";
-    }
-}

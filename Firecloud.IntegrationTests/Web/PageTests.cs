@@ -1,6 +1,5 @@
 // Tests the web UI in a real browser. Screenshots are saved in TestResults/page.
 using Deque.AxeCore.Playwright;
-using Firecloud.IntegrationTests.Resp;
 using Firecloud.Protocol.Messages;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
@@ -9,19 +8,6 @@ using Microsoft.Playwright;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Web;
-
-/// <summary>Marks a test that needs the browser from the Debian package chromium.</summary>
-[AttributeUsage(AttributeTargets.Method)]
-internal sealed class ChromiumFactAttribute : FactAttribute
-{
-    public const string Program = "/usr/bin/chromium";
-
-    private static readonly string? SkipReason = Programs.GetFailureReason(Program, "--version") is { } reason
-        ? $"Chromium is not installed. Install the Debian package chromium, or run scripts/test.sh. {reason}"
-        : null;
-
-    public ChromiumFactAttribute() => Skip = SkipReason;
-}
 
 public sealed class PageTests : IAsyncLifetime
 {
@@ -39,12 +25,12 @@ public sealed class PageTests : IAsyncLifetime
 
     public Task DisposeAsync() => _nodes.DisposeAsync();
 
-    [ChromiumFact]
+    [ConditionalFact(Needs.Chromium)]
     public async Task Web_UI_edits_keys_and_shows_cluster_failures()
     {
         using var playwright = await Playwright.CreateAsync();
         await using var browser = await playwright.Chromium.LaunchAsync(
-            new() { ExecutablePath = ChromiumFactAttribute.Program, Args = ["--no-sandbox"] }
+            new() { ExecutablePath = Command.Find("chromium"), Args = ["--no-sandbox"] }
         );
         var page = await browser.NewPageAsync(new() { BaseURL = $"http://{_server.Address}", ColorScheme = ColorScheme.Light });
         await page.GotoAsync("/");
@@ -90,12 +76,12 @@ public sealed class PageTests : IAsyncLifetime
         await CaptureAndCheckAccessibilityAsync(page, "phone-no-quorum");
     }
 
-    [ChromiumFact]
+    [ConditionalFact(Needs.Chromium)]
     public async Task Web_UI_previews_a_member_replacement_and_then_applies_it()
     {
         using var playwright = await Playwright.CreateAsync();
         await using var browser = await playwright.Chromium.LaunchAsync(
-            new() { ExecutablePath = ChromiumFactAttribute.Program, Args = ["--no-sandbox"] }
+            new() { ExecutablePath = Command.Find("chromium"), Args = ["--no-sandbox"] }
         );
         var page = await browser.NewPageAsync(new() { BaseURL = $"http://{_server.Address}" });
         await page.GotoAsync("/");

@@ -152,7 +152,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         Assert.Contains("firecloud_votes_reachable{otel_scope_name=\"Firecloud.Node\"} 5", text, StringComparison.Ordinal);
     }
 
-    [Fact]
+    [ConditionalFact(Needs.Promtool)]
     public async Task Monitoring_files_pass_promtool_and_use_only_exported_metrics()
     {
         var metrics = await GetAllMetricsAsync();

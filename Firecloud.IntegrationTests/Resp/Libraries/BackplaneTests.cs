@@ -15,7 +15,7 @@ namespace Firecloud.IntegrationTests.Resp.Libraries;
 public sealed class BackplaneTests(SharedRedisServers servers)
 {
     [Theory]
-    [BothServers]
+    [OnFirecloud, OnRedis]
     public async Task SignalR_delivers_broadcast_group_and_direct_messages_to_a_client_of_another_server(string server)
     {
         var redis = await servers.GetAsync(server);
@@ -47,7 +47,7 @@ public sealed class BackplaneTests(SharedRedisServers servers)
     }
 
     [Theory]
-    [BothServers]
+    [OnFirecloud, OnRedis]
     public async Task FusionCache_invalidates_the_memory_cache_of_another_instance_when_an_entry_changes(string server)
     {
         var redis = await servers.GetAsync(server);

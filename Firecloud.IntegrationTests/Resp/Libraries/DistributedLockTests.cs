@@ -13,7 +13,7 @@ public sealed class DistributedLockTests(SharedRedisServers servers)
     private static readonly TimeSpan Timeout = TimeSpan.FromMinutes(1);
 
     [Theory]
-    [BothServers]
+    [OnFirecloud, OnRedis]
     public async Task Semaphore_admits_only_its_maximum_count_when_clients_on_all_nodes_compete(string server)
     {
         var redis = await servers.GetAsync(server);
@@ -34,7 +34,7 @@ public sealed class DistributedLockTests(SharedRedisServers servers)
     }
 
     [Theory]
-    [BothServers]
+    [OnFirecloud, OnRedis]
     public async Task Reader_writer_lock_admits_many_readers_or_one_writer(string server)
     {
         var redis = await servers.GetAsync(server);

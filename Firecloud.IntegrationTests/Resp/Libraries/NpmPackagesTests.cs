@@ -7,15 +7,15 @@ namespace Firecloud.IntegrationTests.Resp.Libraries;
 [Collection(nameof(SharedRedisServers))]
 public sealed class NpmPackagesTests(SharedRedisServers servers)
 {
-    [NodeRedisTheory]
-    [BothServers("rate-limiter-flexible")]
-    [BothServers("rate-limit-redis")]
-    [BothServers("redlock")]
-    [BothServers("redis-semaphore")]
+    [ConditionalTheory(Needs.NpmPackages)]
+    [OnFirecloud("rate-limiter-flexible"), OnRedis("rate-limiter-flexible")]
+    [OnFirecloud("rate-limit-redis"), OnRedis("rate-limit-redis")]
+    [OnFirecloud("redlock"), OnRedis("redlock")]
+    [OnFirecloud("redis-semaphore"), OnRedis("redis-semaphore")]
     public async Task Npm_package_enforces_its_limit_when_clients_on_all_nodes_compete(string server, string package)
     {
         var redis = await servers.GetAsync(server);
-        var script = Path.Combine(NodeRedisTheoryAttribute.ClientsDirectory, "libraries.mjs");
+        var script = Path.Combine(Prerequisites.ClientsDirectory, "libraries.mjs");
 
         var run = await Command.RunAsync(Command.Program("node", [script, package, .. redis.Ports.Select(port => $"{port}")]));
 

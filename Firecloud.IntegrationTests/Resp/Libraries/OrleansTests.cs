@@ -20,7 +20,7 @@ public sealed class OrleansTests(SharedCluster shared, ITestOutputHelper output)
 
     // A single redis-server cannot fail over, so it only closes the connections of its clients.
     [Theory]
-    [BothServers]
+    [OnFirecloud, OnRedis]
     public async Task Orleans_keeps_state_reminders_and_membership_when_its_server_fails(string server)
     {
         await using var real = server == RedisOrFirecloud.RedisName ? await RealRedis.StartAsync() : null;

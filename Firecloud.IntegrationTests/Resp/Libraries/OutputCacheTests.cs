@@ -11,7 +11,7 @@ namespace Firecloud.IntegrationTests.Resp.Libraries;
 public sealed class OutputCacheTests(SharedRedisServers servers)
 {
     [Theory]
-    [BothServers]
+    [OnFirecloud, OnRedis]
     public async Task Output_cache_shares_responses_between_servers_and_evicts_them_by_tag(string server)
     {
         var redis = await servers.GetAsync(server);

@@ -16,10 +16,10 @@ public sealed class RateLimiterTests(SharedRedisServers servers)
     private const string Concurrency = "concurrency";
 
     [Theory]
-    [BothServers(FixedWindow)]
-    [BothServers(SlidingWindow)]
-    [BothServers(TokenBucket)]
-    [BothServers(Concurrency)]
+    [OnFirecloud(FixedWindow), OnRedis(FixedWindow)]
+    [OnFirecloud(SlidingWindow), OnRedis(SlidingWindow)]
+    [OnFirecloud(TokenBucket), OnRedis(TokenBucket)]
+    [OnFirecloud(Concurrency), OnRedis(Concurrency)]
     public async Task Limiter_grants_exactly_its_limit_when_clients_on_all_nodes_compete(string server, string kind)
     {
         var nodes = await (await servers.GetAsync(server)).GetNodeConnectionsAsync();
@@ -38,9 +38,9 @@ public sealed class RateLimiterTests(SharedRedisServers servers)
     }
 
     [Theory]
-    [BothServers(FixedWindow)]
-    [BothServers(SlidingWindow)]
-    [BothServers(TokenBucket)]
+    [OnFirecloud(FixedWindow), OnRedis(FixedWindow)]
+    [OnFirecloud(SlidingWindow), OnRedis(SlidingWindow)]
+    [OnFirecloud(TokenBucket), OnRedis(TokenBucket)]
     public async Task Limiter_grants_another_permit_when_its_period_has_passed(string server, string kind)
     {
         var period = TimeSpan.FromMilliseconds(200);
@@ -55,7 +55,7 @@ public sealed class RateLimiterTests(SharedRedisServers servers)
     }
 
     [Theory]
-    [BothServers]
+    [OnFirecloud, OnRedis]
     public async Task Concurrency_limiter_admits_a_queued_request_when_a_lease_is_released(string server)
     {
         var nodes = await (await servers.GetAsync(server)).GetNodeConnectionsAsync();

@@ -152,7 +152,7 @@ internal sealed class LabSlot : IAsyncDisposable
                 StringSplitOptions.RemoveEmptyEntries
             );
             if (pids.Length > 0)
-                await Command.RunAsync(Command.Program("kill", ["-KILL", .. pids]));
+                await Command.RunAsync(Command.Kill(["-KILL", .. pids]));
             await Command.RunAsync(Command.Program("ip", "netns", "delete", name));
         }
         // Delete the host side of each veth pair, which removes both ends immediately. Otherwise, the kernel would remove them

@@ -42,6 +42,9 @@ internal static class Command
             WorkingDirectory = Path.GetTempPath(),
         };
 
+    /// <summary>Creates a command that sends a signal with the shell's builtin, because minimal systems lack /bin/kill.</summary>
+    public static ProcessStartInfo Kill(params string[] arguments) => Program("sh", ["-c", "kill \"$@\"", "kill", .. arguments]);
+
     /// <summary>Returns true if a program is installed.</summary>
     public static bool IsInstalled(string program) => Find(program) is not null;
 

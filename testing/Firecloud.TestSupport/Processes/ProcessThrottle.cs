@@ -32,9 +32,9 @@ internal sealed class ProcessThrottle : IAsyncDisposable
     {
         while (!_isStopped)
         {
-            await Command.RunAsync(Command.Program("kill", "-STOP", processId));
+            await Command.RunAsync(Command.Kill("-STOP", processId));
             await Task.Delay(Random.Shared.Next(MinPauseMs, MaxPauseMs));
-            await Command.RunAsync(Command.Program("kill", "-CONT", processId));
+            await Command.RunAsync(Command.Kill("-CONT", processId));
             await Task.Delay(Random.Shared.Next(MinRunMs, MaxRunMs));
         }
     }

@@ -118,7 +118,7 @@ internal sealed class ServerProcess : IAsyncDisposable
         if (servers.Count == 0)
             return;
         string[] ids = [.. servers.Select(s => s.Id.ToString(CultureInfo.InvariantCulture))];
-        await Command.RunAsync(Command.Program("kill", [pause ? "-STOP" : "-CONT", .. ids]));
+        await Command.RunAsync(Command.Kill([pause ? "-STOP" : "-CONT", .. ids]));
     }
 
     /// <summary>Kills the server with SIGKILL and waits until it has exited.</summary>
@@ -140,7 +140,7 @@ internal sealed class ServerProcess : IAsyncDisposable
     public async Task<(int ExitCode, TimeSpan Elapsed)> SignalAndWaitAsync(string signal)
     {
         var clock = Stopwatch.StartNew();
-        await Command.RunAsync(Command.Program("kill", $"-{signal}", Id.ToString(CultureInfo.InvariantCulture)));
+        await Command.RunAsync(Command.Kill($"-{signal}", Id.ToString(CultureInfo.InvariantCulture)));
         var result = await Exited.WaitAsync(ExitTimeout);
         return (result.ExitCode, clock.Elapsed);
     }

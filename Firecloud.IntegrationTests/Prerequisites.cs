@@ -1,0 +1,131 @@
+using System.Collections.Concurrent;
+using System.Runtime.InteropServices;
+using Firecloud.Lab.Network;
+using Firecloud.TestSupport.Processes;
+using Xunit;
+
+namespace Firecloud.IntegrationTests;
+
+/// <summary>Something that a test needs in addition to the .NET SDK. <c>scripts/test.sh</c> lists the Debian packages.</summary>
+internal enum Needs
+{
+    Chromium,
+    Containers,
+    Curl,
+    Fonts,
+    NativeCompiler,
+    NetworkNamespaces,
+    Node,
+    NpmPackages,
+    OpenSsl,
+    Promtool,
+    Python,
+    PythonRedis,
+    Redis,
+    Root,
+    Strace,
+    Systemd,
+}
+
+/// <summary>Marks a test that is skipped, with the reason, if one of its prerequisites is missing.</summary>
+[AttributeUsage(AttributeTargets.Method)]
+internal sealed class ConditionalFactAttribute : FactAttribute
+{
+    public ConditionalFactAttribute(params Needs[] needs) => Skip = Prerequisites.GetSkipReason(needs);
+}
+
+/// <summary>Marks a theory that is skipped, with the reason, if one of its prerequisites is missing.</summary>
+[AttributeUsage(AttributeTargets.Method)]
+internal sealed class ConditionalTheoryAttribute : TheoryAttribute
+{
+    public ConditionalTheoryAttribute(params Needs[] needs) => Skip = Prerequisites.GetSkipReason(needs);
+}
+
+/// <summary>Checks each prerequisite once per test run.</summary>
+internal static class Prerequisites
+{
+    /// <summary>The path of the system Python interpreter, which can import the Python packages that Debian installs.</summary>
+    public const string SystemPython = "/usr/bin/python3";
+
+    /// <summary>The directory of the client scripts and their npm packages.</summary>
+    public static readonly string ClientsDirectory = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/Clients");
+
+    private static readonly ConcurrentDictionary<Needs, string?> Reasons = [];
+
+    /// <summary>Describes the first missing prerequisite, or returns null if all are available.</summary>
+    public static string? GetSkipReason(params Needs[] needs) =>
+        needs.Select(need => Reasons.GetOrAdd(need, Check)).FirstOrDefault(reason => reason is not null);
+
+    private static string? Check(Needs need) =>
+        need switch
+        {
+            Needs.Chromium => Find("chromium"),
+            Needs.Containers => CheckContainers(),
+            Needs.Curl => Find("curl"),
+            Needs.Fonts => CheckFonts(),
+            Needs.NativeCompiler => Find("make", "gcc") ?? CheckAotCompiler(),
+            Needs.NetworkNamespaces => LabNetwork.UnsupportedReason,
+            Needs.Node => Find("node"),
+            Needs.NpmPackages => Find("node", "npm") ?? RestoreNpmPackages(),
+            Needs.OpenSsl => Find("openssl"),
+            Needs.Promtool => Find("promtool"),
+            Needs.Python => Find("python3"),
+            Needs.PythonRedis => Find("python3") ?? Run(SystemPython, "-I", "-c", "import redis"),
+            Needs.Redis => Find("redis-server", "redis-cli", "redis-benchmark"),
+            Needs.Root => Environment.IsPrivilegedProcess ? null : "Root privileges are required.",
+            Needs.Strace => Find("strace"),
+            Needs.Systemd => Find("systemd-analyze"),
+            _ => throw new ArgumentOutOfRangeException(nameof(need)),
+        };
+
+    // The trial container uses the host's root file system, so it needs no image.
+    private static string? CheckContainers()
+    {
+        var runtime = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Containers/oci-runtime.py");
+        return Check(Needs.Root)
+            ?? Find("podman", "podman-compose", "docker-registry", "runc", "python3")
+            ?? Run("podman", "--runtime", runtime, "run", "--rm", "--network", "podman", "--rootfs", "/:O", "true");
+    }
+
+    private static string? CheckFonts() =>
+        Directory.Exists("/usr/share/fonts")
+        && Directory.EnumerateFiles("/usr/share/fonts", "*.ttf", SearchOption.AllDirectories).Any()
+            ? null
+            : "No font is installed.";
+
+    // Building the tests does not restore the compiler's package.
+    private static string? CheckAotCompiler()
+    {
+        var architecture = RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant();
+        var packages = Environment.GetEnvironmentVariable("NUGET_PACKAGES")
+            ?? Path.Combine(Environment.GetFolderPath(Environment.SpecialFolder.UserProfile), ".nuget", "packages");
+        return Directory.Exists(Path.Combine(packages, $"runtime.linux-{architecture}.microsoft.dotnet.ilcompiler"))
+            ? null
+            : "The Native AOT compiler is missing. Run `make -C integrations/lib739kv` to restore it.";
+    }
+
+    private static string? RestoreNpmPackages()
+    {
+        // npm writes this file at the end of an installation. A missing file has a modification time in the year 1601.
+        var installed = File.GetLastWriteTimeUtc(Path.Combine(ClientsDirectory, "node_modules", ".package-lock.json"));
+        return installed >= File.GetLastWriteTimeUtc(Path.Combine(ClientsDirectory, "package-lock.json"))
+            ? null
+            : Run("npm", "ci", "--prefix", ClientsDirectory);
+    }
+
+    private static string? Find(params string[] programs) =>
+        programs.FirstOrDefault(program => !Command.IsInstalled(program)) is { } missing ? $"{missing} is not installed." : null;
+
+    private static string? Run(string program, params string[] arguments)
+    {
+        try
+        {
+            var run = Command.Run(Command.Program(program, arguments));
+            return run.ExitCode == 0 ? null : $"{program} failed: {run.Errors.Trim().ReplaceLineEndings("; ")}";
+        }
+        catch (Exception e) when (e is SetupException or TimeoutException)
+        {
+            return e.Message.ReplaceLineEndings("; ");
+        }
+    }
+}
