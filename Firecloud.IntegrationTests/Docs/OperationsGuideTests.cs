@@ -12,18 +12,18 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
-    [ConditionalFact(Needs.NetworkNamespaces)]
+    [ConditionalFact(Needs.NetworkNamespaces, Needs.OpenSsl)]
     public async Task Documented_setup_commands_produce_a_working_cluster_on_four_machines()
     {
         var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "deployment.md"));
-        var steps = page[page.IndexOf("## 1. ", StringComparison.Ordinal)..page.IndexOf("## 6. ", StringComparison.Ordinal)];
+        var steps = page[page.IndexOf("## 1. ", StringComparison.Ordinal)..page.IndexOf("## 7. ", StringComparison.Ordinal)];
         // Redirect the documented build/ output to a temporary directory, so that the test does not write into the repository.
         var blocks = CodeBlock()
             .Matches(steps)
             .Select(m => m.Groups[1].Value.Replace("build/", $"{_directory}/", StringComparison.Ordinal))
             .ToList();
-        Assert.Equal(5, blocks.Count);
-        var verifyCommands = blocks[4].Split('\n');
+        Assert.Equal(7, blocks.Count);
+        var verifyCommands = blocks[^1].Split('\n');
         var status = Assert.Single(verifyCommands, l => l.EndsWith(" status", StringComparison.Ordinal));
 
         // Disable the analyzers so that this build can reuse the build output of scripts/test.sh. The solution build already runs
@@ -35,7 +35,7 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
         await File.WriteAllTextAsync(
             script,
             $"""
-            {string.Concat(blocks[1..4])}
+            {string.Concat(blocks[1..^1])}
             {verifyCommands[0]}
             for i in $(seq 60); do {status} --timeout 1000 > /dev/null && break; sleep 0.5; done
             {string.Join('\n', verifyCommands[1..])}
