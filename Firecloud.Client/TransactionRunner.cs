@@ -98,7 +98,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         static OperationResult Deny(string reason) =>
             OperationResult.Refused(
                 RefusalCode.PermissionDenied,
-                $"Permission denied: {reason} in firecloud.resp.users. Nothing was written."
+                $"Permission denied: {reason} in firecloud.security.users. Nothing was written."
             );
     }
 

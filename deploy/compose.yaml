@@ -18,8 +18,8 @@ x-settings: &settings
   FIRECLOUD__MEMBERS: node-0:8808,node-1:8808,node-2:8808,node-3:8808
   FIRECLOUD__RESP__LISTEN: "*:7379"
   FIRECLOUD__HTTP__LISTEN: "*:9808"
-  # To run without a login, replace the next line with FIRECLOUD__ANONYMOUS_ACCESS: write and FIRECLOUD__RESP__PROTECTED_MODE: "off".
-  FIRECLOUD__RESP__USERS: default ${FIRECLOUD_PASSWORD_HASH:?add it to .env as shown at the top of this file} admin
+  # To run without a login, replace the next line with FIRECLOUD__SECURITY__ANONYMOUS_ACCESS: write and FIRECLOUD__SECURITY__PROTECTED_MODE: "off".
+  FIRECLOUD__SECURITY__USERS: default ${FIRECLOUD_PASSWORD_HASH:?add it to .env as shown at the top of this file} admin
   AKKA__REMOTE__FIRECLOUD_UDP__DERIVED_CLIENT_SECRET: "on"
   AKKA__REMOTE__FIRECLOUD_UDP__SECRETS: ${FIRECLOUD_SECRET:?add it to .env as shown at the top of this file}
 

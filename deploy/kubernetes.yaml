@@ -129,7 +129,7 @@ spec:
             - name: AKKA__REMOTE__FIRECLOUD_UDP__SECRETS
               valueFrom: { secretKeyRef: { name: firecloud, key: members } }
             - { name: AKKA__REMOTE__FIRECLOUD_UDP__DERIVED_CLIENT_SECRET, value: "on" }
-            - name: FIRECLOUD__RESP__USERS
+            - name: FIRECLOUD__SECURITY__USERS
               valueFrom: { secretKeyRef: { name: firecloud, key: users, optional: true } }
           # A node without a quorum still passes the liveness probe, because a restart would not restore the quorum.
           livenessProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }

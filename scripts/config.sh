@@ -15,7 +15,7 @@ FIRECLOUD_RESP_PORTS="${FIRECLOUD_RESP_PORTS:-7379 7380 7381 7382}"
 FIRECLOUD_HTTP_PORTS="${FIRECLOUD_HTTP_PORTS:-9808 9809 9810 9811}"
 
 # An optional HOCON file with additional settings for all servers.
-# With a secret, RESP and HTTP require a login: set firecloud.resp.users in this file, or opt out with firecloud.anonymous-access.
+# With a secret, RESP and HTTP require a login: set firecloud.security.users in this file, or opt out with firecloud.security.anonymous-access.
 FIRECLOUD_SETTINGS="${FIRECLOUD_SETTINGS:-}"
 
 # The directory for PID files, logs and generated settings. The servers' data directories are under data/.

@@ -107,7 +107,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _meter.Record(pending, result);
             _traces.OnCompleted(pending, result);
         };
-        if (_node.Settings.Resp.Audit == AuditKind.Writes)
+        if (_node.Settings.Security.Audit == AuditKind.Writes)
         {
             _audit = new ClientWriteAudit(Context.System, Logging.GetLogger(Context.System, "clients"));
             _coordinator.RemoteRequestEnded = _audit.OnRequestEnded;

@@ -48,7 +48,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     public MasterActor(NodeContext node)
     {
         (_node, _startedMs) = (node, node.Time.MonotonicMs());
-        _audit = new AdminAudit(node.Settings.Resp.Audit, Logging.GetLogger(Context.System, "admin"), Context.System.Time());
+        _audit = new AdminAudit(node.Settings.Security.Audit, Logging.GetLogger(Context.System, "admin"), Context.System.Time());
     }
 
     public ITimerScheduler Timers { get; set; } = null!;

@@ -54,6 +54,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         _provider = system.Provider;
         ScanLimiter = KeyScan.CreateLimiter(system.Time());
         var log = Logging.GetLogger(system, typeof(FirecloudNode));
+        Reloader = new SettingsReloader(system.Settings.Config, settings, log, TimeProvider.System);
+        system.RegisterOnTermination(Reloader.Dispose);
         _context = new NodeContext(settings, store.Configuration, boot, log, system.Time()) { TestHooks = hooks };
         var (context, reopenStore) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
         _control = new MemberControlPlane(system);
@@ -76,6 +78,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 
     /// <summary>Gets the settings of the node.</summary>
     internal NodeSettings Settings => _context.Settings;
+
+    /// <summary>Gets the reloader, with which each component that holds credentials registers.</summary>
+    internal SettingsReloader Reloader { get; }
 
     /// <summary>Gets the current cluster configuration, which lists the members and their votes.</summary>
     internal Configuration Configuration => _context.Configuration;
@@ -170,9 +175,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         );
         // If a user list is configured, anonymous access is disabled by default. This also applies to an empty list, so that
         // removing the last user does not open the node to anonymous clients.
-        var isAuto = SettingTypes.Find(user, "firecloud.anonymous-access")?.GetString() is null or "auto";
-        if (isAuto && SettingTypes.Find(user, "firecloud.resp.users") is not null)
-            user = ConfigurationFactory.ParseString("firecloud.anonymous-access = none").WithFallback(user);
+        var isAuto = SettingTypes.Find(user, "firecloud.security.anonymous-access")?.GetString() is null or "auto";
+        if (isAuto && SettingTypes.Find(user, "firecloud.security.users") is not null)
+            user = ConfigurationFactory.ParseString("firecloud.security.anonymous-access = none").WithFallback(user);
         var config = user.WithFallback(address)
             .WithFallback(provider)
             .WithFallback(AkkaOverUdp.Config)

@@ -56,17 +56,8 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
     public RangeScope Scope { get; } = Prefixes.Count == 0 ? RangeScope.Unrestricted : new RangeScope(Prefixes);
 
     /// <summary>Creates the principal of a configured user.</summary>
-    public static Principal From(RespUserSettings user) =>
-        new(
-            user.Name,
-            user.IsAdmin ? AccessLevel.Admin
-                : user.CanWrite ? AccessLevel.Write
-                : AccessLevel.Read,
-            [.. user.Prefixes.Select(Encoding.UTF8.GetBytes)]
-        )
-        {
-            MayRunScripts = user.MayRunScripts,
-        };
+    public static Principal From(UserSettings user) =>
+        new(user.Name, user.Level, [.. user.Prefixes.Select(Encoding.UTF8.GetBytes)]) { MayRunScripts = user.MayRunScripts };
 
     /// <summary>Returns true if a scan or a notification may reveal the key to this principal.</summary>
     public bool CanSeeKey(byte[] key) => AccessPolicy.Authorize(this, AccessLevel.Read, key) == AccessDecision.Allowed;
@@ -87,28 +78,29 @@ internal sealed class AccessPolicy
 {
     /// <summary>The error text that explains how to obtain a credential and how to allow anonymous access.</summary>
     public const string Remedy =
-        "Log in as a user from firecloud.resp.users (firecloud init creates the user admin and writes the file admin-password). "
+        "Log in as a user from firecloud.security.users (firecloud init creates the user admin and writes the file admin-password). "
         + "To add a user, run firecloud hash-password and add \"NAME HASH read|write|admin\" to that list. "
-        + "To allow access without a login, set firecloud.anonymous-access to status, read, write or admin.";
+        + "To allow access without a login, set firecloud.security.anonymous-access to status, read, write or admin.";
 
     /// <summary>The principal of the UDP peers that have the members' secret, or of all peers if there is no secret.</summary>
     public static readonly Principal Member = new("members", AccessLevel.Admin, []);
 
     private readonly Dictionary<string, Principal> _users;
 
-    /// <param name="anonymous">The value of the <c>anonymous-access</c> setting, or null if the setting is <c>auto</c>.</param>
     /// <param name="kv739">Whether the kv739 text protocol is enabled, or null if the setting is <c>auto</c>.</param>
     /// <param name="hasSecret">True if a shared secret is configured for the cluster members.</param>
-    /// <param name="resp">
-    /// The RESP settings, which contain the user accounts and the certificate authority for client certificates.
-    /// </param>
-    public AccessPolicy(AccessLevel? anonymous, bool? kv739, bool hasSecret, RespSettings resp)
+    /// <param name="security">The security settings.</param>
+    public AccessPolicy(bool? kv739, bool hasSecret, SecuritySettings security)
     {
         HasSecret = hasSecret;
-        _users = resp.Users.ToDictionary(user => user.Name, user => Principal.From(user).WithoutAdmin(), StringComparer.Ordinal);
+        _users = security.Users.ToDictionary(
+            user => user.Name,
+            user => Principal.From(user).WithoutAdmin(),
+            StringComparer.Ordinal
+        );
         _users.TryAdd(KeyRing.DefaultClientName, new Principal(KeyRing.DefaultClientName, AccessLevel.Write, []));
-        var isSecured = hasSecret || resp.Users.Count > 0 || resp.ClientCa.Length > 0;
-        var level = anonymous ?? (isSecured ? AccessLevel.None : AccessLevel.Admin);
+        var isSecured = hasSecret || security.Users.Count > 0 || security.ClientCa.Length > 0;
+        var level = security.AnonymousLevel ?? (isSecured ? AccessLevel.None : AccessLevel.Admin);
         Anonymous = new Principal("default", level, []) { IsAnonymous = true };
         TextClient = kv739 switch
         {

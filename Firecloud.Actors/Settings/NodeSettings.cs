@@ -73,21 +73,8 @@ internal sealed class NodeSettings
         Http = reader.ReadListenAddress("http.listen");
         HttpMemoryBytes = reader.ReadMemoryLimit("http.memory", 128 << 20);
         HttpPeerTimeoutMs = reader.ReadMilliseconds("http.peer-timeout", 2000, 3_600_000);
-        AccessLevel? anonymous = reader.ReadString("anonymous-access") switch
-        {
-            "auto" => null,
-            "none" => AccessLevel.None,
-            "status" => AccessLevel.Status,
-            "read" => AccessLevel.Read,
-            "write" => AccessLevel.Write,
-            "admin" => AccessLevel.Admin,
-            var other => throw reader.InvalidSetting(
-                "anonymous-access",
-                other,
-                "must be auto, none, status, read, write or admin."
-            ),
-        };
-        Access = new AccessPolicy(anonymous, Kv739, hasSecret, Resp);
+        Security = new SecuritySettings(reader.GetSection("security"));
+        Access = new AccessPolicy(Kv739, hasSecret, Security);
     }
 
     /// <summary>
@@ -177,6 +164,9 @@ internal sealed class NodeSettings
 
     /// <summary>Gets the time after which an unresponsive HTTP client is disconnected, in milliseconds.</summary>
     public int HttpPeerTimeoutMs { get; }
+
+    /// <summary>Gets the security settings at startup. <see cref="SettingsReloader"/> delivers later versions.</summary>
+    public SecuritySettings Security { get; }
 
     /// <summary>Gets the authorization policy that all listeners use.</summary>
     internal AccessPolicy Access { get; }

@@ -7,7 +7,9 @@ namespace Firecloud.Actors.Settings;
 /// <summary>Represents a salted password hash that is computed with PBKDF2 and HMAC-SHA-256 (RFC 8018).</summary>
 internal sealed class PasswordHash
 {
-    private const string Scheme = "pbkdf2-sha256";
+    /// <summary>The name of the algorithm, with which the text of every hash starts.</summary>
+    public const string Scheme = "pbkdf2-sha256";
+
     private const int Iterations = 600_000;
     private const int MaxIterations = 10_000_000;
     private const int SaltSize = 16;

@@ -1,39 +1,4 @@
-using Akka.Configuration;
-
 namespace Firecloud.Actors.Settings;
-
-/// <summary>Specifies which events are written to the audit log.</summary>
-internal enum AuditKind
-{
-    /// <summary>No events are logged.</summary>
-    Off,
-
-    /// <summary>Logins and admin commands are logged.</summary>
-    Admin,
-
-    /// <summary>Logins, admin commands and all writes are logged.</summary>
-    Writes,
-}
-
-/// <summary>Describes a user, whose rights apply to RESP, to HTTP and to the client secret with the same name.</summary>
-/// <param name="Name">The user name for the AUTH command. A client that sends no name logs in as "default".</param>
-/// <param name="Password">The hash of the user's password.</param>
-/// <param name="CanWrite">True if the user may modify keys.</param>
-/// <param name="IsAdmin">
-/// True if the user may run admin commands, such as disconnecting other clients or deleting all keys.
-/// </param>
-/// <param name="Prefixes">The key prefixes that the user may access. An empty list allows all keys.</param>
-internal sealed record RespUserSettings(
-    string Name,
-    PasswordHash Password,
-    bool CanWrite,
-    bool IsAdmin,
-    IReadOnlyList<string> Prefixes
-)
-{
-    /// <summary>Gets a value indicating whether the user may run Lua scripts.</summary>
-    public bool MayRunScripts { get; init; } = true;
-}
 
 /// <summary>Contains the settings of a node's Redis protocol (RESP) listener, from the <c>firecloud.resp</c> section.</summary>
 internal sealed class RespSettings
@@ -53,16 +18,6 @@ internal sealed class RespSettings
         LoginTimeoutMs = reader.ReadMilliseconds("login-timeout", 100, 600_000);
         KeepAliveMs = reader.ReadMilliseconds("keepalive", 0, 7_200_000);
         IdleTimeoutMs = reader.ReadMilliseconds("idle-timeout", 0, 86_400_000);
-        IsProtected = reader.ReadBoolean("protected-mode");
-        Users = [.. reader.ReadStrings("users").Select(text => ReadUser(reader, text))];
-        if (Users.GroupBy(u => u.Name).FirstOrDefault(g => g.Count() > 1) is { } duplicate)
-        {
-            throw reader.InvalidSetting(
-                "users",
-                $"\"{duplicate.Key} …\"",
-                "the user name appears twice. Each user must have a unique name."
-            );
-        }
         Scripts = new ScriptSettings(
             reader.ReadBoolean("scripts.enabled"),
             reader.ReadInt("scripts.max-instructions", 10_000, int.MaxValue),
@@ -70,46 +25,6 @@ internal sealed class RespSettings
             reader.ReadBytes("scripts.max-memory", 4 * MiB, 1 << 30)
         );
         AllowsFlush = reader.ReadBoolean("allow-flushall");
-        Audit = reader.ReadString("audit") switch
-        {
-            "off" => AuditKind.Off,
-            "admin" => AuditKind.Admin,
-            "writes" => AuditKind.Writes,
-            var other => throw reader.InvalidSetting(
-                "audit",
-                other,
-                "must be off, admin (logins and admin commands) or writes (all writes as well)."
-            ),
-        };
-        Certificate = reader.ReadString("tls.certificate");
-        CertificateKey = reader.ReadString("tls.key");
-        ClientCa = reader.ReadString("tls.client-ca");
-        ClientCrl = reader.ReadString("tls.client-crl");
-        SubjectIsUser = reader.ReadBoolean("tls.subject-is-user");
-        if (Certificate.Length > 0 != CertificateKey.Length > 0)
-        {
-            throw reader.InvalidSetting(
-                "tls.certificate",
-                $"\"{Certificate}\"",
-                $"tls.key = \"{CertificateKey}\": set both the certificate and the key, or neither."
-            );
-        }
-        if (ClientCa.Length > 0 && Certificate.Length == 0)
-        {
-            throw reader.InvalidSetting(
-                "tls.client-ca",
-                $"\"{ClientCa}\"",
-                "client certificates require TLS. Set tls.certificate and tls.key as well."
-            );
-        }
-        if ((ClientCrl.Length > 0 || SubjectIsUser) && ClientCa.Length == 0)
-        {
-            throw reader.InvalidSetting(
-                ClientCrl.Length > 0 ? "tls.client-crl" : "tls.subject-is-user",
-                ClientCrl.Length > 0 ? $"\"{ClientCrl}\"" : "on",
-                "this setting requires client certificates. Set tls.client-ca as well."
-            );
-        }
     }
 
     /// <summary>Gets the address of the RESP listener, or null if the listener is disabled.</summary>
@@ -155,69 +70,6 @@ internal sealed class RespSettings
     /// </summary>
     public int IdleTimeoutMs { get; }
 
-    /// <summary>
-    /// Gets a value indicating whether protected mode is enabled. In this mode, the node serves only local clients unless users
-    /// or client certificates are configured.
-    /// </summary>
-    public bool IsProtected { get; }
-
-    /// <summary>Gets the users of all listeners.</summary>
-    public IReadOnlyList<RespUserSettings> Users { get; }
-
     /// <summary>Gets a value indicating whether the FLUSHALL command is allowed.</summary>
     public bool AllowsFlush { get; }
-
-    /// <summary>Gets the kinds of events that are written to the audit log.</summary>
-    public AuditKind Audit { get; }
-
-    /// <summary>Gets the path of the PEM file with the server certificate. An empty string disables TLS.</summary>
-    public string Certificate { get; }
-
-    /// <summary>Gets the path of the PEM file with the private key of the server certificate.</summary>
-    public string CertificateKey { get; }
-
-    /// <summary>
-    /// Gets the path of the PEM file with the certificate authorities for client certificates. An empty string means that clients
-    /// need no certificate.
-    /// </summary>
-    public string ClientCa { get; }
-
-    /// <summary>
-    /// Gets the path of the file with the certificate revocation lists. An empty string disables revocation checks.
-    /// </summary>
-    public string ClientCrl { get; }
-
-    /// <summary>
-    /// Gets a value indicating whether a client certificate can replace a password. If true, a client is logged in as the user
-    /// whose name matches the certificate subject.
-    /// </summary>
-    public bool SubjectIsUser { get; }
-
-    // Parses an entry in the format "NAME HASH RIGHTS [PREFIX …]". Error messages omit the entry because it contains a password
-    // hash.
-    private static RespUserSettings ReadUser(ConfigReader reader, string text)
-    {
-        var parts = text.Split(' ', StringSplitOptions.RemoveEmptyEntries);
-        var name = parts.Length > 0 ? parts[0] : "";
-        if (parts.Length < 3)
-            throw InvalidUser(
-                "the entry must have the format \"NAME HASH RIGHTS [PREFIX …]\". Run 'firecloud hash-password' to create the HASH."
-            );
-        if (!PasswordHash.TryParse(parts[1], out var password) && parts[1] != "-")
-            throw InvalidUser("the second field is not a password hash. Run 'firecloud hash-password' to create a hash.");
-        var rights = parts[2].Split('/');
-        if (rights is not (["read" or "write" or "admin"] or ["read" or "write" or "admin", "no-scripts"]))
-            throw InvalidUser(
-                $"'{parts[2]}' is not a valid access level. Use read, write or admin, optionally followed by /no-scripts."
-            );
-        if (parts[3..].Any(prefix => PasswordHash.TryParse(prefix, out _)))
-            throw InvalidUser("the entry contains a second password hash. Separate users with commas.");
-        password ??= PasswordHash.CreateUnmatchable();
-        return new RespUserSettings(name, password, rights[0] != "read", rights[0] == "admin", parts[3..])
-        {
-            MayRunScripts = rights.Length == 1,
-        };
-
-        ConfigurationException InvalidUser(string remedy) => reader.InvalidSetting("users", $"\"{name} …\"", remedy);
-    }
 }

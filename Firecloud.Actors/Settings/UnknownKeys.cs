@@ -23,7 +23,9 @@ internal static class UnknownKeys
         {
             if (known.Contains(path) || openSections.Any(o => path.StartsWith($"{o}.", StringComparison.Ordinal)))
                 continue;
-            var nearest = known.MinBy(k => EditDistance(k, path));
+            // A security setting is easily placed in the section of a listener, or in no section.
+            var inSecurity = $"{section}.security{path[section.Length..].Replace(".resp.", ".", StringComparison.Ordinal)}";
+            var nearest = known.Contains(inSecurity) ? inSecurity : known.MinBy(k => EditDistance(k, path));
             throw new ConfigurationException(
                 $"{path} is not a Firecloud setting. Did you mean {nearest}? All settings are listed in reference.conf and udp-transport.conf."
             );

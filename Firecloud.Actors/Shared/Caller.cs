@@ -69,8 +69,8 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
                 AccessDecision.KeyForbidden => DescribeKeyDenial(key),
                 _ when Principal.Level == AccessLevel.None =>
                     $"Permission denied: the client secret '{Principal.Name}' belongs to no user. "
-                        + $"Add \"{Principal.Name} - read|write [PREFIX ...]\" to firecloud.resp.users on every node.",
-                _ => $"Permission denied: user {Principal.Name} may only read. Grant write rights in firecloud.resp.users.",
+                        + $"Add \"{Principal.Name} - read|write [PREFIX ...]\" to firecloud.security.users on every node.",
+                _ => $"Permission denied: user {Principal.Name} may only read. Grant write rights in firecloud.security.users.",
             };
 
     /// <summary>
@@ -134,5 +134,5 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
 
     private string DescribeKeyDenial(byte[]? key) =>
         $"Permission denied: {AuditWriter.FormatArgument(key ?? [])} is outside the key prefixes of user {Principal.Name}. "
-        + "Use another key, or add a prefix in firecloud.resp.users.";
+        + "Use another key, or add a prefix in firecloud.security.users.";
 }

@@ -87,7 +87,7 @@ internal static partial class ConfigCommand
             return Redacted;
         // A user entry has the form NAME HASH RIGHTS [PREFIX ...]. Redact the password hash.
         if (
-            path == "firecloud.resp.users"
+            path == "firecloud.security.users"
             && text.Split(' ', StringSplitOptions.RemoveEmptyEntries) is [var name, _, .. var rights]
         )
             text = $"{name} {Redacted} {string.Join(' ', rights)}";

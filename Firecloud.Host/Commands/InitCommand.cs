@@ -167,8 +167,8 @@ internal static class InitCommand
                   votes = [{{string.Join(", ", votes)}}]
                   storage.data-dir = {{ClientSystem.Quote(dataDirectory)}}
                   # The users for HTTP and the Redis protocol. The password of admin is in the file admin-password, which the node does not read.
-                  resp.users = ["admin {{hash}} admin"]
-                  # The listen address for the web UI, metrics and health probes. To allow remote access, use *:9808 and configure resp.tls.
+                  security.users = ["admin {{hash}} admin"]
+                  # The listen address for the web UI, metrics and health probes. To allow remote access, use *:9808 and configure security.tls.
                   http.listen = "127.0.0.1:9808"
                 }
 

@@ -17,7 +17,7 @@ internal static class RespTools
     {
         var hash = new Command(
             "hash-password",
-            "Read a password from the first line of standard input and print its hash for use in firecloud.resp.users."
+            "Read a password from the first line of standard input and print its hash for use in firecloud.security.users."
         );
         hash.SetAction(_ => HashPassword());
         yield return hash;

@@ -17,13 +17,13 @@ internal static partial class EnvironmentSettings
     [
         "AKKA__REMOTE__FIRECLOUD_UDP__SECRETS",
         "AKKA__REMOTE__FIRECLOUD_UDP__CLIENT_SECRETS",
-        "FIRECLOUD__ANONYMOUS_ACCESS",
-        "FIRECLOUD__RESP__AUDIT",
-        "FIRECLOUD__RESP__USERS",
-        "FIRECLOUD__RESP__TLS__CERTIFICATE",
-        "FIRECLOUD__RESP__TLS__KEY",
-        "FIRECLOUD__RESP__TLS__CLIENT_CA",
-        "FIRECLOUD__RESP__TLS__CLIENT_CRL",
+        "FIRECLOUD__SECURITY__ANONYMOUS_ACCESS",
+        "FIRECLOUD__SECURITY__AUDIT",
+        "FIRECLOUD__SECURITY__USERS",
+        "FIRECLOUD__SECURITY__TLS__CERTIFICATE",
+        "FIRECLOUD__SECURITY__TLS__KEY",
+        "FIRECLOUD__SECURITY__TLS__CLIENT_CA",
+        "FIRECLOUD__SECURITY__TLS__CLIENT_CRL",
     ];
 
     /// <summary>
@@ -88,7 +88,7 @@ internal static partial class EnvironmentSettings
         var items = value.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
         // Reject an empty value for a list or a TLS setting. An empty variable usually results from a failed shell expansion, and
         // accepting it would silently clear secrets, users or TLS files.
-        if (items.Length == 0 && (isList || path.StartsWith("firecloud.resp.tls.", StringComparison.Ordinal)))
+        if (items.Length == 0 && (isList || path.StartsWith("firecloud.security.tls.", StringComparison.Ordinal)))
         {
             throw new ConfigurationException(
                 $"{path} is empty. Set a value or unset the variable.{(isList ? " Use [] for an empty list." : "")}"

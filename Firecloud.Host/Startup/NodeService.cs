@@ -94,10 +94,10 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
         }
         if (http is not null)
         {
-            var scheme = settings.Resp.Certificate.Length > 0 ? "https" : "http";
+            var scheme = settings.Security.Certificate.Length > 0 ? "https" : "http";
             _log.LogInformation(323, "Serving the web UI, metrics and health probes at {Scheme}://{Address}.", scheme, http);
         }
-        var isUnusable = settings.Resp.Users.Count == 0 && settings.Access.Anonymous.Level == AccessLevel.None;
+        var isUnusable = settings.Security.Users.Count == 0 && settings.Access.Anonymous.Level == AccessLevel.None;
         if (isUnusable && (resp is not null || http is not null))
         {
             _log.LogWarning(

@@ -86,7 +86,7 @@ public sealed class DeployFilesTests
             {
                 "FIRECLOUD__NODE" => $"{node}",
                 "AKKA__REMOTE__FIRECLOUD_UDP__SECRETS" => TestSecrets.Members,
-                "FIRECLOUD__RESP__USERS" => $"[\"app {PasswordHash.Create("a password"u8.ToArray(), 1000)} write\"]",
+                "FIRECLOUD__SECURITY__USERS" => $"[\"app {PasswordHash.Create("a password"u8.ToArray(), 1000)} write\"]",
                 var name => throw new InvalidOperationException($"The test has no value for {name}."),
             };
 

@@ -29,8 +29,8 @@ public sealed class StartupChecksTests : IDisposable
             $"""
             firecloud.http.listen = "{occupied.LocalEndpoint}"
             firecloud.resp.listen = "192.0.2.1:6379"
-            firecloud.resp.tls.certificate = "{_work.Path}/missing.pem"
-            firecloud.resp.tls.key = "{_work.Path}/missing.key"
+            firecloud.security.tls.certificate = "{_work.Path}/missing.pem"
+            firecloud.security.tls.key = "{_work.Path}/missing.key"
             akka.actor.default-dispatcher.type = "No.Such.Dispatcher"
             """
         );
@@ -39,7 +39,7 @@ public sealed class StartupChecksTests : IDisposable
             [
                 $"Cannot listen on TCP address {occupied.LocalEndpoint} (firecloud.http.listen)",
                 "Cannot listen on TCP address 192.0.2.1:6379 (firecloud.resp.listen)",
-                $"Cannot load firecloud.resp.tls.certificate = {_work.Path}/missing.pem",
+                $"Cannot load firecloud.security.tls.certificate = {_work.Path}/missing.pem",
                 "contains notes.txt but no store",
                 "No.Such.Dispatcher",
             ],

@@ -29,9 +29,12 @@ public sealed class InitCommandTests : IDisposable
             var settings = NodeSettings.From(ConfigFiles.Read(Path.Combine(directory, host, "firecloud.conf")));
             Assert.Equal((node, address, 3), (settings.Self, $"{settings.Address}", settings.Configuration.Votes.Quorum));
             var password = (await File.ReadAllTextAsync(Path.Combine(directory, host, "admin-password"))).Trim();
-            var admin = Assert.Single(settings.Resp.Users);
-            Assert.Equal(("admin", true, AccessLevel.None), (admin.Name, admin.IsAdmin, settings.Access.Anonymous.Level));
-            Assert.True(admin.Password.Matches(Encoding.UTF8.GetBytes(password)));
+            var admin = Assert.Single(settings.Security.Users);
+            Assert.Equal(
+                ("admin", AccessLevel.Admin, AccessLevel.None),
+                (admin.Name, admin.Level, settings.Access.Anonymous.Level)
+            );
+            Assert.True(admin.Passwords[0].Matches(Encoding.UTF8.GetBytes(password)));
             secrets.Add((await File.ReadAllTextAsync(Path.Combine(directory, host, "secret"))).Trim());
         }
         Assert.Null(Secrets.FindWeakness(Assert.Single(secrets)));

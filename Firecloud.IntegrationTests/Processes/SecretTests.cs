@@ -31,7 +31,8 @@ public sealed class SecretTests : IAsyncLifetime
                 Votes = [1, 1],
                 OnDisk = true,
                 RootDirectory = _directory,
-                Settings = "akka.remote.firecloud-udp.derived-client-secret = on\nfirecloud.resp.users = [\"clients - write k\"]",
+                Settings =
+                    "akka.remote.firecloud-udp.derived-client-secret = on\nfirecloud.security.users = [\"clients - write k\"]",
                 WrapCommand = (node, _) =>
                     node == 0
                         ? Command.Host("--config", ConfigFile(0), "--secret-file", MembersFile)

@@ -22,7 +22,7 @@ public sealed class StartFailsClosedTests : IDisposable
     public void Dispose() => File.Delete(_file);
 
     [Theory]
-    [InlineData("firecloud.resp.users = \"app HASH write\"", null, "firecloud.resp.users = ***: expected a list")]
+    [InlineData("firecloud.security.users = \"app HASH write\"", null, "firecloud.security.users = ***: expected a list")]
     [InlineData("", "FIRECLOUD_SECRET_FILE", "FIRECLOUD_SECRET_FILE is empty")]
     [InlineData("", null, "--secret-file must not be empty", "--secret-file", "")]
     public async Task Node_rejects_bad_settings(string setting, string? emptyVariable, string expected, params string[] options)

@@ -322,7 +322,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
                     Votes = [1],
                     OnDisk = OnDisk,
                     RespPorts = [Port],
-                    Settings = $"""firecloud.resp.users = [{string.Join(", ", users)}]""",
+                    Settings = $"""firecloud.security.users = [{string.Join(", ", users)}]""",
                 }
             );
             Cluster.Start(0, heapLimit: HeapBytes);

@@ -35,7 +35,7 @@ internal sealed class ServerTls
 
     /// <summary>Loads the certificate files that the settings specify. Returns null if TLS is not configured.</summary>
     /// <exception cref="ConfigurationException">A configured file is missing, unreadable or invalid.</exception>
-    public static ServerTls? Load(RespSettings settings)
+    public static ServerTls? Load(SecuritySettings settings)
     {
         if (settings.Certificate.Length == 0)
             return null;
@@ -44,7 +44,7 @@ internal sealed class ServerTls
         );
         if (Read("key", settings.CertificateKey, () => SecretFile.GetPermissionError(settings.CertificateKey)) is { } exposed)
         {
-            throw new ConfigurationException($"firecloud.resp.tls.key: {exposed}");
+            throw new ConfigurationException($"firecloud.security.tls.key: {exposed}");
         }
         if (settings.ClientCa.Length == 0)
             return new ServerTls(certificate, null, null);
@@ -136,7 +136,7 @@ internal sealed class ServerTls
         {
             // Treat any exception as a rejection of the certificate. RevocationMonitor calls this method from a timer, where an
             // unhandled exception would end the process.
-            return $"the revocation lists cannot be read (firecloud.resp.tls.client-crl): {e.Message}";
+            return $"the revocation lists cannot be read (firecloud.security.tls.client-crl): {e.Message}";
         }
     }
 
@@ -152,7 +152,7 @@ internal sealed class ServerTls
         catch (Exception e) when (IsUnusableFile(e))
         {
             throw new ConfigurationException(
-                $"Cannot load firecloud.resp.tls.{key} = {file}: {e.Message} Specify a valid PEM file.",
+                $"Cannot load firecloud.security.tls.{key} = {file}: {e.Message} Specify a valid PEM file.",
                 e
             );
         }

@@ -41,9 +41,13 @@ internal sealed class UserRegistry
 
     /// <param name="users">The configured users.</param>
     /// <param name="time">The clock that measures the delays after failed logins.</param>
-    public UserRegistry(IReadOnlyList<RespUserSettings> users, TimeProvider time)
+    public UserRegistry(IReadOnlyList<UserSettings> users, TimeProvider time)
     {
-        _users = users.ToDictionary(u => u.Name, u => (u.Password, Principal.From(u)), StringComparer.Ordinal);
+        _users = users.ToDictionary(
+            u => u.Name,
+            u => (u.Passwords.Count > 0 ? u.Passwords[0] : PasswordHash.CreateUnmatchable(), Principal.From(u)),
+            StringComparer.Ordinal
+        );
         _userSources = users.ToDictionary(u => u.Name, u => new LoginSource($"user {u.Name}"), StringComparer.Ordinal);
         _time = time;
     }

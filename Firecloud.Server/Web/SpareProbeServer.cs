@@ -24,7 +24,7 @@ internal sealed class SpareProbeServer : IAsyncDisposable
     {
         if (settings.Http is not { } listen)
             return null;
-        var (address, tls) = (await listen.ResolveAsync(), ServerTls.Load(settings.Resp));
+        var (address, tls) = (await listen.ResolveAsync(), ServerTls.Load(settings.Security));
         var connections = new HttpConnections(WebServer.MaxConnections, settings.HttpPeerTimeoutMs);
         var app = WebListener.CreateBuilder(settings, address, connections, tls, revocations: null).Build();
         app.Run(RespondAsync);

@@ -147,7 +147,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, We
                 context,
                 StatusCodes.Status403Forbidden,
                 $"User {user.Name} does not have permission to access the key or lock at $.{list}[{index}]. Nothing was written. "
-                    + "See firecloud.resp.users."
+                    + "See firecloud.security.users."
             );
             return false;
         }

@@ -64,7 +64,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             await JsonResponses.WriteErrorAsync(
                 context,
                 StatusCodes.Status403Forbidden,
-                "A client certificate is required. Present a certificate that was issued by the CA in firecloud.resp.tls.client-ca."
+                "A client certificate is required. Present a certificate that was issued by the CA in firecloud.security.tls.client-ca."
             );
             return;
         }
@@ -127,7 +127,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             ? JsonResponses.WriteErrorAsync(
                 context,
                 StatusCodes.Status403Forbidden,
-                $"User {user.Name} does not have permission to {(required == AccessLevel.Admin ? "administer the cluster" : "write")}. See firecloud.resp.users."
+                $"User {user.Name} does not have permission to {(required == AccessLevel.Admin ? "administer the cluster" : "write")}. See firecloud.security.users."
             )
             : ChallengeAsync(context, LoginRequired);
 
@@ -186,7 +186,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
     }
 
     private Principal? GetCertificateUser(HttpContext context) =>
-        settings.Resp.SubjectIsUser
+        settings.Security.SubjectIsUser
         && context.Connection.ClientCertificate is { } certificate
         && ServerTls.GetCommonName(certificate) is { } name
             ? users.Find(name)?.WithoutAdmin()
@@ -200,10 +200,10 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             connection.RemoteIpAddress is not { } remoteAddress
             || IPAddress.IsLoopback(remoteAddress)
             || remoteAddress.Equals(connection.LocalIpAddress);
-        if (settings.Resp.IsProtected && (!isLocal || ProxyHeaders.Any(context.Request.Headers.ContainsKey)))
+        if (settings.Security.IsProtected && (!isLocal || ProxyHeaders.Any(context.Request.Headers.ContainsKey)))
         {
             return "Firecloud is running in protected mode and accepts only local clients, because no users or client certificates are configured. "
-                + "To allow remote clients, set firecloud.resp.users.";
+                + "To allow remote clients, set firecloud.security.users.";
         }
         var host = context.Request.Host.Host;
         return
@@ -212,7 +212,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             || host.Equals(Environment.MachineName, StringComparison.OrdinalIgnoreCase)
             || IPAddress.TryParse(host.Trim('[', ']'), out _)
             ? null
-            : $"The host name '{host}' is not allowed for anonymous access. Use the IP address of the node, or configure firecloud.resp.users and log in.";
+            : $"The host name '{host}' is not allowed for anonymous access. Use the IP address of the node, or configure firecloud.security.users and log in.";
     }
 
     private static bool AreEqual(string left, string right) =>

@@ -46,7 +46,7 @@ internal sealed class WebServer : IAsyncDisposable
         builder.Services.AddSingleton(Work).AddRoutingCore();
         AddTelemetry(builder);
         _app = builder.Build();
-        Audit = new AuditLog(node.Settings.Resp.Audit, Logging.GetLogger(system, "http"), system.Time());
+        Audit = new AuditLog(node.Settings.Security.Audit, Logging.GetLogger(system, "http"), system.Time());
         var access = new WebAccess(node.Settings, users, Audit, tls?.RequiresClientCertificate == true);
         _app.Use(next => context => access.InvokeAsync(context, next));
         _app.Use(next =>
@@ -106,8 +106,8 @@ internal sealed class WebServer : IAsyncDisposable
     public static async Task<WebServer> StartAsync(ActorSystem system, FirecloudNode node, UserRegistry? users = null)
     {
         var listen = node.Settings.Http!;
-        users ??= new UserRegistry(node.Settings.Resp.Users, system.Time());
-        var server = new WebServer(system, node, users, await listen.ResolveAsync(), ServerTls.Load(node.Settings.Resp));
+        users ??= new UserRegistry(node.Settings.Security.Users, system.Time());
+        var server = new WebServer(system, node, users, await listen.ResolveAsync(), ServerTls.Load(node.Settings.Security));
         try
         {
             server.Address = await WebListener.StartAsync(server._app, listen);

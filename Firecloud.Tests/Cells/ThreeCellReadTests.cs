@@ -208,7 +208,7 @@ public sealed class ThreeCellReadTests(ThreeCellReadTests.Fixture fixture) : ICl
                 akka.remote.firecloud-udp.secrets = ["{{TestSecrets.Members}}"]
                 akka.remote.firecloud-udp.client-secrets = [{ name = app, secret = "{{TestSecrets.Clients}}" }]
                 firecloud { resp.listen = "127.0.0.1:0", http.listen = "127.0.0.1:0" }
-                firecloud.resp.users = ["app {{PasswordHash.Create("sesame"u8.ToArray(), 1000)}} write a: c:"]
+                firecloud.security.users = ["app {{PasswordHash.Create("sesame"u8.ToArray(), 1000)}} write a: c:"]
                 """;
             Cluster = await InProcessCluster.StartAsync([1], settings, spares: 11);
             await Cluster.AddCellAsync(1);

@@ -288,7 +288,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         var response = await toClient.Reader.ReadAsync();
         var text = Encoding.UTF8.GetString(response.Buffer.FirstSpan);
         Assert.StartsWith("-DENIED Firecloud is running in protected mode", text, StringComparison.Ordinal);
-        Assert.Contains("firecloud.resp.users", text, StringComparison.Ordinal);
+        Assert.Contains("firecloud.security.users", text, StringComparison.Ordinal);
         Assert.EndsWith("\r\n", text, StringComparison.Ordinal);
         Assert.Equal(1, cluster.Resp(0).Counters.Rejected);
         Assert.Equal(0, cluster.Resp(0).ClientCount);

@@ -146,7 +146,7 @@ public sealed class RespSecurityTests
         // Configuring users allows remote clients to connect, but anonymous access remains limited to local clients.
         await using var both = await InProcessCluster.StartWithRespAsync(
             $"users = [\"default {Hash("open sesame")} admin\"]",
-            "firecloud.anonymous-access = read",
+            "firecloud.security.anonymous-access = read",
             [1]
         );
         Assert.Null(both.Resp(0).GetAnonymousPrincipal(IPAddress.Parse("192.0.2.1")));
@@ -171,23 +171,23 @@ public sealed class RespSecurityTests
     [InlineData("memory = 1 KiB", "firecloud.resp.memory = 1024 B", "0 for the default, or a size from 1048576 B to")]
     [InlineData("output-timeout = 1 ms", "firecloud.resp.output-timeout = 1 ms", "100 ms to")]
     [InlineData("idle-timeout = 2 d", "firecloud.resp.idle-timeout = 172800000 ms", "allowed range is 0 ms to 86400000 ms")]
-    [InlineData("users = [\"a b\"]", "firecloud.resp.users = \"a …\"", "NAME HASH RIGHTS")]
+    [InlineData("users = [\"a b\"]", "firecloud.security.users = *** (entry 1)", "NAME HASH RIGHTS")]
     [InlineData(
         "users = [\"a secret read\"]",
-        "firecloud.resp.users = \"a …\"",
+        "firecloud.security.users = *** (entry 1)",
         "Run 'firecloud hash-password' to create a hash"
     )]
-    [InlineData("audit = all", "firecloud.resp.audit = all", "must be off, admin")]
+    [InlineData("audit = all", "firecloud.security.audit = all", "must be off, admin")]
     [InlineData("scripts.enabled = perhaps", "firecloud.resp.scripts.enabled = perhaps", "Expected on or off")]
     [InlineData("scripts.max-instructions = 0", "firecloud.resp.scripts.max-instructions = 0", "allowed range is 10000 to")]
     [InlineData("scripts.max-time = 1 ms", "firecloud.resp.scripts.max-time = 1 ms", "200 ms to 60000 ms")]
     [InlineData("scripts.max-memory = 1 KiB", "firecloud.resp.scripts.max-memory = 1024 B", "4194304 B to")]
-    [InlineData("users = [\"a - write/scripts\"]", "'write/scripts' is not a valid access level", "/no-scripts")]
-    [InlineData("users = [\"a - no-scripts\"]", "'no-scripts' is not a valid access level", "Use read, write or admin")]
-    [InlineData("tls.certificate = x", "firecloud.resp.tls.certificate = \"x\"", "set both the certificate and the key")]
-    [InlineData("tls.client-ca = x", "firecloud.resp.tls.client-ca = \"x\"", "Set tls.certificate")]
-    [InlineData("tls.client-crl = x", "firecloud.resp.tls.client-crl = \"x\"", "Set tls.client-ca as well")]
-    [InlineData("tls.subject-is-user = on", "firecloud.resp.tls.subject-is-user = on", "Set tls.client-ca as well")]
+    [InlineData("users = [\"a - write/scripts\"]", "is not a valid access level", "/no-scripts")]
+    [InlineData("users = [\"a - no-scripts\"]", "is not a valid access level", "Use status, read, write or admin")]
+    [InlineData("tls.certificate = x", "firecloud.security.tls.certificate = \"x\"", "set both the certificate and the key")]
+    [InlineData("tls.client-ca = x", "firecloud.security.tls.client-ca = \"x\"", "Set tls.certificate")]
+    [InlineData("tls.client-crl = x", "firecloud.security.tls.client-crl = \"x\"", "Set tls.client-ca as well")]
+    [InlineData("tls.subject-is-user = on", "firecloud.security.tls.subject-is-user = on", "Set tls.client-ca as well")]
     [InlineData(
         "max-unauthenticated-connections = 0",
         "firecloud.resp.max-unauthenticated-connections = 0",
@@ -195,7 +195,7 @@ public sealed class RespSecurityTests
     )]
     [InlineData("login-timeout = 1 ms", "firecloud.resp.login-timeout = 1 ms", "100 ms to")]
     [InlineData("keepalive = 3 h", "firecloud.resp.keepalive = 10800000 ms", "allowed range is 0 ms to 7200000 ms")]
-    [InlineData("protected-mode = perhaps", "firecloud.resp.protected-mode = perhaps", "Expected on or off")]
+    [InlineData("protected-mode = perhaps", "firecloud.security.protected-mode = perhaps", "Expected on or off")]
     [InlineData("max-client = 1", "firecloud.resp.max-client is not a Firecloud setting", "firecloud.resp.max-clients")]
     public void RespSettings_rejects_an_invalid_value_with_an_actionable_error(
         string setting,
@@ -213,13 +213,13 @@ public sealed class RespSecurityTests
     public void RespSettings_parses_and_validates_the_list_of_users()
     {
         var hash = Hash("a password");
-        var users = ParseSettings($"users = [\"a {hash} read\", \"b {hash} admin x: y:\"]").Users;
+        var users = ParseSettings($"users = [\"a {hash} read\", \"b {hash} admin x: y:\"]").Security.Users;
         Assert.Equal(
-            [("a", false, false, 0), ("b", true, true, 2)],
-            users.Select(u => (u.Name, u.CanWrite, u.IsAdmin, u.Prefixes.Count))
+            [("a", AccessLevel.Read, 0), ("b", AccessLevel.Admin, 2)],
+            users.Select(u => (u.Name, u.Level, u.Prefixes.Count))
         );
-        Assert.True(users[0].Password.Matches("a password"u8));
-        Assert.False(users[0].Password.Matches("a passwort"u8));
+        Assert.True(users[0].Passwords[0].Matches("a password"u8));
+        Assert.False(users[0].Passwords[0].Matches("a passwort"u8));
         Assert.Contains(
             "the user name appears twice",
             Assert
@@ -249,14 +249,12 @@ public sealed class RespSecurityTests
         );
     }
 
-    private static RespSettings ParseSettings(string setting) =>
-        NodeSettings
-            .From(
-                ConfigurationFactory.ParseString(
-                    $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\nresp {{\n{setting}\n}}\n}}"
-                )
+    private static NodeSettings ParseSettings(string setting) =>
+        NodeSettings.From(
+            ConfigurationFactory.ParseString(
+                $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\n}}\n{ListenerSettings.ToHocon(setting)}"
             )
-            .Resp;
+        );
 
     // Hashes a password with a low iteration count to keep the tests fast.
     private static string Hash(string password) => PasswordHash.Create(Encoding.UTF8.GetBytes(password), 1000).ToString();

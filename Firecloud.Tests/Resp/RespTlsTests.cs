@@ -17,7 +17,7 @@ public sealed class RespTlsTests : IDisposable
 {
     private const string ServerAuthenticationOid = "1.3.6.1.5.5.7.3.1";
     private const string ClientAuthenticationOid = "1.3.6.1.5.5.7.3.2";
-    private const string AnonymousWrite = "firecloud.anonymous-access = write";
+    private const string AnonymousWrite = "firecloud.security.anonymous-access = write";
 
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-").FullName;
     private readonly X509Certificate2 _authority = CreateAuthority("authority");
@@ -187,26 +187,27 @@ public sealed class RespTlsTests : IDisposable
     {
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
         var tls = await CreateTlsConfigAsync($"client-crl = \"{RevocationListFile}\"");
-        var text = $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\nresp {{\n{tls}\n}}\n}}";
-        var settings = NodeSettings.From(ConfigurationFactory.ParseString(text)).Resp;
+        var text = $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\nsecurity {{\n{tls}\n}}\n}}";
+        var settings = NodeSettings.From(ConfigurationFactory.ParseString(text)).Security;
         foreach (var breakFile in new Action<string>[] { file => File.WriteAllText(file, ""), File.Delete })
         {
             breakFile(Path.Combine(_directory, name));
             var error = Assert.Throws<ConfigurationException>(() => ServerTls.Load(settings));
-            Assert.Contains($"firecloud.resp.tls.{setting} = ", error.Message, StringComparison.Ordinal);
+            Assert.Contains($"firecloud.security.tls.{setting} = ", error.Message, StringComparison.Ordinal);
         }
     }
 
     [Fact]
     public async Task ServerTls_rejects_a_private_key_file_that_other_users_can_read()
     {
-        var text = $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\nresp {{\n{await CreateTlsConfigAsync()}\n}}\n}}";
-        var settings = NodeSettings.From(ConfigurationFactory.ParseString(text)).Resp;
+        var text =
+            $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\nsecurity {{\n{await CreateTlsConfigAsync()}\n}}\n}}";
+        var settings = NodeSettings.From(ConfigurationFactory.ParseString(text)).Security;
         Assert.NotNull(ServerTls.Load(settings));
         FileModes.Set(KeyFile, FileModes.OwnerOnlyFile | UnixFileMode.OtherRead);
         var e = Assert.Throws<ConfigurationException>(() => ServerTls.Load(settings));
         Assert.Contains(
-            $"firecloud.resp.tls.key: other users can read or modify the file {KeyFile}. Restrict access with: chmod 600 {KeyFile}",
+            $"firecloud.security.tls.key: other users can read or modify the file {KeyFile}. Restrict access with: chmod 600 {KeyFile}",
             e.Message,
             StringComparison.Ordinal
         );

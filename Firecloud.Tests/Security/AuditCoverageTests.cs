@@ -23,8 +23,9 @@ public sealed partial class AuditCoverageTests
 {
     private const string Settings = """
         akka { loglevel = INFO, stdout-loglevel = OFF, loggers = [] }
-        firecloud { cluster = off, anonymous-access = write, http.listen = "127.0.0.1:0", limits.value = 1 KiB }
-        firecloud.resp { listen = "127.0.0.1:0", audit = writes }
+        firecloud { cluster = off, security.anonymous-access = write, http.listen = "127.0.0.1:0", limits.value = 1 KiB }
+        firecloud.resp { listen = "127.0.0.1:0" }
+        firecloud.security.audit = writes
         """;
 
     [Fact]
@@ -98,7 +99,7 @@ public sealed partial class AuditCoverageTests
     [Fact]
     public async Task Audit_log_records_a_deletion_by_prefix_when_only_admin_commands_are_audited()
     {
-        await using var cluster = await InProcessCluster.StartAsync([1], Settings + "\nfirecloud.resp.audit = admin");
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings + "\nfirecloud.security.audit = admin");
         var (resp, web) = (await cluster.StartRespServerAsync(0), await cluster.StartWebServerAsync(0));
         using var inbox = Subscribe(cluster);
         await using var client = await RespTestClient.ConnectAsync(resp.Address.Port);
@@ -118,7 +119,10 @@ public sealed partial class AuditCoverageTests
     [Fact]
     public async Task Audit_log_records_an_admin_command_with_its_arguments_for_every_listener()
     {
-        await using var cluster = await InProcessCluster.StartAsync([1], Settings + "\nfirecloud.anonymous-access = admin");
+        await using var cluster = await InProcessCluster.StartAsync(
+            [1],
+            Settings + "\nfirecloud.security.anonymous-access = admin"
+        );
         var (resp, web) = (await cluster.StartRespServerAsync(0), await cluster.StartWebServerAsync(0));
         using var inbox = Subscribe(cluster);
         using var http = new HttpClient();

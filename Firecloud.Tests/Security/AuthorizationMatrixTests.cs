@@ -21,7 +21,7 @@ public sealed class AuthorizationMatrixTests
     private const string Secret = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]\n";
     private const string Listeners =
         "firecloud { cluster = off, resp.listen = \"127.0.0.1:0\", http.listen = \"127.0.0.1:0\" }\n";
-    private const string Users = "firecloud.resp.users = [\"reader # read\", \"writer # write\", \"boss # admin\"]\n";
+    private const string Users = "firecloud.security.users = [\"reader # read\", \"writer # write\", \"boss # admin\"]\n";
 
     private static readonly string[] Levels = ["none", "status", "read", "write", "admin"];
 
@@ -69,16 +69,16 @@ public sealed class AuthorizationMatrixTests
     [Theory]
     [InlineData("", "admin", "write")]
     [InlineData(Secret, "none", "none")]
-    [InlineData(Secret + "firecloud.resp.protected-mode = off\nfirecloud.kv739 = on", "none", "write")]
+    [InlineData(Secret + "firecloud.security.protected-mode = off\nfirecloud.kv739 = on", "none", "write")]
     [InlineData(Secret + Users, "none", "none")]
-    [InlineData(Secret + "firecloud.anonymous-access = status", "status", "none")]
-    [InlineData(Secret + Users + "firecloud.anonymous-access = read", "read", "none")]
-    [InlineData(Secret + "firecloud.anonymous-access = write", "write", "none")]
-    [InlineData(Secret + "firecloud.anonymous-access = admin", "admin", "none")]
-    [InlineData("firecloud.anonymous-access = read", "read", "read")]
+    [InlineData(Secret + "firecloud.security.anonymous-access = status", "status", "none")]
+    [InlineData(Secret + Users + "firecloud.security.anonymous-access = read", "read", "none")]
+    [InlineData(Secret + "firecloud.security.anonymous-access = write", "write", "none")]
+    [InlineData(Secret + "firecloud.security.anonymous-access = admin", "admin", "none")]
+    [InlineData("firecloud.security.anonymous-access = read", "read", "read")]
     // An empty list represents a configuration from which the last user was removed.
-    [InlineData("firecloud.resp.users = [\n]", "none", "none")]
-    [InlineData("firecloud { resp.users = [], anonymous-access = auto }", "none", "none")]
+    [InlineData("firecloud.security.users = [\n]", "none", "none")]
+    [InlineData("firecloud { security.users = [], security.anonymous-access = auto }", "none", "none")]
     public async Task Listeners_allow_only_the_actions_that_a_credential_grants(string settings, string anonymous, string kv739)
     {
         var hash = PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000).ToString();
@@ -132,7 +132,7 @@ public sealed class AuthorizationMatrixTests
             [1],
             $$"""
             {{Secret}}
-            firecloud { cluster = off, anonymous-access = admin }
+            firecloud { cluster = off, security.anonymous-access = admin }
             akka.remote.firecloud-udp.client-secrets = ["{{TestSecrets.Clients}}"]
             akka.remote.firecloud-udp.client-paths = ["/user/firecloud/clients", "/user/firecloud/master"]
             """
@@ -177,8 +177,8 @@ public sealed class AuthorizationMatrixTests
         Array.IndexOf(Levels, level) >= Array.IndexOf(Levels, requiredLevel);
 
     private static bool ExplainsRemedy(string denial) =>
-        denial.Contains("firecloud.resp.users", StringComparison.Ordinal)
-        && denial.Contains("firecloud.anonymous-access", StringComparison.Ordinal);
+        denial.Contains("firecloud.security.users", StringComparison.Ordinal)
+        && denial.Contains("firecloud.security.anonymous-access", StringComparison.Ordinal);
 
     private static async Task<string?> GetRespDenialAsync(int port, string? user, string commands)
     {

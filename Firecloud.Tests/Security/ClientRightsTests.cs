@@ -369,8 +369,8 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     [Fact]
     public void User_without_a_password_cannot_log_in()
     {
-        var user = fixture.Cluster.Node(0).Settings.Resp.Users[0];
-        Assert.False(user.Password.Matches("-"u8));
+        var user = fixture.Cluster.Node(0).Settings.Security.Users[0];
+        Assert.DoesNotContain(user.Passwords, hash => hash.Matches("-"u8));
     }
 
     private static void AssertOwnKey(StoreKey key) => Assert.StartsWith("app:", $"{key}", StringComparison.Ordinal);
@@ -411,7 +411,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
               { name = reader, secret = "{{TestSecrets.Old}}" },
               { name = unlisted, secret = "{{TestSecrets.Other}}" }
             ]
-            firecloud { cluster = off, resp.audit = writes, resp.users = ["app - admin app:", "reader - read"] }
+            firecloud { cluster = off, security.audit = writes, security.users = ["app - admin app:", "reader - read"] }
             """;
 
         internal InProcessCluster Cluster { get; private set; } = null!;

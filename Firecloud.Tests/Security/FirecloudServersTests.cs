@@ -47,7 +47,7 @@ public sealed class FirecloudServersTests
     [Fact]
     public async Task Servers_reject_anonymous_clients_when_a_user_is_configured()
     {
-        var users = $"firecloud.resp.users = [\"ann {PasswordHash.Create("sesame"u8.ToArray(), 1000)} write\"]";
+        var users = $"firecloud.security.users = [\"ann {PasswordHash.Create("sesame"u8.ToArray(), 1000)} write\"]";
         await using var cluster = await InProcessCluster.StartAsync([1], Listeners + users);
         await using var servers = await FirecloudServers.StartAsync(cluster.System(0), cluster.Node(0));
         using var udp = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));

@@ -18,7 +18,10 @@ public sealed class PasswordGuessingTests
     public PasswordGuessingTests()
     {
         var hash = PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000);
-        _users = new UserRegistry([new("admin", hash, true, true, []), new("reader", hash, false, false, [])], _time);
+        _users = new UserRegistry(
+            [new("admin", [hash], AccessLevel.Admin, []), new("reader", [hash], AccessLevel.Read, [])],
+            _time
+        );
     }
 
     [Theory]

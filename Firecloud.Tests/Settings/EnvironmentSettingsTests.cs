@@ -20,8 +20,8 @@ public sealed class EnvironmentSettingsTests
         ["FIRECLOUD__MEMBERS"] = "a:1, b:2,c:3",
         ["FIRECLOUD__VOTES"] = "[1, 1, 1]",
         ["FIRECLOUD__STORAGE__WRITE_BUFFER"] = "8 MiB",
-        ["FIRECLOUD__RESP__PROTECTED_MODE"] = "off",
-        ["FIRECLOUD__RESP__USERS"] = "[]",
+        ["FIRECLOUD__SECURITY__PROTECTED_MODE"] = "off",
+        ["FIRECLOUD__SECURITY__USERS"] = "[]",
         ["AKKA__LOGLEVEL"] = "DEBUG",
     };
 
@@ -33,8 +33,8 @@ public sealed class EnvironmentSettingsTests
         Assert.Equal("b:2", $"{settings.Address}");
         Assert.Equal(3, settings.Configuration.Members.Count);
         Assert.Equal(2, settings.Configuration.Votes.Quorum);
-        Assert.False(settings.Resp.IsProtected);
-        Assert.Empty(settings.Resp.Users);
+        Assert.False(settings.Security.IsProtected);
+        Assert.Empty(settings.Security.Users);
         Assert.Equal("DEBUG", config.GetString("akka.loglevel"));
     }
 
@@ -72,7 +72,7 @@ public sealed class EnvironmentSettingsTests
         var file = ConfigurationFactory.ParseString(
             $$"""
             firecloud.node = 2
-            firecloud.resp.users = ["ann  {{LiteralSecret}} write a b"]
+            firecloud.security.users = ["ann  {{LiteralSecret}} write a b"]
             akka.actor.serialization-bindings { "My.Type, My" = json }
             akka.remote.firecloud-udp.secrets = ["{{LiteralSecret}}", "file:/etc/firecloud/secret"]
             akka.remote.firecloud-udp.client-secrets = [{ name = "billing", secret = "{{LiteralSecret}}" }]

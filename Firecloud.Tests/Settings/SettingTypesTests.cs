@@ -27,7 +27,7 @@ public sealed partial class SettingTypesTests : IDisposable
         .. UnknownKeys.GetLeaves(UdpTransport.DefaultConfig(), Udp),
     ];
 
-    private static readonly string[] Sensitive = ["firecloud.resp.users", $"{Udp}.secrets", $"{Udp}.client-secrets"];
+    private static readonly string[] Sensitive = ["firecloud.security.users", $"{Udp}.secrets", $"{Udp}.client-secrets"];
 
     private readonly string _file = Path.GetTempFileName();
 
@@ -54,11 +54,11 @@ public sealed partial class SettingTypesTests : IDisposable
         AssertAllRejected(EnvironmentCases(), (path, value) => Start(ReadVariable(path, value)));
 
     [Theory]
-    [InlineData("firecloud.resp.users")]
-    [InlineData("firecloud.resp.tls.certificate")]
-    [InlineData("firecloud.resp.tls.key")]
-    [InlineData("firecloud.resp.tls.client-ca")]
-    [InlineData("firecloud.resp.tls.client-crl")]
+    [InlineData("firecloud.security.users")]
+    [InlineData("firecloud.security.tls.certificate")]
+    [InlineData("firecloud.security.tls.key")]
+    [InlineData("firecloud.security.tls.client-ca")]
+    [InlineData("firecloud.security.tls.client-crl")]
     [InlineData(Udp + ".secrets")]
     [InlineData(Udp + ".client-secrets")]
     [InlineData(Udp + ".client-paths")]
@@ -74,14 +74,20 @@ public sealed partial class SettingTypesTests : IDisposable
     [Theory]
     [InlineData("akka.remote.untrusted-mode = [on]", "akka.remote.untrusted-mode = [on]")]
     [InlineData("akka.remote.trusted-selection-paths = all", "akka.remote.trusted-selection-paths = all")]
-    [InlineData("firecloud.resp.users += \"a b read\"", "is not a Firecloud setting")]
-    [InlineData("firecloud.resp { users = }", "firecloud.resp.users = ")]
-    [InlineData("mine = text\nfirecloud.resp.users = ${mine}", "expected a list")]
-    [InlineData("base { users = [] }\nfirecloud.resp = ${base} { audit = writes }", "${base} cannot be merged")]
-    [InlineData("base { users = [] }\nfirecloud.resp = { audit = writes } ${base}", "${base} cannot be merged")]
-    [InlineData("base { users = [] }\nfirecloud.resp = ${base}\nfirecloud.resp.audit = writes", "${base} cannot be merged")]
-    [InlineData("base { users = [] }\nfirecloud.resp.audit = writes\nfirecloud.resp = ${base}", "${base} cannot be merged")]
-    [InlineData("# JSON\n{ firecloud.node = 0 }\nfirecloud.resp.users = []", "line 3: the text after the outermost")]
+    [InlineData("firecloud.security.users += \"a b read\"", "is not a Firecloud setting")]
+    [InlineData("firecloud.security { users = }", "firecloud.security.users = ")]
+    [InlineData("mine = text\nfirecloud.security.users = ${mine}", "expected a list")]
+    [InlineData("base { users = [] }\nfirecloud.security = ${base} { audit = writes }", "${base} cannot be merged")]
+    [InlineData("base { users = [] }\nfirecloud.security = { audit = writes } ${base}", "${base} cannot be merged")]
+    [InlineData(
+        "base { users = [] }\nfirecloud.security = ${base}\nfirecloud.security.audit = writes",
+        "${base} cannot be merged"
+    )]
+    [InlineData(
+        "base { users = [] }\nfirecloud.security.audit = writes\nfirecloud.security = ${base}",
+        "${base} cannot be merged"
+    )]
+    [InlineData("# JSON\n{ firecloud.node = 0 }\nfirecloud.security.users = []", "line 3: the text after the outermost")]
     [InlineData(
         Udp
             + ".secrets = [\""
@@ -114,23 +120,23 @@ public sealed partial class SettingTypesTests : IDisposable
     public void Start_fails_if_the_comma_between_two_users_is_missing()
     {
         var hash = PasswordHash.Create("password"u8.ToArray(), 1000);
-        var text = $"firecloud.resp.users = [\"app {hash} write app:\" \"b {hash} read\"]";
+        var text = $"firecloud.security.users = [\"app {hash} write app:\" \"b {hash} read\"]";
         var error = Assert.Throws<ConfigurationException>(() => Start(ReadFile(text)));
         Assert.Contains("Separate users with commas", error.Message, StringComparison.Ordinal);
     }
 
     [Theory]
-    [InlineData("base { audit = writes }\nfirecloud.resp = ${base} \n")]
-    [InlineData("level = writes\nfirecloud.resp.audit = ${level}")]
+    [InlineData("base { audit = writes }\nfirecloud.security = ${base} \n")]
+    [InlineData("level = writes\nfirecloud.security.audit = ${level}")]
     [InlineData("// JSON\n{ \"firecloud\": { \"resp\": { \"audit\": \"writes\" } } } # end\n\n")]
-    [InlineData("firecloud.resp = { users = [] } { audit = writes }\nfirecloud.storage {}")]
+    [InlineData("firecloud.security = { users = [] } { audit = writes }\nfirecloud.storage {}")]
     public void Settings_file_may_use_HOCON_substitutions_JSON_syntax_and_object_concatenation(string text) =>
-        Assert.Equal(AuditKind.Writes, NodeSettings.From(Start(ReadFile(text))).Resp.Audit);
+        Assert.Equal(AuditKind.Writes, NodeSettings.From(Start(ReadFile(text))).Security.Audit);
 
     [Theory]
-    [InlineData("FIRECLOUD_RESP_USERS", "FIRECLOUD__RESP__USERS")]
-    [InlineData("Firecloud__Resp__Users__0", "FIRECLOUD__RESP__USERS")]
-    [InlineData("FIRECLOUD_RESP__TLS__CLIENT_CA", "FIRECLOUD__RESP__TLS__CLIENT_CA")]
+    [InlineData("FIRECLOUD_SECURITY_USERS", "FIRECLOUD__SECURITY__USERS")]
+    [InlineData("Firecloud__Security__Users__0", "FIRECLOUD__SECURITY__USERS")]
+    [InlineData("FIRECLOUD_SECURITY__TLS__CLIENT_CA", "FIRECLOUD__SECURITY__TLS__CLIENT_CA")]
     [InlineData("AKKA_REMOTE_FIRECLOUD_UDP_SECRETS", "AKKA__REMOTE__FIRECLOUD_UDP__SECRETS")]
     public void EnvironmentSettings_rejects_a_misspelled_security_variable_unless_the_correct_variable_is_set(
         string name,

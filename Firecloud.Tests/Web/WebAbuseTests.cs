@@ -58,7 +58,7 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
             $$"""
             firecloud.http { listen = "127.0.0.1:0", memory = {{MemoryLimit}} }
             firecloud.request-timeout = 5 minutes
-            firecloud.resp.users = ["victim {{hash}} write", "reader {{hash}} read", "writer {{hash}} write"]
+            firecloud.security.users = ["victim {{hash}} write", "reader {{hash}} read", "writer {{hash}} write"]
             """
         );
         var server = await cluster.StartWebServerAsync(0);

@@ -18,7 +18,7 @@ public sealed class WebLoginTests
     {
         await using var cluster = await InProcessCluster.StartAsync(
             [1],
-            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.anonymous-access = write\nakka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]"
+            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.security.anonymous-access = write\nakka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]"
         );
         var server = await cluster.StartWebServerAsync(0);
         using var browser = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };
@@ -35,9 +35,9 @@ public sealed class WebLoginTests
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         await using var cluster = await InProcessCluster.StartAsync(
             [1],
-            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.resp.users = [\"ann {hash} admin\"]"
+            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.security.users = [\"ann {hash} admin\"]"
         );
-        var users = new UserRegistry(cluster.Node(0).Settings.Resp.Users, new FakeTimeProvider());
+        var users = new UserRegistry(cluster.Node(0).Settings.Security.Users, new FakeTimeProvider());
         await using var server = await WebServer.StartAsync(cluster.System(0), cluster.Node(0), users);
         using var ann = new HttpClient();
         using var attacker = new HttpClient();
@@ -66,7 +66,7 @@ public sealed class WebLoginTests
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         await using var cluster = await InProcessCluster.StartAsync(
             [1],
-            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.resp.users = [\"ann {hash} admin\", \"bob {hash} read app:\"]"
+            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.security.users = [\"ann {hash} admin\", \"bob {hash} read app:\"]"
         );
         var server = await cluster.StartWebServerAsync(0);
         using var browser = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };

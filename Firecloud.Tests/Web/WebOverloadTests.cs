@@ -180,7 +180,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
                 firecloud.http { listen = "127.0.0.1:0", memory = 64 MiB }
                 firecloud.gateway { window = {{WindowBytes}}, quorum-grace = 10 s }
                 firecloud.request-timeout = 1 minute
-                firecloud.resp.users = ["ann {{hash}} write", "bob {{hash}} write"]
+                firecloud.security.users = ["ann {{hash}} write", "bob {{hash}} write"]
                 """
             );
             Server = await Cluster.StartWebServerAsync(0);

@@ -27,7 +27,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         _cluster = await InProcessCluster.StartAsync(
             [1],
-            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.resp.users = [\"ann {hash} admin\", \"bob {hash} read app:\"]"
+            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.security.users = [\"ann {hash} admin\", \"bob {hash} read app:\"]"
                 + "\nfirecloud.http.peer-timeout = 2 s"
         );
         _server = await _cluster.StartWebServerAsync(0);

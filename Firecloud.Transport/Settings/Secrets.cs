@@ -78,6 +78,14 @@ internal static class Secrets
             );
     }
 
+    /// <summary>Returns the paths of the files from which a configuration takes client secrets.</summary>
+    internal static IEnumerable<string> GetClientFiles(Config config) =>
+        SettingTypes
+            .GetItems(SettingTypes.Find(config, $"{UdpSettings.Section}.client-secrets"))
+            .Select(entry => (entry.IsObject() ? entry.GetObject().GetKey("secret") : entry)?.GetString()?.Trim('"', ' ') ?? "")
+            .Where(source => source.StartsWith(FilePrefix, StringComparison.Ordinal))
+            .Select(source => source[FilePrefix.Length..]);
+
     // Decodes a secret, copies its first bytes to the buffer and returns the total decoded length. Returns 0 if the encoding is
     // invalid.
     private static int Decode(string secret, ref Span<byte> bytes)

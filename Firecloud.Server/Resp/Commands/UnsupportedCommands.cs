@@ -15,7 +15,7 @@ internal static class UnsupportedCommands
         ("Functions", "Firecloud does not store function libraries. Use EVAL or EVALSHA.", ["FCALL", "FCALL_RO", "FUNCTION"]),
         (
             "Sharded channels and monitoring",
-            "Every message reaches all nodes, so use PUBLISH and SUBSCRIBE. The audit log (firecloud.resp.audit) records writes.",
+            "Every message reaches all nodes, so use PUBLISH and SUBSCRIBE. The audit log (firecloud.security.audit) records writes.",
             ["SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH", "MONITOR"]
         ),
         (

@@ -97,10 +97,10 @@ internal sealed class RespServer : IAsyncDisposable
         Users = users;
         _client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
         Watches = new KeyWatches(() => _client.Value, Work, Time, new RateLimitedWarning(Log, 315, Time).Log);
-        Audit = new AuditLog(settings.Audit, Log, Time);
+        Audit = new AuditLog(node.Settings.Security.Audit, Log, Time);
         _certificateWarning = new RateLimitedWarning(Log, 310, Time);
         _revocations = new RevocationMonitor(tls);
-        AcceptsRemoteClients = !settings.IsProtected || Users.HasUsers || tls?.RequiresClientCertificate == true;
+        AcceptsRemoteClients = !node.Settings.Security.IsProtected || Users.HasUsers || tls?.RequiresClientCertificate == true;
         _web = RespHost.Create(address, settings, limits, usesTls: tls is not null, listen => ConfigurePipeline(listen, tls));
         _timeoutTimer = Time.CreateTimer(_ => CloseTimedOutConnections(), null, TimeoutCheckInterval, TimeoutCheckInterval);
     }
@@ -209,11 +209,11 @@ internal sealed class RespServer : IAsyncDisposable
     {
         time ??= system.Time();
         var settings = node.Settings.Resp;
-        var tls = ServerTls.Load(settings);
+        var tls = ServerTls.Load(node.Settings.Security);
         var server = new RespServer(
             system,
             node,
-            users ?? new UserRegistry(settings.Users, time),
+            users ?? new UserRegistry(node.Settings.Security.Users, time),
             await settings.Listen!.ResolveAsync(),
             tls,
             time
@@ -390,8 +390,8 @@ internal sealed class RespServer : IAsyncDisposable
         if (Node.Settings.Access.Anonymous.Level < AccessLevel.Read)
             return $"DENIED Authentication is required, and no user is configured. {AccessPolicy.Remedy}";
         return "DENIED Firecloud is running in protected mode and accepts only local connections, because no users or client certificates are configured. "
-            + "Set firecloud.resp.users or firecloud.resp.tls.client-ca. On a trusted network, you can instead set "
-            + "firecloud.resp.protected-mode = off.";
+            + "Set firecloud.security.users or firecloud.security.tls.client-ca. On a trusted network, you can instead set "
+            + "firecloud.security.protected-mode = off.";
     }
 
     /// <summary>
@@ -401,8 +401,8 @@ internal sealed class RespServer : IAsyncDisposable
     {
         var anonymous = Node.Settings.Access.Anonymous;
         var isAdmitted =
-            !Settings.IsProtected
-            || Settings.ClientCa.Length > 0
+            !Node.Settings.Security.IsProtected
+            || Node.Settings.Security.ClientCa.Length > 0
             || (clientAddress is not null && IPAddress.IsLoopback(clientAddress));
         return isAdmitted && AccessPolicy.Authorize(anonymous, AccessLevel.Read) == AccessDecision.Allowed ? anonymous : null;
     }
@@ -418,7 +418,10 @@ internal sealed class RespServer : IAsyncDisposable
     // Returns the user that the client's certificate identifies, or null.
     private Principal? GetCertificateUser(ConnectionContext context)
     {
-        if (!Settings.SubjectIsUser || context.Features.Get<ITlsConnectionFeature>()?.ClientCertificate is not { } certificate)
+        if (
+            !Node.Settings.Security.SubjectIsUser
+            || context.Features.Get<ITlsConnectionFeature>()?.ClientCertificate is not { } certificate
+        )
             return null;
         return ServerTls.GetCommonName(certificate) is { } name ? Users.Find(name)?.WithoutAdmin() : null;
     }

@@ -84,7 +84,7 @@ internal static class RespErrors
             "DENIED",
             "The server is in protected mode and accepts only local connections. The message names the settings to change."
         ),
-        ("NOPERM", "The user has no permission to run this command or to access this key (`firecloud.resp.users`)."),
+        ("NOPERM", "The user has no permission to run this command or to access this key (`firecloud.security.users`)."),
     ];
 
     /// <summary>Formats the Redis error for an operation that was refused or whose outcome is unknown.</summary>

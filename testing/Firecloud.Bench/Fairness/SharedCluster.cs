@@ -44,7 +44,7 @@ internal sealed class SharedCluster : IAsyncDisposable
                 HostDll = FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable),
                 OnDisk = true,
                 RespPorts = RespPorts,
-                Settings = $"firecloud.resp.users = [{string.Join(", ", users)}]",
+                Settings = $"firecloud.security.users = [{string.Join(", ", users)}]",
             }
         );
         for (var node = 0; node < Nodes; node++)

@@ -62,8 +62,8 @@ internal sealed class FirecloudStore : LabStore
             ClientSecret = Secret,
             Settings = $"""
                 akka.remote.firecloud-udp.secrets = ["{Secret}"]
-                firecloud.anonymous-access = admin
-                firecloud.resp.protected-mode = off
+                firecloud.security.anonymous-access = admin
+                firecloud.security.protected-mode = off
                 {(settings is null ? "" : $"include \"{settings}\"")}
                 """,
             WrapCommand = (node, command) => network.Slot.InNamespace(node, command.FileName, [.. command.ArgumentList]),

@@ -13,13 +13,13 @@ internal sealed partial class InProcessCluster
     private readonly ConcurrentDictionary<int, int> _respPorts = [];
 
     /// <summary>Starts a cluster with a RESP server on every node.</summary>
-    /// <param name="respSettings">HOCON settings for the <c>firecloud.resp</c> section.</param>
+    /// <param name="respSettings">HOCON settings for the <c>resp</c> and <c>security</c> sections.</param>
     /// <param name="votes">The votes of each member. The default is 2, 1, 1, 1.</param>
     public static Task<InProcessCluster> StartWithRespAsync(string respSettings = "", params int[] votes) =>
         StartWithRespAsync(respSettings, "", votes);
 
     /// <summary>Starts a cluster with a RESP server on every node.</summary>
-    /// <param name="respSettings">HOCON settings for the <c>firecloud.resp</c> section.</param>
+    /// <param name="respSettings">HOCON settings for the <c>resp</c> and <c>security</c> sections.</param>
     /// <param name="settings">HOCON settings for all other sections.</param>
     /// <param name="votes">The votes of each member. An empty array means 2, 1, 1, 1.</param>
     /// <param name="time">The clock of all nodes, or null for the system clock.</param>
@@ -30,7 +30,7 @@ internal sealed partial class InProcessCluster
         TimeProvider? time = null
     )
     {
-        var resp = $"firecloud.resp {{\nlisten = \"127.0.0.1:0\"\nallow-flushall = on\n{respSettings}\n}}";
+        var resp = ListenerSettings.ToHocon($"listen = \"127.0.0.1:0\"\nallow-flushall = on\n{respSettings}");
         var cluster = await StartAsync(votes.Length > 0 ? votes : null, $"{resp}\n{settings}", time: time);
         try
         {

@@ -87,8 +87,8 @@ internal sealed class DelayedFirecloud : DelayedStore
                 // A node needs these settings to listen on an address other than the loopback address.
                 Settings = $"""
                 akka.remote.firecloud-udp.secrets = ["{TestSecrets.Members}"]
-                firecloud.anonymous-access = admin
-                firecloud.resp.protected-mode = off
+                firecloud.security.anonymous-access = admin
+                firecloud.security.protected-mode = off
                 """,
                 WrapCommand = (node, command) => network.Slot.InNamespace(node, command.FileName, [.. command.ArgumentList]),
             }

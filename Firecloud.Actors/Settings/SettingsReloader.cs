@@ -1,0 +1,168 @@
+// Changes are detected by polling the content of the files. File system events and modification times miss the replacement of a
+// symbolic link to a parent directory, which is how Kubernetes updates a volume.
+using System.Security.Cryptography;
+using Akka.Configuration;
+using Akka.Event;
+using Firecloud.Transport.Settings;
+
+namespace Firecloud.Actors.Settings;
+
+/// <summary>Reads a node's configuration without the defaults, and adds the path of each file that it opens to a set.</summary>
+internal delegate Config ConfigSource(ISet<string> files);
+
+/// <summary>Loads and validates a component's new settings, and returns an action that applies them and cannot fail.</summary>
+/// <exception cref="ConfigurationException">The settings are unusable, so no component applies them.</exception>
+internal delegate Action ReloadStep(SecuritySettings security, Config config);
+
+/// <summary>Reloads credentials when the configuration or a file that it names changes. This class is thread-safe.</summary>
+internal sealed class SettingsReloader : IDisposable
+{
+    private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(1);
+
+    private readonly Lock _lock = new();
+    private readonly List<ReloadStep> _steps = [];
+    private readonly NodeSettings _initial;
+    private readonly ILoggingAdapter _log;
+    private readonly ITimer _timer;
+    private ConfigSource _source;
+    private SortedSet<string> _files;
+    private string _loadedDigest;
+    private string? _polledDigest;
+    private volatile string? _error;
+
+    /// <param name="config">The configuration with which the node has started.</param>
+    /// <param name="settings">The settings from that configuration.</param>
+    /// <param name="log">The log for the results of reloads.</param>
+    /// <param name="time">The clock that schedules the polling.</param>
+    public SettingsReloader(Config config, NodeSettings settings, ILoggingAdapter log, TimeProvider time)
+    {
+        (_initial, _log, Security) = (settings, log, settings.Security);
+        _source = _ => config;
+        _files = new SortedSet<string>(GetNamedFiles(Security, config), StringComparer.Ordinal);
+        _loadedDigest = ComputeDigest();
+        _timer = time.CreateTimer(_ => Poll(), null, PollInterval, PollInterval);
+    }
+
+    /// <summary>Gets the security settings that are in effect.</summary>
+    public SecuritySettings Security { get; private set; }
+
+    /// <summary>Gets the reason why the last reload failed, or null if it succeeded.</summary>
+    public string? Error => _error;
+
+    /// <summary>Adds a step to all later reloads, until the result is disposed. Steps apply in the order of registration.</summary>
+    public IDisposable Register(ReloadStep step)
+    {
+        lock (_lock)
+            _steps.Add(step);
+        return new Registration(this, step);
+    }
+
+    /// <summary>Reads the configuration and its files, and applies either all credentials or none.</summary>
+    /// <param name="source">The source for this and all later reloads, or null to keep the source.</param>
+    /// <returns>The reason for a failure, or null.</returns>
+    public string? Reload(ConfigSource? source = null)
+    {
+        lock (_lock)
+        {
+            _source = source ?? _source;
+            // The digest is taken first, so that a change during the reload causes another one. So does a change of the file set.
+            _loadedDigest = ComputeDigest();
+            var files = new SortedSet<string>(StringComparer.Ordinal);
+            try
+            {
+                Load(files);
+                (_files, _error) = (files, null);
+                _log.Info("F340 Loaded the credentials (users: {UserCount}).", Security.Users.Count);
+            }
+            catch (Exception e) when (e is not OutOfMemoryException)
+            {
+                _files.UnionWith(files);
+                _error = e.Message;
+                _log.Error("F341 Cannot reload the credentials, so the previous ones stay in effect: {Reason}", e.Message);
+            }
+            return _error;
+        }
+    }
+
+    /// <summary>Reloads if the files have changed and two polls agree, which skips files that are still being written.</summary>
+    public void Poll()
+    {
+        if (!_lock.TryEnter())
+            return;
+        try
+        {
+            var digest = ComputeDigest();
+            if (digest != _loadedDigest && digest == _polledDigest)
+                Reload();
+            _polledDigest = digest;
+        }
+        finally
+        {
+            _lock.Exit();
+        }
+    }
+
+    /// <summary>Stops the polling.</summary>
+    public void Dispose() => _timer.Dispose();
+
+    private static IEnumerable<string> GetNamedFiles(SecuritySettings security, Config config) =>
+        Secrets
+            .GetClientFiles(config)
+            .Concat([security.Certificate, security.CertificateKey, security.ClientCa, security.ClientCrl])
+            .Where(path => path.Length > 0);
+
+    // A reload never turns a protection on or off, so a file that has lost some of its lines cannot open the node.
+    private static (string Name, object Value)[] GetFixedSettings(NodeSettings settings) =>
+        [
+            ($"{UdpSettings.Section}.secrets", settings.Access.HasSecret),
+            ("firecloud.security.tls.certificate", settings.Security.Certificate.Length > 0),
+            ("firecloud.security.tls.client-ca", settings.Security.ClientCa.Length > 0),
+            ("firecloud.security.tls.client-crl", settings.Security.ClientCrl.Length > 0),
+            ("firecloud.security.tls.subject-is-user", settings.Security.SubjectIsUser),
+            ("firecloud.security.anonymous-access", settings.Access.Anonymous.Level),
+            ("firecloud.security.protected-mode", settings.Security.IsProtected),
+            ("firecloud.security.audit", settings.Security.Audit),
+            ("firecloud.kv739", settings.Access.TextClient is not null),
+        ];
+
+    // The permissions are included, because correcting them makes a rejected file usable.
+    private static string ComputeFileDigest(string path)
+    {
+        try
+        {
+            using var file = new FileStream(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite | FileShare.Delete);
+            return Convert.ToHexString(SHA256.HashData(file)) + SecretFile.GetPermissionError(path);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException or ArgumentException or NotSupportedException)
+        {
+            return "unreadable";
+        }
+    }
+
+    private string ComputeDigest() => string.Join(' ', _files.Select(ComputeFileDigest));
+
+    private void Load(SortedSet<string> files)
+    {
+        var config = _source(files);
+        var next = NodeSettings.From(config);
+        files.UnionWith(GetNamedFiles(next.Security, config));
+        if (Security.Users.Count > 0 && SettingTypes.Find(config, "firecloud.security.users") is null)
+            throw new ConfigurationException("firecloud.security.users is missing. To remove all users, set it to [].");
+        if (GetFixedSettings(next).Except(GetFixedSettings(_initial)).FirstOrDefault().Name is { } name)
+            throw new ConfigurationException(
+                $"The effect of {name} cannot change in a running node. Undo the change or restart the node."
+            );
+        var actions = _steps.ConvertAll(step => step(next.Security, config));
+        Security = next.Security;
+        actions.ForEach(apply => apply());
+    }
+
+    private sealed class Registration(SettingsReloader owner, ReloadStep step) : IDisposable
+    {
+        public void Dispose()
+        {
+            lock (owner._lock)
+                owner._steps.Remove(step);
+        }
+    }
+}

@@ -1,0 +1,73 @@
+using Akka.Configuration;
+
+namespace Firecloud.Actors.Settings;
+
+/// <summary>Describes a user, whose rights apply to RESP, to HTTP and to the client secret with the same name.</summary>
+/// <param name="Name">The user name for the AUTH command. A client that sends no name logs in as "default".</param>
+/// <param name="Passwords">The hashes of the user's passwords: none, one, or two during a rotation.</param>
+/// <param name="Level">The highest level of action that the user may perform.</param>
+/// <param name="Prefixes">The key prefixes that the user may access. An empty list allows all keys.</param>
+internal sealed record UserSettings(
+    string Name,
+    IReadOnlyList<PasswordHash> Passwords,
+    AccessLevel Level,
+    IReadOnlyList<string> Prefixes
+)
+{
+    private const int MaxPasswords = 2;
+
+    /// <summary>Gets a value indicating whether the user may run Lua scripts.</summary>
+    public bool MayRunScripts { get; init; } = true;
+
+    /// <summary>Reads the <c>users</c> list.</summary>
+    /// <exception cref="ConfigurationException">
+    /// An entry is invalid. The message gives only its position, because any field of such an entry may be a hash or a password.
+    /// </exception>
+    public static IReadOnlyList<UserSettings> ReadAll(ConfigReader reader)
+    {
+        List<UserSettings> users = [];
+        HashSet<string> names = [];
+        foreach (var text in reader.ReadStrings("users"))
+        {
+            var user = Parse(text, Invalid);
+            if (!names.Add(user.Name))
+                throw Invalid("the user name appears twice. Use unique names, and write two passwords as HASH|HASH.");
+            users.Add(user);
+        }
+        return users;
+
+        ConfigurationException Invalid(string remedy) => reader.InvalidSetting("users", $"*** (entry {users.Count + 1})", remedy);
+    }
+
+    private static UserSettings Parse(string text, Func<string, ConfigurationException> invalid)
+    {
+        const string HashRemedy = "Run 'firecloud hash-password' to create a hash.";
+        if (text.Split(' ', StringSplitOptions.RemoveEmptyEntries) is not [var name, var hashes, var rights, .. var prefixes])
+            throw invalid($"the entry must have the format \"NAME HASH RIGHTS [PREFIX …]\". {HashRemedy}");
+        List<PasswordHash> passwords = [];
+        foreach (var hash in hashes == "-" ? [] : hashes.Split('|'))
+        {
+            if (!PasswordHash.TryParse(hash, out var password))
+                throw invalid($"the second field is not a password hash. {HashRemedy}");
+            passwords.Add(password!);
+        }
+        if (passwords.Count > MaxPasswords)
+            throw invalid($"the user has {passwords.Count} passwords, but the limit is {MaxPasswords}. Remove the oldest.");
+        if (prefixes.Append(name).Append(rights).Any(field => field.Contains(PasswordHash.Scheme, StringComparison.Ordinal)))
+            throw invalid(
+                "the entry contains a second password hash. Separate users with commas. Write two passwords as HASH|HASH."
+            );
+        var levelName = rights.Split('/') is [var first, "no-scripts"] ? first : rights;
+        var level = levelName switch
+        {
+            "status" => AccessLevel.Status,
+            "read" => AccessLevel.Read,
+            "write" => AccessLevel.Write,
+            "admin" => AccessLevel.Admin,
+            _ => throw invalid(
+                "the third field is not a valid access level. Use status, read, write or admin, optionally followed by /no-scripts."
+            ),
+        };
+        return new UserSettings(name, passwords, level, prefixes) { MayRunScripts = levelName == rights };
+    }
+}
