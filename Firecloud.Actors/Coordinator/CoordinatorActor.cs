@@ -39,6 +39,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private const int MaxRequestsPerClientFrame = 1024;
     private static readonly TimeSpan RecheckDelay = TimeSpan.FromMilliseconds(5);
 
+    private readonly DenialAudit _denials = new(Context.System);
     private readonly Firecloud.Protocol.Owner.Coordinator _coordinator;
     private readonly FairClientQueue _clientQueue = new(maxBytesPerFlush: 64 << 10, maxQueuedBytes: 32 << 20);
     private readonly StartupRequestBuffer _startupRequests;
@@ -343,6 +344,12 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         if (!isMember && _audit?.MustDiscard(batch) == true)
             return;
         batch = RequestValidation.MarkInvalid(batch, caller, _node.Settings.Limits);
+        for (var i = 0; i < batch.Requests.Count; i++)
+        {
+            // The audit of writes includes those that are denied.
+            if (batch.Requests[i] is { IsDenied: true } denied && (_audit is null || denied.Operation.IsRead))
+                _denials.Log(_node, caller, $"{denied.Operation.Kind}", denied.Key.Span);
+        }
         if (_node.TestHooks is { } hooks && !isMember)
         {
             batch = hooks.FilterRequests(batch, out var replies);

@@ -37,6 +37,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         IsUnknown = true,
     };
 
+    private readonly DenialAudit _denials = new(Context.System);
     private readonly long _startedMs;
     private readonly RequestForwarder _forwarder = new((ExtendedActorSystem)Context.System);
     private readonly AdminAudit _audit;
@@ -147,7 +148,10 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 Execute(command, node.Encode);
         }
         else if (caller.GetDenial(AccessLevel.Status) is { } denial)
+        {
+            _denials.Log(_node, caller, "Status");
             Sender.Tell(node.Encode(AdminReply.Denied(denial)), Self);
+        }
         else if (request is ForwardRequest forward)
             _forwarder.Forward(node, forward, Sender, caller);
         else

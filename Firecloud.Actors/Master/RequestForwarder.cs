@@ -20,6 +20,7 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
     private const int MaxWaitersPerClient = 64; // For each status request, so that one client does not displace the others.
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
 
+    private readonly DenialAudit _denials = new(system);
     private readonly List<(ActorPath Member, Task Response)> _scans = [];
 
     // The latest status request to each member. All requesters share it until it completes.
@@ -37,6 +38,8 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
         };
         if (!isAllowed || !node.TryDecode(new Frame(request.Request), out var message))
         {
+            if (!isAllowed)
+                _denials.Log(node, caller, "Forward");
             node.Counters.CountBadFrame();
             return;
         }

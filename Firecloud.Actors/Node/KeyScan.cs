@@ -35,6 +35,7 @@ internal sealed class KeyScanException(in OperationResult result) : Exception(re
 internal sealed class KeyScan(FirecloudNode node, Flow flow)
 {
     private const int BatchSize = 64;
+    private const int WindowsPerScan = 64;
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
     /// <summary>Gets a predicate that selects the data types of the keys to return. By default, all types are returned.</summary>
@@ -63,7 +64,20 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
     /// <param name="filter">A predicate that selects the keys to return.</param>
     /// <param name="cancellationToken">A token that cancels the scan.</param>
     /// <exception cref="KeyScanException">The node is busy, or the members that respond do not form a quorum.</exception>
-    public async Task<KeyPage> ReadAsync(
+    public Task<KeyPage> ReadAsync(
+        long cursor,
+        int count,
+        int maxPages,
+        Predicate<Key> filter,
+        CancellationToken cancellationToken
+    ) => ReadPageAsync(new Query(cursor, GetLeafCount(node), count, maxPages, filter), cancellationToken);
+
+    /// <summary>
+    /// Reads a page whose keys and cursor do not depend on the keys that the filter hides. The page ends with the leaf in which
+    /// it reaches <paramref name="count"/> visible keys, or after a fixed number of leaves.
+    /// </summary>
+    /// <inheritdoc cref="ReadAsync" path="/exception"/>
+    public async Task<KeyPage> ReadVisibleAsync(
         long cursor,
         int count,
         int maxPages,
@@ -71,8 +85,24 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
         CancellationToken cancellationToken
     )
     {
+        var (leafCount, keys) = (GetLeafCount(node), new List<Key>());
+        var end = Math.Min(leafCount, Math.Min(cursor, leafCount) + (leafCount / WindowsPerScan));
+        while (cursor < end && keys.Count < count)
+        {
+            var query = new Query(cursor, end, Math.Max(count, BatchSize), maxPages, filter);
+            var page = await ReadPageAsync(query, cancellationToken).ConfigureAwait(false);
+            keys.AddRange(page.Keys.OrderBy(key => ScanPosition.ForKey(key, ScanOrder.Leaf, node.Configuration.Shards)));
+            cursor = page.Cursor == 0 ? end : page.Cursor;
+        }
+        if (keys.Count >= count)
+            end = GetLeafIndex(keys[count - 1]) + 1;
+        return new KeyPage(keys.FindAll(key => GetLeafIndex(key) < end), end % leafCount);
+    }
+
+    private async Task<KeyPage> ReadPageAsync(Query query, CancellationToken cancellationToken)
+    {
         var leafCount = GetLeafCount(node);
-        if (cursor < 0 || cursor >= leafCount)
+        if (query.Cursor < 0 || query.Cursor >= leafCount)
             return new KeyPage([], 0);
         var timeoutMs = node.Settings.RequestTimeoutMs;
         var turn = node.ScanLimiter.TryAcquireAsync(flow, 1, TimeSpan.FromMilliseconds(timeoutMs), cancellationToken);
@@ -87,7 +117,6 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
         Leaves page;
         try
         {
-            var query = new Query(cursor, leafCount, count, maxPages, filter);
             var read = node.Configuration is { Placement: null } configuration
                 ? ReadLeavesAsync(new ScanSource(node, configuration), query, cancellationToken)
                 : ReadCellsAsync(query, cancellationToken);
@@ -142,7 +171,7 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
         var location = shards[first];
         var end =
             first + shards.Skip(first).TakeWhile(s => s.Cell == location.Cell && s.Source?.Cell == location.Source?.Cell).Count();
-        query = query with { End = (long)end * MerkleTree.LeafCount };
+        query = query with { End = Math.Min(query.End, (long)end * MerkleTree.LeafCount) };
         var (parts, claims) = (new List<Leaves>(), new List<ShardClaim>());
         foreach (var cell in location.Source is { } previous ? new[] { location.Cell, previous.Cell } : [location.Cell])
         {

@@ -33,6 +33,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
 {
     private const int TickMs = 20;
 
+    private readonly DenialAudit _denials = new(Context.System);
     private readonly RangeReader _reader;
     private readonly CrossCellReader _cells;
     private readonly RemoteActors _otherNodes = new(
@@ -126,7 +127,10 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         var needsAdmin = request.ReadsCommitSlots || request.WithStatistics;
         var scope = request.ReadsCommitSlots ? RangeScope.CommitSlots : caller.Principal.Scope;
         if ((needsAdmin ? caller.GetDenial(AccessLevel.Admin) : caller.GetDenial(request.Interval)) is { } error)
+        {
+            _denials.Log(_node, caller, "Range", request.Interval.Start);
             _reader.Responses.Add((replyTo, RangeResponse.Refused(OperationResult.Refused(RefusalCode.PermissionDenied, error))));
+        }
         else
             _reader.OnRequest(request, scope, replyTo, new Flow(caller.Requester.Principal ?? ""), now);
     }

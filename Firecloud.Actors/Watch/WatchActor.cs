@@ -21,6 +21,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     private const int IdleTickMs = 1000;
     private const int GetTimeoutMs = 3000;
 
+    private readonly DenialAudit _denials = new(Context.System);
     private readonly WatchHub _hub = new(
         node.Configuration,
         node.Self,
@@ -94,7 +95,10 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     private void OnClientRequest(WatchRequest request, Caller caller, long now)
     {
         if (caller.Restrict(ref request) is { } denial)
+        {
+            _denials.Log(_node, caller, "Watch", request.Prefix);
             Sender.Tell(_node.Encode(AdminReply.Denied(denial)), Self);
+        }
         else
             _hub.OnRequest(request, new ReplyTarget(Sender), now, caller.Requester);
     }

@@ -29,7 +29,7 @@ public sealed class CommandTableTests
         Assert.All(CommandTable.Supported, spec =>
         {
             Assert.True(
-                new object?[] { spec.Plan, spec.Run }.Count(handler => handler is not null) == (spec.RunsAcrossCells ? 2 : 1),
+                new object?[] { spec.Plan, spec.Run }.Count(handler => handler is not null) == (spec.RunsWhen is null ? 1 : 2),
                 $"{spec.Name} must set exactly one of Plan and Run, or both if it runs across cells."
             );
             Assert.EndsWith(".", spec.Summary.TrimEnd('`'), StringComparison.Ordinal);

@@ -8,7 +8,7 @@ using Firecloud.Transport.Logs;
 
 namespace Firecloud.Server.Access;
 
-/// <summary>Writes an audit log of writes and admin commands. The log never contains values.</summary>
+/// <summary>Writes an audit log of writes, denials and admin commands. The log never contains values.</summary>
 /// <param name="kind">The kinds of commands to log.</param>
 /// <param name="log">The node's log.</param>
 /// <param name="time">The clock that limits the rate of warnings and of entries for refusals.</param>
@@ -58,21 +58,22 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
     }
 
     /// <summary>Writes an audit entry for an HTTP request. The caller must first check <see cref="Includes"/>.</summary>
-    /// <param name="user">The user who sent the request.</param>
+    /// <param name="user">The user who sent the request, or null if the client has not logged in.</param>
     /// <param name="clientAddress">The address of the client.</param>
     /// <param name="methodAndPath">The HTTP method and path of the request.</param>
     /// <param name="status">The HTTP status code of the response.</param>
-    public void Log(Principal user, object? clientAddress, string methodAndPath, int status)
+    public void Log(Principal? user, IPAddress? clientAddress, string methodAndPath, int status)
     {
         var outcome =
             status < 400 ? AuditWriter.Ran
             : status == 504 ? AuditWriter.MayHaveRun
             : AuditWriter.WasRefused;
-        if (outcome == AuditWriter.WasRefused && !_refusals.Admit(user.Name, clientAddress))
+        var (name, source) = (user?.Name ?? Nobody, user is null ? ConnectionLimiter.NormalizeAddress(clientAddress) : null);
+        if (outcome == AuditWriter.WasRefused && !_refusals.Admit(name, clientAddress, source))
             return;
         log.Info(
             "F302 Audit: {User} at {ClientAddress} {Outcome} {Request}",
-            user.Name,
+            name,
             clientAddress,
             outcome,
             Escaping.Line(LogText.Sanitize(methodAndPath, MaxRequestLength))

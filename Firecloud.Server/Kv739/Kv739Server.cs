@@ -98,15 +98,16 @@ internal sealed class Kv739Server : IAsyncDisposable
         try
         {
             var required = request.IsPut ? AccessLevel.Write : AccessLevel.Read;
-            var error =
-                AccessPolicy.Authorize(_node.Settings.Access.TextClient, required, request.Key) == AccessDecision.Allowed
-                    ? _node.Settings.Limits.Validate(request.Key, request.Value.Length)
-                    : "Clients of the kv739 protocol do not have permission to perform this operation on this key.";
+            var isAllowed =
+                AccessPolicy.Authorize(_node.Settings.Access.TextClient, required, request.Key) == AccessDecision.Allowed;
+            var error = isAllowed
+                ? _node.Settings.Limits.Validate(request.Key, request.Value.Length)
+                : "Clients of the kv739 protocol do not have permission to perform this operation on this key.";
             var result =
                 error is not null ? OperationResult.Refused(RefusalCode.BadRequest, error)
                 : request.IsPut ? await PutAsync(request, reply.From)
                 : await RunAsync(new PendingCall(new Key(request.Key), Operation.Get, TimeoutMs), reply.From);
-            if (request.IsPut && _audit.Includes(isAdmin: false))
+            if (isAllowed ? request.IsPut && _audit.Includes(isAdmin: false) : _audit.Kind != AuditKind.Off)
                 Audit(request, reply.From, result);
             var hasResult =
                 result is { Kind: ResultKind.Done, ValueKnown: true, ValueKind: ValueKind.String }
@@ -122,7 +123,7 @@ internal sealed class Kv739Server : IAsyncDisposable
         }
     }
 
-    private void Audit(Kv739Request put, IPEndPoint client, in OperationResult result)
+    private void Audit(Kv739Request request, IPEndPoint client, in OperationResult result)
     {
         var outcome = result.Kind switch
         {
@@ -130,7 +131,7 @@ internal sealed class Kv739Server : IAsyncDisposable
             ResultKind.Refused => AuditWriter.WasRefused,
             _ => AuditWriter.MayHaveRun,
         };
-        _audit.LogCommand(_node.Settings.Access.Anonymous, client, "PUT", [put.Key], outcome);
+        _audit.LogCommand(_node.Settings.Access.Anonymous, client, request.IsPut ? "PUT" : "GET", [request.Key], outcome);
     }
 
     // The claim and the write are internal requests. The request metrics count them together as one put, and skip a copy of a

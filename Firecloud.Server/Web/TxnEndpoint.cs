@@ -103,6 +103,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, We
         {
             var connection = context.Connection;
             var address = connection.RemoteIpAddress is { } ip ? new IPEndPoint(ip, connection.RemotePort) : null;
+            WebAccess.MarkAudited(context);
             audit.LogCommand(user, address, $"POST {Path}", written, outcome);
         }
     }

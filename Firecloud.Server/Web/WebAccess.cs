@@ -48,7 +48,37 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
     /// </summary>
     public async Task InvokeAsync(HttpContext context, RequestDelegate next)
     {
+        try
+        {
+            await ServeAsync(context, next);
+        }
+        finally
+        {
+            var status = context.Response.StatusCode;
+            var isDenied = status is StatusCodes.Status401Unauthorized or StatusCodes.Status403Forbidden;
+            if (isDenied && audit.Kind != AuditKind.Off && !context.Items.ContainsKey(typeof(AuditLog)))
+            {
+                var user = context.Items[typeof(Principal)] is Principal { Level: > AccessLevel.None } known ? known : null;
+                var path = KeyEndpoints.GetRawPath(context) ?? context.Request.Path.ToString();
+                audit.Log(user, context.Connection.RemoteIpAddress, $"{context.Request.Method} {path}", status);
+            }
+        }
+    }
+
+    /// <summary>Records that a request has its own audit entry, so that its denial is not logged a second time.</summary>
+    public static void MarkAudited(HttpContext context) => context.Items[typeof(AuditLog)] = null;
+
+    // A foreign page cannot read a response, but it can tell a download from an error page. Browsers send Sec-Fetch-Site only
+    // over TLS and to localhost. Elsewhere, every navigation is suspect, and Upgrade-Insecure-Requests identifies it.
+    private static bool MayBeFromForeignPage(IHeaderDictionary headers) =>
+        headers["Sec-Fetch-Site"] is [var site, ..]
+            ? site is not ("same-origin" or "none")
+            : headers.UpgradeInsecureRequests.Count > 0;
+
+    private async Task ServeAsync(HttpContext context, RequestDelegate next)
+    {
         var headers = context.Response.Headers;
+        headers["Cross-Origin-Resource-Policy"] = "same-origin";
         headers.ContentSecurityPolicy = "default-src 'self'; frame-ancestors 'none'; form-action 'self'; base-uri 'none'";
         headers.XContentTypeOptions = "nosniff";
         headers.CacheControl = "no-store";
@@ -78,6 +108,19 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             );
             return;
         }
+        if (
+            MayBeFromForeignPage(request.Headers)
+            && !request.Headers.ContainsKey(CsrfHeader)
+            && GetRequiredLevel(request.Path, changesState) > AccessLevel.Status
+        )
+        {
+            await JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status403Forbidden,
+                $"The request may come from another site. Use the node's web page, or include the header '{CsrfHeader}: 1'."
+            );
+            return;
+        }
         if (await AuthenticateAsync(context) is not { } user)
             return;
         context.Items[typeof(Principal)] = user;
@@ -87,7 +130,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
         // The deletion of a range is audited like an admin command, because it can delete as much as FLUSHALL.
         var deletedRange = changesState ? RangeEndpoints.GetDeletedRange(context) : null;
         var isAdmin = required == AccessLevel.Admin || deletedRange is not null;
-        // Audit requests that change state. Skip clients that have no rights at all, so that they cannot flood the log.
+        // Audit requests that change state. Clients that have no rights at all are audited as denials.
         var isAudited = changesState && user.Level > AccessLevel.None && audit.Includes(isAdmin);
         if (isAudited)
             await audit.Output.WaitForAuditBacklogAsync(context.RequestAborted);
@@ -108,6 +151,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
         {
             if (isAudited)
             {
+                MarkAudited(context);
                 // For a write to a key, log the raw path. ASP.NET Core removes "." and ".." segments from Request.Path, although
                 // they may be part of the key.
                 var keyPath = required == AccessLevel.Write ? KeyEndpoints.GetRawPath(context) : null;
@@ -164,6 +208,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
                 // A successful login is not audited, because HTTP Basic logs in on every request. Requests that change state are
                 // audited separately.
                 return login.User;
+            MarkAudited(context);
             audit.LogLogin(remoteAddress, name, login);
             await ChallengeAsync(context, login.Error!);
             return null;

@@ -188,7 +188,10 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
             Assert.EndsWith(":3000]", responses[^1], StringComparison.Ordinal);
         }
         await Cluster.UntilAsync(1, status => status.Counters["pubsubSubscriptions"] == 0);
-        Assert.Equal((0, 0), (Cluster.Resp(1).Channels.Channels.Count, Cluster.Resp(1).Channels.PatternCount));
+        Assert.Equal(
+            (0, 0),
+            (Cluster.Resp(1).Channels.Channels.Count, Cluster.Resp(1).Channels.CountPatterns(new("any", default, [])))
+        );
     }
 
     [Fact]

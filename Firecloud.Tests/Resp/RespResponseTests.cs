@@ -266,7 +266,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
             audit switch
             {
                 "off" => [],
-                "admin" => admin,
+                "admin" => [admin[0], admin[1], writes[0], .. admin[2..]],
                 _ => [admin[0], admin[1], writes[0], admin[2], .. writes[1..], .. admin[3..]],
             },
             lines

@@ -31,14 +31,26 @@ internal static class CommandAudit
             foreach (var command in commands)
                 Log(command, error ?? "EXECABORT");
         }
-        if (!IsAudited(call))
+        if (!IsAudited(call) && !(IsDenial(call.Rejection ?? error) && call.Server.Audit.Kind != AuditKind.Off))
             return;
-        var auditsAllArguments = call.IsAdmin || call.Spec.IsAlwaysAudited || call.Spec.AdminSubcommands.Count > 0;
-        var auditedArguments = auditsAllArguments ? [.. call.Arguments.Skip(1)] : call.ChangedKeys!.ToList();
         // A rejected command has certainly not run, even if its connection closed before the response was sent.
         var outcome = call.IsRejected ? AuditWriter.WasRefused : DescribeOutcome(error);
-        call.Server.Audit.LogCommand(call.Session.User, call.Session.RemoteEndPoint, call.Spec.Name, auditedArguments, outcome);
+        call.Server.Audit.LogCommand(call.Session.User, call.Session.RemoteEndPoint, call.Spec.Name, GetArguments(call), outcome);
     }
+
+    /// <summary>Returns true if an error reports missing rights. Such errors are audited at every audit level.</summary>
+    public static bool IsDenial(string? error) =>
+        error is not null
+        && (error.StartsWith("NOPERM", StringComparison.Ordinal) || error.StartsWith("NOAUTH", StringComparison.Ordinal));
+
+    /// <summary>Returns the arguments that identify what a command accesses. They include no values or passwords.</summary>
+    public static byte[][] GetArguments(CommandCall call) =>
+        call.IsAdmin
+        || call.Spec.IsAlwaysAudited
+        || call.Spec.AdminSubcommands.Count > 0
+        || call.Spec.Name is "SUBSCRIBE" or "PSUBSCRIBE" or "FIRECLOUD.WATCH"
+            ? call.Arguments[1..]
+            : [.. call.ChangedKeys ?? call.Spec.Keys.GetKeys(call.Arguments)];
 
     private static bool IsAudited(CommandCall call) =>
         call.Server.Audit.Kind != AuditKind.Off

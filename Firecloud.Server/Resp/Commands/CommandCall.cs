@@ -28,8 +28,11 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     /// <summary>True if a script has called the command. The limits of the script then bound the response.</summary>
     public bool IsInScript { get; init; }
 
-    /// <summary>True if the command was rejected before it was planned, so that it has changed nothing.</summary>
-    public bool IsRejected { get; set; }
+    /// <summary>The error with which the command was rejected before it was planned, or null.</summary>
+    public string? Rejection { get; set; }
+
+    /// <summary>True if the command was rejected, so that it has changed nothing.</summary>
+    public bool IsRejected => Rejection is not null;
 
     /// <summary>
     /// The keys and channels that a script has written in its latest complete run, or null if there is no such run.

@@ -182,15 +182,11 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// </summary>
     public Func<CommandCall, Task<ResponseWriter>>? Run { get; init; }
 
-    /// <summary>
-    /// True if <see cref="Run"/> replaces <see cref="Plan"/> in a cluster with cells, because the command must wait for other
-    /// cells.
-    /// </summary>
-    public bool RunsAcrossCells { get; init; }
+    /// <summary>Gets the condition under which <see cref="Run"/> applies although the command has a plan.</summary>
+    public Predicate<CommandCall>? RunsWhen { get; init; }
 
     /// <summary>Returns the handler with which a node pipelines the command, or null if <see cref="Run"/> applies.</summary>
-    public Func<CommandCall, ResponseWriter>? GetPlan(CommandCall call) =>
-        RunsAcrossCells && call.Server.Node.Configuration.Placement is not null ? null : Plan;
+    public Func<CommandCall, ResponseWriter>? GetPlan(CommandCall call) => RunsWhen?.Invoke(call) == true ? null : Plan;
 
     /// <summary>Returns true if the command accepts the given number of arguments.</summary>
     /// <param name="count">The number of arguments, including the command name.</param>

@@ -1,5 +1,6 @@
 using System.Text;
 using Akka.Actor;
+using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
@@ -95,7 +96,8 @@ internal static class FirecloudCommands
         try
         {
             var status = await call.Server.Node.StatusAsync(StatusTimeout).WaitAsync(call.Server.Stopping);
-            return writer => write(writer, status);
+            var visible = call.Session.User!.Level == AccessLevel.Admin ? status : status with { Clients = [] };
+            return writer => write(writer, visible);
         }
         catch (AskTimeoutException)
         {

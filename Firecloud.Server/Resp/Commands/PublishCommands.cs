@@ -35,7 +35,7 @@ internal static class PublishCommands
             Summary =
                 "Returns the channels that have subscribers, the number of subscribers of the given channels, or the number of distinct patterns.",
             Differences =
-                "The results cover only the clients of this node, as in Redis Cluster. Channels that the user may not read appear to have no subscribers. The command is refused in transactions and scripts.",
+                "The results cover only the clients of this node, as in Redis Cluster. Channels that the user may not read appear to have no subscribers. For a user with key prefixes, NUMPAT counts only that user's patterns. The command is refused in transactions and scripts.",
             Run = InspectAsync,
         },
     ];
@@ -70,7 +70,7 @@ internal static class PublishCommands
             return await ListChannelsAsync(call, call.Count == 3 ? call[2] : [(byte)'*']);
         var (hub, user) = (call.Server.Channels, call.Session.User!);
         if (call.Is(1, "NUMPAT") && call.Count == 2)
-            return writer => writer.Integer(hub.PatternCount);
+            return writer => writer.Integer(hub.CountPatterns(user));
         if (!call.Is(1, "NUMSUB"))
             return Subcommands.HandleUnmatched(call);
         return writer =>

@@ -76,11 +76,13 @@ internal static class RespInfo
                 ("rejected_connections", server.Counters.Rejected),
                 ("evicted_clients", server.Counters.Evicted),
                 ("pubsub_channels", server.Channels.Channels.Count),
-                ("pubsub_patterns", server.Channels.PatternCount),
+                ("pubsub_patterns", server.Channels.CountPatterns(call.Session.User!)),
                 ("protocol_errors", server.Counters.ProtocolErrors),
             ],
             "replication" => [("role", "master"), ("connected_slaves", 0)],
             "cpu" => GetCpuFields(),
+            // Clients send INFO whenever they connect, so counting the keys of a prefix would be too slow.
+            "keyspace" when call.Session.User!.Prefixes.Count > 0 => [],
             "keyspace" => await GetKeyspaceFieldsAsync(call),
             _ => await GetFirecloudFieldsAsync(server),
         };

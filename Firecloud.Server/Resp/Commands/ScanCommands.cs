@@ -119,13 +119,10 @@ internal static class ScanCommands
             // The position is lost. Starting again in hash order can only repeat keys, and its cursors cannot be lost again.
             cursor = 0;
         }
-        return await new KeyScan(call.Server.Node, ranges.Flow) { KindFilter = options.MatchesKind }.ReadAsync(
-            cursor,
-            options.Count,
-            RoundsPerCall,
-            key => user.CanSeeKey(key.Bytes),
-            ranges.CancellationToken
-        );
+        var scan = new KeyScan(call.Server.Node, ranges.Flow) { KindFilter = options.MatchesKind };
+        return user.Prefixes.Count == 0
+            ? await scan.ReadAsync(cursor, options.Count, RoundsPerCall, _ => true, ranges.CancellationToken)
+            : await scan.ReadVisibleAsync(cursor, options.Count, RoundsPerCall, user.Scope.Contains, ranges.CancellationToken);
     }
 
     // Reads one key more than the client has requested. That key is the anchor, and its absence ends the iteration.

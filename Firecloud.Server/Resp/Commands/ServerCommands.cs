@@ -61,13 +61,13 @@ internal static class ServerCommands
         {
             Group = Group,
             Summary =
-                "Returns the number of keys in this node's replica. In a cluster with cells, returns the sum over one replica of each cell.",
+                "Returns the number of keys in this node's replica. In a cluster with cells, returns the sum over one replica of each cell. For a user with key prefixes, reads and counts only the keys with those prefixes, which is not allowed inside a transaction.",
             Atomicity =
                 "Not linearizable. The count may be out of date, and it includes locks, internal records, and deleted keys until their tombstones are purged.",
             Differences =
                 "Redis returns an exact count. In a cluster with cells, a key that is moving can be counted twice, and the command is not allowed inside a transaction.",
             Plan = call => writer => writer.Integer(call.Server.Node.Counters.Keys),
-            RunsAcrossCells = true,
+            RunsWhen = call => call.Server.Node.Configuration.Placement is not null || call.Session.User!.Prefixes.Count > 0,
             Run = call => RangeCommands.RunAsync(call, CountRecordsAsync),
         },
         new("MEMORY", -2, CommandFlags.ReadOnly)
@@ -86,7 +86,10 @@ internal static class ServerCommands
 
     private static async Task<ResponseWriter> CountRecordsAsync(CommandCall call, UserRanges ranges)
     {
-        var count = await ranges.CountRecordsAsync(call.Server.Node.Settings.RequestTimeoutMs);
+        var count =
+            ranges.User.Prefixes.Count > 0
+                ? (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, isReverse: false)).Count
+                : await ranges.CountRecordsAsync(call.Server.Node.Settings.RequestTimeoutMs);
         return writer => writer.Integer(count);
     }
 

@@ -347,7 +347,7 @@ internal sealed class RespConnection
             var startedAt = isMeasured ? Stopwatch.GetTimestamp() : 0;
             var error = rejection
                 ?? (spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call));
-            call.IsRejected = error is not null;
+            call.Rejection = error;
             Notifications.Tracking?.OnCommand(call);
             if (isMeasured)
                 Cpu.Charge(startedAt);

@@ -342,7 +342,11 @@ internal sealed class RespServer : IAsyncDisposable
         slot.GetActivity = () => (!connection.IsWaiting, connection.Notifications.IsListening, session.LastActivityMs);
         var refusal = GetRejectionReason((context.RemoteEndPoint as IPEndPoint)?.Address);
         if (refusal is not null)
+        {
             Counters.CountRejected();
+            if (Audit.Kind != AuditKind.Off)
+                Audit.LogCommand(user: null, session.RemoteEndPoint, "a connection", [], AuditWriter.WasRefused);
+        }
         else if ((GetCertificateUser(context) ?? session.Anonymous) is { } user)
             refusal = connection.LogIn(user);
         if (refusal is not null)

@@ -27,6 +27,7 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     private readonly Lock _lock = new(); // Serializes the changes of subscriptions.
     private readonly SubscriptionIndex _patternsByPrefix = new();
     private readonly Dictionary<byte[], int> _patternUses = new(BytesComparer.Instance);
+    private readonly ConcurrentDictionary<string, Dictionary<byte[], int>> _patternUsesByUser = [];
     private readonly int[] _prefixLengthUses = new int[MaxIndexedPrefixBytes + 1];
     private readonly ConcurrentDictionary<string, ChannelFeed> _feeds = [];
     private ulong _prefixLengths; // Bit N is set if an indexed prefix has N bytes.
@@ -34,8 +35,10 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     /// <summary>Gets the subscriptions to channels.</summary>
     public SubscriptionIndex Channels { get; } = new();
 
-    /// <summary>Gets the number of distinct patterns that have subscribers.</summary>
-    public int PatternCount => _patternUses.Count;
+    /// <summary>Returns the number of distinct patterns that have subscribers.</summary>
+    /// <remarks>A user with key prefixes sees only its own, because it could otherwise test which patterns others use.</remarks>
+    public int CountPatterns(Principal user) =>
+        user.Prefixes.Count == 0 ? _patternUses.Count : _patternUsesByUser.GetValueOrDefault(user.Name)?.Count ?? 0;
 
     /// <summary>Returns the number of clients that subscribe to a channel by its name.</summary>
     public int CountSubscribers(byte[] channel) => Channels.Find(channel).Sum(group => group.Subscriptions.Count);
@@ -129,8 +132,14 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
             _patternsByPrefix.Update(prefix[..length], subscription, change > 0);
             var (bit, isUsed) = (1UL << length, (_prefixLengthUses[length] += change) > 0);
             Volatile.Write(ref _prefixLengths, isUsed ? _prefixLengths | bit : _prefixLengths & ~bit);
-            if ((_patternUses[subscription.Name] = _patternUses.GetValueOrDefault(subscription.Name) + change) == 0)
-                _patternUses.Remove(subscription.Name);
+            CountUse(_patternUses);
+            CountUse(_patternUsesByUser.GetOrAdd(subscription.User.Name, _ => new(BytesComparer.Instance)));
+        }
+
+        void CountUse(Dictionary<byte[], int> uses)
+        {
+            if ((uses[subscription.Name] = uses.GetValueOrDefault(subscription.Name) + change) == 0)
+                uses.Remove(subscription.Name);
         }
     }
 }

@@ -1,3 +1,4 @@
+using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Commands;
@@ -14,6 +15,7 @@ internal sealed class ScriptInvocation : ITransactionCommand
 
     private readonly int _keyCount;
     private ScriptRun? _lastRun;
+    private HashSet<int>? _auditedDenials;
 
     /// <param name="call">The command, whose declared keys have been authorized.</param>
     /// <param name="script">The script.</param>
@@ -99,6 +101,24 @@ internal sealed class ScriptInvocation : ITransactionCommand
             (_lastRun, Call.WrittenKeys) = (null, null);
             throw;
         }
+    }
+
+    /// <summary>Audits a command of the script if the user may not run it, because the script can hide the error.</summary>
+    public void AuditIfDenied(CommandCall command)
+    {
+        if (CommandRules.GetRejectionReason(command) is var error && !CommandAudit.IsDenial(error))
+            return;
+        // Each run of the script repeats its denials. The hash has a random seed, so a client cannot provoke a collision.
+        var hash = new HashCode();
+        hash.Add(command.Spec.Name);
+        foreach (var argument in CommandAudit.GetArguments(command))
+        {
+            hash.Add(argument.Length);
+            hash.AddBytes(argument);
+        }
+        _auditedDenials ??= [];
+        if (_auditedDenials.Count >= RefusalLimiter.MaxPerPrincipal || _auditedDenials.Add(hash.ToHashCode()))
+            CommandAudit.Log(command, error);
     }
 
     /// <summary>Returns the refusal of a script whose deadline has passed.</summary>

@@ -138,11 +138,14 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
         {
             IsInScript = true,
         };
+        var rejection = ScriptRules.GetRejectionReason(call, invocation.IsReadOnly);
+        if (rejection is not null)
+            invocation.AuditIfDenied(call);
         if (ScriptRules.GetUnsupportedReason(call) is { } unsupported)
             return step == LuaStep.Call
                 ? throw new ScriptStoppedException(unsupported)
                 : new PlannedCommand(call, $"ERR {unsupported}");
-        return new PlannedCommand(call, ScriptRules.GetRejectionReason(call, invocation.IsReadOnly));
+        return new PlannedCommand(call, rejection);
     }
 
     private byte[] Evaluate(PlannedCommand command, LuaStep step, int protocol)

@@ -1,0 +1,182 @@
+using System.Net;
+using System.Text;
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Actors.Settings;
+using Firecloud.Client;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Security;
+
+/// <summary>Checks that a user with key prefixes learns nothing about other users, and that its attempts are audited.</summary>
+public sealed class InformationLeakTests : IAsyncLifetime
+{
+    private const string Marker = "MARKER";
+    private const string Password = Marker + "-password";
+    private static readonly string Hash = PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000).ToString();
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
+
+    private InProcessCluster _cluster = null!;
+    private int _port;
+
+    public async Task InitializeAsync()
+    {
+        var settings = $$"""
+            akka { loglevel = INFO, stdout-loglevel = OFF, loggers = [] }
+            akka.remote.firecloud-udp.secrets = ["{{TestSecrets.Members}}"]
+            akka.remote.firecloud-udp.client-secrets = ["{{TestSecrets.Clients}}"]
+            firecloud { cluster = off, http.listen = "127.0.0.1:0", resp.listen = "127.0.0.1:0" }
+            firecloud.security.users = ["other {{Hash}} write", "clients {{Hash}} write app:"]
+            """;
+        _cluster = await InProcessCluster.StartAsync([1], settings);
+        _port = (await _cluster.StartRespServerAsync(0)).Address.Port;
+    }
+
+    public async Task DisposeAsync() => await _cluster.DisposeAsync();
+
+    [Fact]
+    public async Task Cursors_and_counts_do_not_depend_on_the_data_of_other_users()
+    {
+        await using var app = await LogInAsync("clients");
+        await using var other = await LogInAsync("other");
+        await app.PipelineAsync([.. Enumerable.Range(0, 40).Select(i => new[] { "SET", $"app:{i}", "v" })]);
+        var before = await ObserveAsync();
+        await other.PipelineAsync([.. Enumerable.Range(0, 500).Select(i => new[] { "SET", $"{(char)('a' + i % 2)}{i}", "v" })]);
+        await other.ExecuteAsync("SCRIPT", "LOAD", "return 1");
+        await other.ExecuteAsync("PSUBSCRIBE", "b*");
+        Assert.Equal(before, await ObserveAsync());
+
+        async Task<List<string>> ObserveAsync()
+        {
+            var responses = new List<string>();
+            for (var cursor = "1"; cursor != "0"; cursor = responses[^1].Split('"')[1])
+                responses.Add(await app.ExecuteAsync("SCAN", cursor, "COUNT", "1"));
+            Assert.Equal(40, responses.Sum(response => response.AsSpan().Count("app:")));
+            const string Probes =
+                "DBSIZE;INFO keyspace;PUBSUB NUMPAT;SCAN 0;FIRECLOUD.RANGE LIMIT 40;FIRECLOUD.RANGE REV LIMIT 40;"
+                + "SCRIPT EXISTS e0e1f9fabfc9d4800c877a703b823ac0578ff8db;MULTI;DBSIZE;EXEC";
+            return [.. responses, .. await RunAsync(app, Probes)];
+        }
+    }
+
+    [Fact]
+    public async Task Outputs_contain_no_secrets_and_no_names_of_other_users()
+    {
+        using var inbox = SubscribeToLog();
+        using var http = await CreateHttpClientAsync();
+        await using var other = await LogInAsync("other");
+        await using var udp = await ConnectUdpAsync();
+        await RunAsync(
+            other,
+            $"SET {Marker} {Marker};FIRECLOUD.LOCK {Marker} {Marker} 60000;CLIENT SETNAME {Marker};SUBSCRIBE {Marker}"
+        );
+        var status = await udp.StatusAsync(_cluster.GetEndpoint(0), Timeout);
+        List<string> outputs = [Encoding.UTF8.GetString(status.ToJson())];
+        foreach (var spec in CommandTable.Supported.Where(spec => spec.Keys.IsEmpty && spec.Name is not ("QUIT" or "AUTH")))
+        {
+            await using var app = await LogInAsync("clients");
+            foreach (var command in spec.Subcommands.Select(name => $"{spec.Name} {name}").Append(spec.Name))
+                outputs.AddRange(await RunAsync(app, $"{command};{command} *;{command} 1"));
+        }
+        foreach (var path in new[] { "/", "/metrics", "/api/v1/status", "/api/v1/keys?prefix=" })
+            outputs.Add(await http.GetStringAsync(path));
+        outputs.AddRange(ReadLog(inbox));
+        foreach (var secret in new[] { Marker, Hash, TestSecrets.Members, TestSecrets.Clients, "\"heldBytes\"" })
+            Assert.All(outputs, output => Assert.DoesNotContain(secret, output, StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public async Task Foreign_page_gets_the_same_response_whether_or_not_a_key_exists()
+    {
+        using var http = await CreateHttpClientAsync();
+        await _cluster.PutAsync(0, "app:1", "v");
+        (string, string)[] headers =
+        [
+            ("Sec-Fetch-Site", "cross-site"),
+            ("Sec-Fetch-Site", "same-site"),
+            ("Upgrade-Insecure-Requests", "1"),
+        ];
+        foreach (var (name, value) in headers)
+        {
+            http.DefaultRequestHeaders.Add(name, value);
+            foreach (var path in new[] { "/api/v1/keys/app:1", "/api/v1/keys/app:2", "/" })
+            {
+                using var response = await http.GetAsync(path);
+                Assert.Equal(path == "/" ? HttpStatusCode.OK : HttpStatusCode.Forbidden, response.StatusCode);
+                Assert.Equal("same-origin", response.Headers.GetValues("Cross-Origin-Resource-Policy").Single());
+            }
+            http.DefaultRequestHeaders.Remove(name);
+        }
+        http.DefaultRequestHeaders.Add("Sec-Fetch-Site", "same-origin");
+        Assert.NotEmpty(await http.GetStringAsync("/api/v1/keys/app:1"));
+    }
+
+    [Fact]
+    public async Task Audit_log_records_denials_on_every_listener_at_the_default_level()
+    {
+        using var inbox = SubscribeToLog();
+        using var http = await CreateHttpClientAsync();
+        await using var app = await LogInAsync("clients");
+        await using var udp = await ConnectUdpAsync();
+        // The undeclared key makes the script run several times.
+        await app.ExecuteAsync("EVAL", "redis.pcall('SET', 'a', 'value') redis.call('GET', 'app:1')", "0");
+        await RunAsync(app, "GET b;MULTI;SET c value;EXEC;SUBSCRIBE d;RESET;GET e;QUIT");
+        (await http.GetAsync("/api/v1/keys/f")).Dispose();
+        await http.GetStringAsync("/livez"); // An entry is written after its response.
+        await Assert.ThrowsAnyAsync<FirecloudException>(() => udp.GetAsync("g"));
+        await Assert.ThrowsAnyAsync<FirecloudException>(() => udp.PutAsync("h", "value"));
+        await Assert.ThrowsAnyAsync<FirecloudException>(() => udp.GetPageAsync(KeyRange.Prefix("i"), 1));
+        await Assert.ThrowsAnyAsync<FirecloudException>(() => udp.WatchAsync("j").FirstAsync().AsTask());
+        var denials = ReadLog(inbox).SelectMany(line => line.Split(" was refused ").Skip(1)).ToList();
+        Assert.Equal("SET a;GET b;SET c;SUBSCRIBE d;GET e;GET /api/v1/keys/f", string.Join(';', denials.Take(6)));
+        // The client library can send a request more than once.
+        Assert.Equal("Get g;Put h;Range i;Watch j", string.Join(';', denials.Skip(6).Distinct()));
+    }
+
+    private static async Task<List<string>> RunAsync(RespTestClient client, string commands)
+    {
+        var responses = new List<string>();
+        foreach (var command in commands.Split(';'))
+            responses.Add(await client.ExecuteAsync(command.Split(' ')));
+        return responses;
+    }
+
+    private async Task<RespTestClient> LogInAsync(string user)
+    {
+        var client = await RespTestClient.ConnectAsync(_port);
+        Assert.Equal("+OK", await client.ExecuteAsync("AUTH", user, Password));
+        return client;
+    }
+
+    private Task<FirecloudClient> ConnectUdpAsync() =>
+        FirecloudClient.ConnectAsync([_cluster.GetEndpoint(0)], new() { Secret = TestSecrets.Clients });
+
+    private async Task<HttpClient> CreateHttpClientAsync()
+    {
+        var web = await _cluster.StartWebServerAsync(0);
+        var http = new HttpClient { BaseAddress = new Uri($"http://{web.Address}") };
+        http.DefaultRequestHeaders.Authorization = new(
+            "Basic",
+            Convert.ToBase64String(Encoding.UTF8.GetBytes($"clients:{Password}"))
+        );
+        return http;
+    }
+
+    private Inbox SubscribeToLog()
+    {
+        var inbox = Inbox.Create(_cluster.System(0));
+        _cluster.System(0).EventStream.Subscribe(inbox.Receiver, typeof(LogEvent));
+        return inbox;
+    }
+
+    private IEnumerable<string> ReadLog(Inbox inbox)
+    {
+        _cluster.System(0).Log.Info("the end");
+        while ($"{((LogEvent)inbox.Receive(Timeout)).Message}" is var line and not "the end")
+            yield return line;
+    }
+}
