@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Net.Sockets;
 using Akka.Actor;
+using Firecloud.Protocol.Cluster;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Hosting.Systemd;
 
@@ -15,13 +16,15 @@ namespace Firecloud.Host.Startup;
 internal sealed class SystemdNotificationService(NodeService node) : BackgroundService
 {
     private static readonly ServiceState WatchdogKeepAlive = new("WATCHDOG=1");
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(2);
 
     protected override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
         var systemd = new SystemdNotifier();
         if (!systemd.IsEnabled)
             return;
-        TryNotify(systemd, ServiceState.Ready);
+        await NotifyWhenReadyAsync(systemd, stoppingToken);
         if (
             !long.TryParse(
                 Environment.GetEnvironmentVariable("WATCHDOG_USEC"),
@@ -44,6 +47,28 @@ internal sealed class SystemdNotificationService(NodeService node) : BackgroundS
                 continue; // Skip the delay, because the timeout already took one interval.
             }
             await Task.Delay(interval, stoppingToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    // "systemctl restart" returns on this notification, so it gates a rolling restart. No quorum depends on a spare.
+    private async Task NotifyWhenReadyAsync(SystemdNotifier systemd, CancellationToken stoppingToken)
+    {
+        var readiness = new ReadinessGate();
+        while (!stoppingToken.IsCancellationRequested)
+        {
+            try
+            {
+                if (node.Node is not { } running || readiness.GetObstacle(await running.StatusAsync(StatusTimeout)) is null)
+                {
+                    TryNotify(systemd, ServiceState.Ready);
+                    return;
+                }
+            }
+            catch (AskTimeoutException)
+            {
+                // The node is still starting.
+            }
+            await Task.Delay(PollInterval, stoppingToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 

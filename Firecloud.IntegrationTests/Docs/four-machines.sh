@@ -59,10 +59,10 @@ exec cp -rp "${@:2:$#-2}" "$machines_folder/${machine#root@}${to#*:}"
 SCP
 cat > "$bin/systemctl" <<'SYSTEMCTL'
 #!/usr/bin/env bash
-# A stub that supports only this form: systemctl enable --now UNIT
+# A stub that supports only this form: systemctl enable --now --no-block UNIT
 set -euo pipefail
-[[ "$1 $2" == "enable --now" ]]
-unit="/etc/systemd/system/$3.service"
+[[ "$1 $2 $3" == "enable --now --no-block" ]]
+unit="/etc/systemd/system/$4.service"
 setting() { sed -n "s/^$1=//p" "$unit"; }
 read -r -a command < <(setting ExecStart)
 install -d -o "$(setting User)" -g "$(setting Group)" -m "$(setting StateDirectoryMode)" "/var/lib/$(setting StateDirectory)"

@@ -17,7 +17,7 @@ internal static class HealthEndpoints
     public const string LivenessPath = "/livez";
 
     /// <summary>
-    /// The path of the readiness probe, which succeeds if the node can serve requests. A node without a quorum is live but not
+    /// The path of the readiness probe, which succeeds if the node serves and votes. A node without a quorum is live but not
     /// ready, because a restart would not restore the quorum.
     /// </summary>
     public const string ReadinessPath = "/readyz";
@@ -41,13 +41,14 @@ internal static class HealthEndpoints
                 return cachedStatus;
             }
         }
+        var readiness = new ReadinessGate();
         app.MapGet(
             LivenessPath,
-            (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), isLivenessProbe: true))
+            (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), readiness: null))
         );
         app.MapGet(
             ReadinessPath,
-            (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), isLivenessProbe: false))
+            (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), readiness))
         );
     }
 
@@ -57,17 +58,14 @@ internal static class HealthEndpoints
             ? $"serving, but without a reachable quorum in {string.Join(", ", cells.Select(cell => $"cell {cell.Id}"))}"
             : "serving";
 
-    private static async Task RespondAsync(HttpContext context, Task<NodeStatus> statusTask, bool isLivenessProbe)
+    private static async Task RespondAsync(HttpContext context, Task<NodeStatus> statusTask, ReadinessGate? readiness)
     {
         var (isHealthy, body) = (false, "The node is not responding.");
         try
         {
             var status = await statusTask;
-            isHealthy = isLivenessProbe || status.Serving;
-            body =
-                isLivenessProbe ? "ok"
-                : isHealthy ? DescribeServing(status)
-                : $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}). {status.NotVotingReason}".TrimEnd();
+            var obstacle = readiness?.GetObstacle(status);
+            (isHealthy, body) = (obstacle is null, obstacle ?? (readiness is null ? "ok" : DescribeServing(status)));
         }
         catch (AskTimeoutException)
         {

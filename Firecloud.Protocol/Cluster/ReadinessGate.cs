@@ -1,0 +1,24 @@
+namespace Firecloud.Protocol.Cluster;
+
+/// <summary>Decides whether a node is ready, which means that a rolling restart may stop the next node.</summary>
+internal sealed class ReadinessGate
+{
+    /// <summary>The uptime after which a member that has not responded is presumed to be down, in milliseconds.</summary>
+    public const int ConnectTimeoutMs = 5000;
+
+    private bool _hasConnected;
+
+    /// <summary>Returns the reason why the node is not ready, or null if it is ready.</summary>
+    public string? GetObstacle(NodeStatus status)
+    {
+        if (!status.Serving)
+            return $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}). {status.NotVotingReason}".TrimEnd();
+        // A node that does not vote can still serve, with the votes of the other members.
+        if (status.State != "voting")
+            return $"The node does not vote (state: {status.State}). {status.NotVotingReason}".TrimEnd();
+        // The first quorum that a node reaches may depend on the member that is stopped next.
+        if (status.UptimeMs >= ConnectTimeoutMs || status.Members.All(member => member.Reachable))
+            _hasConnected = true;
+        return _hasConnected ? null : "The node is still connecting to the other members.";
+    }
+}
