@@ -4,6 +4,8 @@
 #   kubectl apply -f kubernetes.yaml
 # Redis and HTTP clients log in as one of these users; separate several users with commas. The health probes need no login.
 # Library clients use the secret that `firecloud client-secret` derives from the cluster secret.
+# For TLS, mount a kubernetes.io/tls secret with defaultMode 0440 and without subPath, and set FIRECLOUD__SECURITY__TLS__CERTIFICATE
+# and FIRECLOUD__SECURITY__TLS__KEY to the paths of its files. The health probes need no change.
 # Only pods in this namespace with the label firecloud-client: "true" can connect. See the NetworkPolicy below.
 apiVersion: v1
 kind: Service

@@ -65,6 +65,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no direct link to {{ $labels.firecloud_member }}."
           description: "Traffic is relayed through other nodes, or there is no route if the value is -1. Check the network and firewalls."
+      - alert: FirecloudCertificateExpiring
+        expr: (firecloud_tls_certificate_expiry_seconds > 0) - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "security.tls.certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          description: "Replace the file with a renewed one. The node loads the new file without a restart."
+      - alert: FirecloudClientCaExpiring
+        expr: (firecloud_tls_client_ca_expiry_seconds > 0) - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "security.tls.client-ca of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          description: "Replace the file with a renewed one. The node loads the new file without a restart."
+      - alert: FirecloudClientCrlExpiring
+        expr: (firecloud_tls_client_crl_expiry_seconds > 0) - time() < 12 * 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "security.tls.client-crl of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          description: "Replace the file with a renewed one. The node loads the new file without a restart."
       - alert: FirecloudDiskFull
         expr: firecloud_store_full == 1
         labels: { severity: critical }

@@ -278,6 +278,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             ],
             Clients = GetClientStatuses(transport),
             Counters = CollectCounters(transport),
+            Tls = _node.Counters.Tls,
             Operations = _node.Counters.Operations,
             Version = NodeContext.ProgramVersion,
             MaxKeyBytes = _node.Settings.Limits.MaxKeyBytes,

@@ -93,6 +93,9 @@ internal sealed class NodeCounters
     /// <summary>Gets the location and health of the store, or null if the store has not been opened yet.</summary>
     public StoreStatus? Store { get; internal set; }
 
+    /// <summary>Gets the expiry times of the node's TLS files, or null if no listener uses TLS.</summary>
+    public TlsStatus? Tls { get; internal set; }
+
     /// <summary>
     /// Gets or sets the number of the last write batch that each member is known to have synced. Only tests read this property.
     /// </summary>

@@ -48,6 +48,7 @@ internal static class ClusterChecks
             ),
             .. responding.SelectMany(FindResourceProblems),
             .. responding.SelectMany(FindLinkProblems),
+            .. responding.SelectMany(n => TlsChecks.FindExpiring(n.Node, n.Status!.Tls, n.Status.ClockMs)),
             .. FindClockSkew(responding),
         ];
     }

@@ -38,7 +38,14 @@ internal static class StartupChecks
             AkkaOverUdp.CreateSystem("firecloud", IsolatedConfig.WithFallback(config)).Terminate()
         );
         if (settings.Http is not null || settings.Resp.Listen is not null)
-            await CheckAsync("", () => Task.FromResult(ServerTls.Load(settings.Security)));
+        {
+            await CheckAsync("", () =>
+            {
+                var tls = ServerTls.Load(settings.Security)?.Status;
+                findings.AddRange(TlsChecks.FindExpiring($"{settings.Address}", tls, TlsFiles.Now.ToUnixTimeMilliseconds()));
+                return Task.CompletedTask;
+            });
+        }
         if (settings.Http is { } http)
             await CheckAsync($"Cannot listen on TCP address {http} (firecloud.http.listen): ", () => ListenAsync(http));
         if (settings.Resp.Listen is { } resp)

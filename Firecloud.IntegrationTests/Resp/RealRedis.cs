@@ -15,19 +15,12 @@ internal sealed class RealRedis : IAsyncDisposable
 
     public int Port { get; }
 
-    public static async Task<RealRedis> StartAsync()
+    public static async Task<RealRedis> StartAsync(params string[] options)
     {
         var port = FreePorts.Tcp(1)[0];
         var info = Command.Program(
             "redis-server",
-            "--port",
-            $"{port}",
-            "--bind",
-            "127.0.0.1",
-            "--save",
-            "",
-            "--appendonly",
-            "no"
+            ["--port", $"{port}", "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", .. options]
         );
         var redis = new RealRedis(ServerProcess.Start(info), port);
         try

@@ -103,6 +103,12 @@ internal sealed record StoreStatus(
 /// </param>
 internal sealed record OperationStatus(string Kind, long Done, long Refused, long Unknown, long? P50Micros, long? P99Micros);
 
+/// <summary>The earliest expiry time in each of the TLS files that a node has loaded, in Unix milliseconds.</summary>
+/// <param name="CertificateExpiryMs">The time for the server certificate and its intermediate certificates.</param>
+/// <param name="ClientCaExpiryMs">The time for the authorities of client certificates, or null if there are none.</param>
+/// <param name="ClientCrlExpiryMs">The time for the revocation lists, or null if there are none.</param>
+internal sealed record TlsStatus(long CertificateExpiryMs, long? ClientCaExpiryMs, long? ClientCrlExpiryMs);
+
 /// <summary>The status of a node, as printed by <c>firecloud status --json</c>.</summary>
 internal sealed record NodeStatus
 {
@@ -158,6 +164,9 @@ internal sealed record NodeStatus
 
     /// <summary>Gets the status of the node's record store.</summary>
     public StoreStatus? Store { get; init; }
+
+    /// <summary>Gets the expiry times of the node's TLS files, or null if no listener uses TLS.</summary>
+    public TlsStatus? Tls { get; init; }
 
     /// <summary>Gets the status of every member as seen by this node.</summary>
     public required IReadOnlyList<MemberStatus> Members { get; init; }

@@ -1,63 +1,57 @@
-using System.Collections.Concurrent;
 using System.Net.Security;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using Akka.Configuration;
+using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Transport.Settings;
-using Microsoft.AspNetCore.Server.Kestrel.Https;
 
 namespace Firecloud.Server.Access;
 
-/// <summary>Holds the server's TLS certificate and validates client certificates.</summary>
-internal sealed class ServerTls
+/// <summary>Holds the node's current certificate and its current trust in clients. Any thread can read them.</summary>
+internal sealed class ServerTls : IDisposable
 {
-    // The OID id-kp-clientAuth, defined in RFC 5280, section 4.2.1.12.
-    private const string ClientAuthOid = "1.3.6.1.5.5.7.3.2";
+    // The OID id-kp-serverAuth, defined in RFC 5280, section 4.2.1.12.
+    private const string ServerAuthOid = "1.3.6.1.5.5.7.3.1";
     private const string CommonNameOid = "2.5.4.3";
 
-    private readonly X509Certificate2 _certificate;
-    private readonly X509Certificate2Collection? _clientCa;
-    private readonly RevocationLists? _revocationLists;
+    private volatile SslStreamCertificateContext _certificate;
+    private volatile ClientTrust? _clients;
+    private IDisposable? _registration;
 
-    // Caches the intermediate CA certificates that clients present. Clients send them only during the handshake, but
-    // RevocationMonitor needs them later to revalidate established connections.
-    private readonly ConcurrentDictionary<string, X509Certificate2> _intermediates = new();
+    private ServerTls(SecuritySettings settings) => (_certificate, _clients) = (ReadCertificate(settings), ReadTrust(settings));
 
-    private ServerTls(X509Certificate2 certificate, X509Certificate2Collection? clientCa, RevocationLists? revocationLists) =>
-        (_certificate, _clientCa, _revocationLists) = (certificate, clientCa, revocationLists);
+    /// <summary>Gets the server certificate with its key and its intermediate certificates.</summary>
+    public SslStreamCertificateContext Certificate => _certificate;
+
+    /// <summary>Gets the rules for client certificates, or null if clients need no certificate.</summary>
+    public ClientTrust? Clients => _clients;
 
     /// <summary>True if clients must present a certificate.</summary>
-    public bool RequiresClientCertificate => _clientCa is not null;
+    public bool RequiresClientCertificate => _clients is not null;
 
-    /// <summary>True if revocation lists are configured.</summary>
-    public bool ChecksRevocation => _revocationLists is not null;
+    /// <summary>Gets the expiry times of the loaded files.</summary>
+    public TlsStatus Status =>
+        new(
+            GetExpiry(_certificate).ToUnixTimeMilliseconds(),
+            _clients is { } clients ? TlsFiles.GetExpiry(clients.Authorities).ToUnixTimeMilliseconds() : null,
+            _clients?.Revocations?.Expiry.ToUnixTimeMilliseconds()
+        );
 
     /// <summary>Loads the certificate files that the settings specify. Returns null if TLS is not configured.</summary>
     /// <exception cref="ConfigurationException">A configured file is missing, unreadable or invalid.</exception>
-    public static ServerTls? Load(SecuritySettings settings)
+    public static ServerTls? Load(SecuritySettings settings) => settings.Certificate.Length == 0 ? null : new ServerTls(settings);
+
+    /// <summary>Loads the files of a node, and follows the node's reloads until the result is disposed.</summary>
+    /// <inheritdoc cref="Load"/>
+    public static ServerTls? LoadAndFollow(FirecloudNode node)
     {
-        if (settings.Certificate.Length == 0)
+        if (Load(node.Reloader.Security) is not { } tls)
             return null;
-        var certificate = Read("certificate", settings.Certificate, () =>
-            X509Certificate2.CreateFromPemFile(settings.Certificate, settings.CertificateKey)
-        );
-        if (Read("key", settings.CertificateKey, () => SecretFile.GetPermissionError(settings.CertificateKey)) is { } exposed)
-        {
-            throw new ConfigurationException($"firecloud.security.tls.key: {exposed}");
-        }
-        if (settings.ClientCa.Length == 0)
-            return new ServerTls(certificate, null, null);
-        var roots = Read("client-ca", settings.ClientCa, () =>
-        {
-            var certificates = new X509Certificate2Collection();
-            certificates.ImportFromPemFile(settings.ClientCa);
-            return certificates.Count > 0 ? certificates : throw new CryptographicException("The file contains no certificate.");
-        });
-        var revocationLists = settings.ClientCrl.Length > 0 ? new RevocationLists(settings.ClientCrl) : null;
-        if (revocationLists is not null)
-            Read("client-crl", settings.ClientCrl, revocationLists.Read);
-        return new ServerTls(certificate, roots, revocationLists);
+        node.Counters.Tls = tls.Status;
+        tls._registration = node.Reloader.Register((settings, _) => tls.PrepareReload(settings, node));
+        return tls;
     }
 
     /// <summary>
@@ -72,89 +66,53 @@ internal sealed class ServerTls
         return names.Count == 1 ? names[0].GetSingleElementValue() : null;
     }
 
-    /// <summary>Creates the TLS options for a Kestrel listener.</summary>
-    /// <param name="onRejected">A callback that receives an error message when a client certificate is rejected.</param>
-    public HttpsConnectionAdapterOptions CreateKestrelOptions(Action<string> onRejected) =>
-        new()
-        {
-            ServerCertificate = _certificate,
-            ClientCertificateMode = RequiresClientCertificate
-                ? ClientCertificateMode.RequireCertificate
-                : ClientCertificateMode.NoCertificate,
-            ClientCertificateValidation = (certificate, chain, errors) =>
-            {
-                var reason = errors.HasFlag(SslPolicyErrors.RemoteCertificateNotAvailable)
-                    ? "the client did not present a certificate"
-                    : Validate(certificate, chain);
-                if (reason is not null)
-                    onRejected($"Rejected the certificate {certificate.Subject} of a Redis protocol client: {reason}");
-                return reason is null;
-            },
-        };
+    public void Dispose() => _registration?.Dispose();
 
-    /// <summary>
-    /// Returns a value that changes whenever the certificate revocation lists change or expire, or null if they cannot be read.
-    /// </summary>
-    public (int Reloads, int Expired)? RevocationVersion()
+    private Action PrepareReload(SecuritySettings settings, FirecloudNode node)
     {
-        try
-        {
-            return _revocationLists?.Version();
-        }
-        catch (Exception e) when (IsUnusableFile(e))
-        {
-            return null;
-        }
-    }
-
-    /// <summary>Returns the reason why a client certificate is rejected, or null if it is accepted.</summary>
-    /// <param name="certificate">The client's certificate.</param>
-    /// <param name="presentedChain">The chain from the handshake, or null for an established connection.</param>
-    public string? Validate(X509Certificate2 certificate, X509Chain? presentedChain)
-    {
-        using var chain = new X509Chain();
-        chain.ChainPolicy.TrustMode = X509ChainTrustMode.CustomRootTrust;
-        chain.ChainPolicy.CustomTrustStore.AddRange(_clientCa!);
-        // Disable the built-in revocation check, which uses the network. Revocation is checked against a local file instead.
-        chain.ChainPolicy.RevocationMode = X509RevocationMode.NoCheck;
-        // Require client authentication usage, so that a server certificate is rejected.
-        chain.ChainPolicy.ApplicationPolicy.Add(new Oid(ClientAuthOid));
-        chain.ChainPolicy.ExtraStore.AddRange(presentedChain?.ChainPolicy.ExtraStore ?? [.. _intermediates.Values]);
-        try
-        {
-            if (!chain.Build(certificate))
-                return string.Join(" ", chain.ChainStatus.Select(s => s.StatusInformation.Trim()));
-            foreach (var issuer in chain.ChainElements.Skip(1).SkipLast(1).Select(element => element.Certificate))
-                _intermediates.GetOrAdd(
-                    issuer.Thumbprint,
-                    (_, data) => X509CertificateLoader.LoadCertificate(data),
-                    issuer.RawData
-                );
-            return _revocationLists?.GetRejectionReason(chain.ChainElements);
-        }
-        catch (Exception e) when (e is not OutOfMemoryException)
-        {
-            // Treat any exception as a rejection of the certificate. RevocationMonitor calls this method from a timer, where an
-            // unhandled exception would end the process.
-            return $"the revocation lists cannot be read (firecloud.security.tls.client-crl): {e.Message}";
-        }
-    }
-
-    private static bool IsUnusableFile(Exception e) =>
-        e is CryptographicException or IOException or UnauthorizedAccessException or ArgumentException;
-
-    private static T Read<T>(string key, string file, Func<T> read)
-    {
-        try
-        {
-            return read();
-        }
-        catch (Exception e) when (IsUnusableFile(e))
+        using var next = new ServerTls(settings);
+        var (certificate, clients, status) = (next.Certificate, next.Clients, next.Status);
+        // A certificate that expired while it was in use must not block the reload of other credentials.
+        if (GetExpiry(certificate) < TlsFiles.Now && GetExpiry(_certificate) >= TlsFiles.Now)
         {
             throw new ConfigurationException(
-                $"Cannot load firecloud.security.tls.{key} = {file}: {e.Message} Specify a valid PEM file.",
-                e
+                $"firecloud.security.tls.certificate = {settings.Certificate} expired at {GetExpiry(certificate):u}. Renew the certificate."
             );
         }
+        return () => (_certificate, _clients, node.Counters.Tls) = (certificate, clients, status);
     }
+
+    private static DateTimeOffset GetExpiry(SslStreamCertificateContext certificate) =>
+        TlsFiles.GetExpiry([certificate.TargetCertificate, .. certificate.IntermediateCertificates]);
+
+    private static SslStreamCertificateContext ReadCertificate(SecuritySettings settings)
+    {
+        var chain = TlsFiles.Read("certificate", settings.Certificate, ParseChain);
+        return TlsFiles.Read("key", settings.CertificateKey, key =>
+        {
+            if (SecretFile.GetPermissionError(settings.CertificateKey) is { } exposed)
+                throw new ConfigurationException($"firecloud.security.tls.key: {exposed}");
+            var certificate = X509Certificate2.CreateFromPem(chain[0].ExportCertificatePem(), TlsFiles.Decode(key));
+            // An online context would download missing issuers and OCSP responses.
+            return SslStreamCertificateContext.Create(certificate, [.. chain.Skip(1)], offline: true);
+        });
+    }
+
+    private static X509Certificate2Collection ParseChain(byte[] content)
+    {
+        var chain = TlsFiles.ParseCertificates(content);
+        return chain[0].Extensions.OfType<X509EnhancedKeyUsageExtension>().Any(e => e.EnhancedKeyUsages[ServerAuthOid] is null)
+            ? throw new CryptographicException($"The extended key usage of {chain[0].Subject} does not include serverAuth.")
+            : chain;
+    }
+
+    private static ClientTrust? ReadTrust(SecuritySettings settings) =>
+        settings.ClientCa.Length == 0
+            ? null
+            : new ClientTrust(
+                TlsFiles.Read("client-ca", settings.ClientCa, ClientTrust.ParseAuthorities),
+                settings.ClientCrl.Length == 0
+                    ? null
+                    : TlsFiles.Read("client-crl", settings.ClientCrl, content => new RevocationLists(content))
+            );
 }

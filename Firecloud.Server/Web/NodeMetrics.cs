@@ -243,6 +243,24 @@ internal sealed class NodeMetrics : IDisposable
         );
         AddLinkCounter("firecloud.link.sent", "By", "The number of bytes sent to the member.", l => l.BytesOut);
         AddLinkCounter("firecloud.link.received", "By", "The number of bytes received from the member.", l => l.BytesIn);
+        AddGauge(
+            "firecloud.tls.certificate.expiry",
+            "s",
+            "The Unix time at which the server certificate or one of its intermediate certificates expires, or 0 if none is configured.",
+            s => (s.Tls?.CertificateExpiryMs ?? 0) / 1000
+        );
+        AddGauge(
+            "firecloud.tls.client_ca.expiry",
+            "s",
+            "The Unix time at which the first authority for client certificates expires, or 0 if none is configured.",
+            s => (s.Tls?.ClientCaExpiryMs ?? 0) / 1000
+        );
+        AddGauge(
+            "firecloud.tls.client_crl.expiry",
+            "s",
+            "The Unix time at which the first revocation list expires, or 0 if none is configured.",
+            s => (s.Tls?.ClientCrlExpiryMs ?? 0) / 1000
+        );
         AddScaleOutMetrics();
     }
 

@@ -26,7 +26,7 @@ internal sealed class SpareProbeServer : IAsyncDisposable
             return null;
         var (address, tls) = (await listen.ResolveAsync(), ServerTls.Load(settings.Security));
         var connections = new HttpConnections(WebServer.MaxConnections, settings.HttpPeerTimeoutMs);
-        var app = WebListener.CreateBuilder(settings, address, connections, tls, revocations: null).Build();
+        var app = WebListener.CreateBuilder(settings, address, connections, tls, onCertificateRejected: _ => { }).Build();
         app.Run(RespondAsync);
         var server = new SpareProbeServer(app);
         try

@@ -89,6 +89,11 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             await next(context);
             return;
         }
+        if (settings.Security.Certificate.Length > 0 && !request.IsHttps)
+        {
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status403Forbidden, "TLS is required. Use an https:// URL.");
+            return;
+        }
         if (requiresClientCertificate && context.Connection.ClientCertificate is null)
         {
             await JsonResponses.WriteErrorAsync(

@@ -9,7 +9,6 @@ using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Hosting.Server;
 using Microsoft.AspNetCore.Hosting.Server.Features;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
-using Microsoft.AspNetCore.Server.Kestrel.Https;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 
@@ -24,6 +23,7 @@ internal static class WebListener
     // With the smallest output buffer, a request ends only when the socket has its response, which an eviction would discard.
     private const int WriteBufferBytes = 2;
     private static readonly MinDataRate MinTransferRate = new(bytesPerSecond: 10_000, gracePeriod: TimeSpan.FromSeconds(5));
+    private static readonly TimeSpan HandshakeTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan IdleTimeout = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(1);
 
@@ -33,7 +33,7 @@ internal static class WebListener
         IPEndPoint address,
         HttpConnections connections,
         ServerTls? tls,
-        RevocationMonitor? revocations
+        Action<string> onCertificateRejected
     )
     {
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
@@ -52,16 +52,9 @@ internal static class WebListener
                 {
                     listen.Protocols = HttpProtocols.Http1;
                     listen.Use(next => context => connections.RunAsync(context, next));
-                    if (tls is null)
-                        return;
-                    var https = tls.CreateKestrelOptions(_ => { });
-                    // Make the certificate optional in the TLS handshake, because health probes have none. WebAccess requires a
-                    // certificate for all other requests.
-                    if (tls.RequiresClientCertificate)
-                        https.ClientCertificateMode = ClientCertificateMode.AllowCertificate;
-                    listen.UseHttps(https);
-                    if (revocations is not null)
-                        listen.Use(next => context => revocations.TrackAsync(context, next));
+                    // WebAccess requires TLS and the client certificate for all requests except the health probes.
+                    if (tls is not null)
+                        new TlsListener(tls, HandshakeTimeout, onCertificateRejected) { AdmitsProbes = true }.AddTo(listen);
                 });
             });
         return builder;

@@ -31,18 +31,19 @@ internal sealed class WebServer : IAsyncDisposable
     private readonly WebApplication _app;
     private readonly ClusterStatusPoller _statusPoller;
     private readonly NodeMetrics _metrics;
-    private readonly RevocationMonitor _revocations;
+    private readonly ServerTls? _tls;
 
     private WebServer(ActorSystem system, FirecloudNode node, UserRegistry users, IPEndPoint address, ServerTls? tls)
     {
         // The client does not need to be disposed, because it stops with the actor system.
         var client = FirecloudClient.For(system);
         (_statusPoller, _metrics) = (new ClusterStatusPoller(node, client), new NodeMetrics(node, system.Time()));
-        _revocations = new RevocationMonitor(tls);
+        _tls = tls;
         Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs);
         Memory = RequestAccount.CreateMemory(node.Settings.HttpMemoryBytes, system.Time());
         var timeout = TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs);
-        var builder = WebListener.CreateBuilder(node.Settings, address, Connections, tls, _revocations);
+        var certificateWarning = new RateLimitedWarning(Logging.GetLogger(system, "http"), 310, system.Time());
+        var builder = WebListener.CreateBuilder(node.Settings, address, Connections, tls, certificateWarning.Log);
         builder.Services.AddSingleton(Work).AddRoutingCore();
         AddTelemetry(builder);
         _app = builder.Build();
@@ -107,7 +108,7 @@ internal sealed class WebServer : IAsyncDisposable
     {
         var listen = node.Settings.Http!;
         users ??= new UserRegistry(node.Settings.Security.Users, system.Time());
-        var server = new WebServer(system, node, users, await listen.ResolveAsync(), ServerTls.Load(node.Settings.Security));
+        var server = new WebServer(system, node, users, await listen.ResolveAsync(), ServerTls.LoadAndFollow(node));
         try
         {
             server.Address = await WebListener.StartAsync(server._app, listen);
@@ -173,7 +174,7 @@ internal sealed class WebServer : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
-        await _revocations.DisposeAsync();
+        _tls?.Dispose();
         await _statusPoller.DisposeAsync();
         await WebListener.StopAsync(_app);
         Audit.LogRefusalCounts();

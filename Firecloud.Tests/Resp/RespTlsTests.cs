@@ -75,18 +75,21 @@ public sealed class RespTlsTests : IDisposable
         );
         await AssertAcceptedAsync(cluster, trusted);
         await AssertAcceptedAsync(cluster, compromised);
-        // The server reloads the revocation list when the file changes.
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1), compromised);
+        Assert.Null(cluster.Node(0).Reloader.Reload());
         await AssertAcceptedAsync(cluster, trusted);
         await AssertRejectedAsync(cluster, compromised);
         // The server rejects all clients when it cannot trust the revocation list. Test an expired list first, and then a list
         // signed by a different CA with the same name.
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddMinutes(-1));
+        Assert.Null(cluster.Node(0).Reloader.Reload());
         await AssertRejectedAsync(cluster, trusted);
         using var impostorAuthority = CreateAuthority("authority");
         await WriteRevocationListAsync(impostorAuthority, DateTimeOffset.UtcNow.AddDays(1));
+        Assert.Null(cluster.Node(0).Reloader.Reload());
         await AssertRejectedAsync(cluster, trusted);
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
+        Assert.Null(cluster.Node(0).Reloader.Reload());
         await AssertAcceptedAsync(cluster, trusted);
     }
 
@@ -158,12 +161,6 @@ public sealed class RespTlsTests : IDisposable
         Assert.Null(await revoked.ReadAsync().WaitAsync(timeout));
         await Assert.ThrowsAnyAsync<IOException>(() => watch.CopyToAsync(Stream.Null).WaitAsync(timeout));
         Assert.Equal("+PONG", await unaffected.ExecuteAsync("PING"));
-
-        await File.WriteAllTextAsync(RevocationListFile, "");
-        Assert.Null(await unaffected.ReadAsync().WaitAsync(timeout));
-        await AssertRejectedAsync(cluster, compromised);
-        File.Delete(RevocationListFile);
-        await AssertRejectedAsync(cluster, compromised);
     }
 
     [Fact]
@@ -180,7 +177,7 @@ public sealed class RespTlsTests : IDisposable
 
     [Theory]
     [InlineData("server.pem", "certificate")]
-    [InlineData("server.key", "certificate")]
+    [InlineData("server.key", "key")]
     [InlineData("ca.pem", "client-ca")]
     [InlineData("revoked.pem", "client-crl")]
     public async Task ServerTls_rejects_an_empty_or_missing_file(string name, string setting)

@@ -24,7 +24,6 @@ using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
-using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Hosting.Server;
 using Microsoft.AspNetCore.Hosting.Server.Features;
 using Microsoft.AspNetCore.Http.Features;
@@ -46,7 +45,7 @@ internal sealed class RespServer : IAsyncDisposable
     private readonly Lazy<FirecloudClient> _client;
     private readonly WebApplication _web;
     private readonly ITimer _timeoutTimer;
-    private readonly RevocationMonitor _revocations;
+    private readonly ServerTls? _tls;
     private readonly RateLimitedWarning _httpWarning;
     private readonly RateLimitedWarning _unauthenticatedDisconnectWarning;
     private readonly RateLimitedWarning _disconnectWarning;
@@ -99,7 +98,7 @@ internal sealed class RespServer : IAsyncDisposable
         Watches = new KeyWatches(() => _client.Value, Work, Time, new RateLimitedWarning(Log, 315, Time).Log);
         Audit = new AuditLog(node.Settings.Security.Audit, Log, Time);
         _certificateWarning = new RateLimitedWarning(Log, 310, Time);
-        _revocations = new RevocationMonitor(tls);
+        _tls = tls;
         AcceptsRemoteClients = !node.Settings.Security.IsProtected || Users.HasUsers || tls?.RequiresClientCertificate == true;
         _web = RespHost.Create(address, settings, limits, usesTls: tls is not null, listen => ConfigurePipeline(listen, tls));
         _timeoutTimer = Time.CreateTimer(_ => CloseTimedOutConnections(), null, TimeoutCheckInterval, TimeoutCheckInterval);
@@ -209,7 +208,7 @@ internal sealed class RespServer : IAsyncDisposable
     {
         time ??= system.Time();
         var settings = node.Settings.Resp;
-        var tls = ServerTls.Load(node.Settings.Security);
+        var tls = ServerTls.LoadAndFollow(node);
         var server = new RespServer(
             system,
             node,
@@ -239,7 +238,7 @@ internal sealed class RespServer : IAsyncDisposable
     {
         Node.SetSubscribers(null);
         await _timeoutTimer.DisposeAsync();
-        await _revocations.DisposeAsync();
+        _tls?.Dispose();
         await _stopping.CancelAsync();
         foreach (var client in Clients)
             client.Abort("The node is shutting down.");
@@ -462,10 +461,7 @@ internal sealed class RespServer : IAsyncDisposable
     {
         listen.Use(next => context => HoldSlotAsync(context, next));
         if (tls is not null)
-        {
-            listen.UseHttps(tls.CreateKestrelOptions(_certificateWarning.Log));
-            listen.Use(next => context => _revocations.TrackAsync(context, next));
-        }
+            new TlsListener(tls, TimeSpan.FromMilliseconds(Settings.LoginTimeoutMs), _certificateWarning.Log).AddTo(listen);
         listen.Run(ServeAsync);
     }
 }

@@ -1,0 +1,174 @@
+using System.Buffers;
+using System.Collections.Concurrent;
+using System.Net.Security;
+using System.Security.Cryptography.X509Certificates;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Hosting;
+using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.AspNetCore.Server.Kestrel.Core.Features;
+using Microsoft.AspNetCore.Server.Kestrel.Https;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+
+namespace Firecloud.Server.Access;
+
+/// <summary>
+/// Runs the TLS sessions of one listener. Each handshake uses the current certificates, and a session ends when its client
+/// certificate is no longer trusted.
+/// </summary>
+/// <param name="tls">The certificates of the node.</param>
+/// <param name="handshakeTimeout">The time within which a client must complete the handshake.</param>
+/// <param name="onRejected">A callback that receives a message when a client certificate is rejected.</param>
+internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Action<string> onRejected)
+{
+    // The content type of the record with which every TLS client starts (RFC 8446, section 5.1).
+    private const byte HandshakeRecordType = 22;
+    private static readonly TimeSpan RevalidationInterval = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan CloseTimeout = TimeSpan.FromSeconds(1);
+
+    private readonly ConcurrentDictionary<ConnectionContext, AcceptedChain> _sessions = new();
+
+    /// <summary>
+    /// Gets a value indicating whether clients without TLS or without a certificate can connect, as health probes must. The
+    /// application must then refuse all other requests of such clients.
+    /// </summary>
+    public bool AdmitsProbes { get; init; }
+
+    /// <summary>Adds TLS to the pipeline of a listener.</summary>
+    public void AddTo(ListenOptions listen)
+    {
+        ConnectionDelegate? application = null;
+        if (AdmitsProbes)
+            listen.Use(secure => context => SelectProtocolAsync(context, secure, application!));
+        listen.UseHttps(
+            new TlsHandshakeCallbackOptions
+            {
+                HandshakeTimeout = handshakeTimeout,
+                OnConnection = handshake => ValueTask.FromResult(CreateOptions(handshake.Connection)),
+            }
+        );
+        listen.Use(next =>
+        {
+            application = next;
+            return context => RunSessionAsync(context, next);
+        });
+        if (tls.RequiresClientCertificate)
+            _ = RevalidateAsync(listen.ApplicationServices.GetRequiredService<IHostApplicationLifetime>().ApplicationStopping);
+    }
+
+    private async Task SelectProtocolAsync(ConnectionContext context, ConnectionDelegate secure, ConnectionDelegate plain)
+    {
+        ConnectionDelegate next;
+        try
+        {
+            using var timeout = new CancellationTokenSource(handshakeTimeout);
+            var input = (await context.Transport.Input.ReadAsync(timeout.Token)).Buffer;
+            next = new SequenceReader<byte>(input).IsNext(HandshakeRecordType) ? secure : plain;
+            context.Transport.Input.AdvanceTo(input.Start);
+        }
+        catch (Exception e) when (e is OperationCanceledException or IOException)
+        {
+            return;
+        }
+        await next(context);
+    }
+
+    private SslServerAuthenticationOptions CreateOptions(ConnectionContext context)
+    {
+        var options = new SslServerAuthenticationOptions { ServerCertificateContext = tls.Certificate };
+        if (tls.Clients is not { } trust)
+            return options;
+        options.ClientCertificateRequired = true;
+        options.CertificateChainPolicy = trust.CreatePolicy();
+        // A session ticket omits the client's intermediate certificates, so a resumed session could not be validated.
+        options.AllowTlsResume = false;
+        options.RemoteCertificateValidationCallback = (_, certificate, chain, errors) =>
+        {
+            if (certificate is not null && chain is not null)
+                return Accept(context, trust, chain, isValid: errors == SslPolicyErrors.None);
+            if (!AdmitsProbes)
+                Report(context, "the client presented none; use a certificate from firecloud.security.tls.client-ca");
+            return AdmitsProbes;
+        };
+        return options;
+    }
+
+    private bool Accept(ConnectionContext context, ClientTrust trust, X509Chain chain, bool isValid)
+    {
+        var decision = trust.Check(chain, isValid);
+        if (decision.Rejection is { } reason)
+        {
+            Report(context, $"{reason} ({chain.ChainElements.FirstOrDefault()?.Certificate.Subject})");
+            return false;
+        }
+        var pem = string.Join('\n', chain.ChainElements.Select(element => element.Certificate.ExportCertificatePem()));
+        context.Features.Set(new AcceptedChain(pem, trust, decision.ValidUntil));
+        return true;
+    }
+
+    private async Task RunSessionAsync(ConnectionContext context, ConnectionDelegate next)
+    {
+        if (context.Features.Get<AcceptedChain>() is { } chain)
+            _sessions[context] = chain;
+        try
+        {
+            await next(context);
+        }
+        finally
+        {
+            _sessions.TryRemove(context, out _);
+        }
+        try
+        {
+            // Kestrel sends no close_notify alert, without which OpenSSL clients report a truncated stream.
+            await context.Transport.Output.CompleteAsync();
+            await context.Features.Get<ISslStreamFeature>()!.SslStream.ShutdownAsync().WaitAsync(CloseTimeout);
+        }
+        catch (Exception e) when (e is IOException or OperationCanceledException or InvalidOperationException or TimeoutException)
+        {
+            // The connection is already closed, or the client does not read.
+        }
+    }
+
+    // Polling covers reloads, expiry, and handshakes that were in progress during a reload.
+    private async Task RevalidateAsync(CancellationToken stopping)
+    {
+        using var timer = new PeriodicTimer(RevalidationInterval);
+        await using var registration = stopping.Register(timer.Dispose);
+        while (await timer.WaitForNextTickAsync(CancellationToken.None))
+        {
+            var (trust, now) = (tls.Clients!, TlsFiles.Now);
+            var stale = _sessions.Where(session => session.Value.Trust != trust || session.Value.ValidUntil < now);
+            // Validation is expensive, so each distinct chain is validated once for all of its sessions.
+            foreach (var sessions in stale.GroupBy(session => session.Value.Pem))
+            {
+                var decision = trust.Validate(sessions.Key);
+                foreach (var (context, chain) in sessions)
+                {
+                    if (decision.Rejection is null)
+                        _sessions.TryUpdate(context, new AcceptedChain(sessions.Key, trust, decision.ValidUntil), chain);
+                    else if (_sessions.TryRemove(context, out _))
+                        Abort(context, decision.Rejection);
+                }
+            }
+        }
+    }
+
+    private void Abort(ConnectionContext context, string reason)
+    {
+        try
+        {
+            context.Abort(new ConnectionAbortedException($"The client certificate is no longer accepted: {reason}"));
+            Report(context, reason);
+        }
+        catch (ObjectDisposedException)
+        {
+            // The connection ended during the validation.
+        }
+    }
+
+    private void Report(ConnectionContext context, string reason) =>
+        onRejected($"Rejected the certificate of client {context.RemoteEndPoint}: {reason}");
+
+    private sealed record AcceptedChain(string Pem, ClientTrust Trust, DateTimeOffset ValidUntil);
+}

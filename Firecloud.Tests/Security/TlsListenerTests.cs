@@ -1,0 +1,75 @@
+using System.Net;
+using System.Net.Sockets;
+using System.Security.Authentication;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Security;
+
+/// <summary>Tests the TLS handshakes of the Redis protocol and HTTP listeners.</summary>
+public sealed class TlsListenerTests
+{
+    [Fact]
+    public async Task Listeners_send_their_chain_and_download_nothing()
+    {
+        using var downloads = new TcpListener(IPAddress.Loopback, 0);
+        downloads.Start();
+        using var pki = new TestPki($"http://{downloads.LocalEndpoint}");
+        using var foreign = new TestPki($"http://{downloads.LocalEndpoint}");
+        await using var cluster = await StartAsync(pki, isMutual: true);
+        var url = $"https://{(await cluster.StartWebServerAsync(0)).Address}/api/v1/status";
+        var trusted = pki.IssueClient();
+        await using var client = await pki.ConnectAsync(cluster.RespPort(), trusted);
+        Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
+        using var http = pki.CreateHttpClient(trusted);
+        Assert.Equal(HttpStatusCode.OK, (await http.GetAsync(url)).StatusCode);
+
+        foreach (var untrusted in new[] { foreign.IssueClient(), pki.IssueClient() with { Issuer = pki.ServerCa } })
+        {
+            Assert.False(await CanConnectAsync(pki, cluster.RespPort(), untrusted));
+            using var rejected = pki.CreateHttpClient(untrusted);
+            await Assert.ThrowsAsync<HttpRequestException>(() => rejected.GetAsync(url));
+        }
+        Assert.False(downloads.Pending(), "The node connected to a URL from a certificate.");
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Only_probes_work_without_TLS_or_a_client_certificate(bool isMutual)
+    {
+        using var pki = new TestPki();
+        await using var cluster = await StartAsync(pki, isMutual);
+        var address = (await cluster.StartWebServerAsync(0)).Address;
+        using var http = pki.CreateHttpClient();
+        foreach (var path in (string[])["/livez", "/readyz", "/", "/metrics", "/api/v1/status"])
+        {
+            var expected = path.EndsWith('z') ? HttpStatusCode.OK : HttpStatusCode.Forbidden;
+            Assert.Equal(expected, (await http.GetAsync($"http://{address}{path}")).StatusCode);
+            Assert.Equal(isMutual ? expected : HttpStatusCode.OK, (await http.GetAsync($"https://{address}{path}")).StatusCode);
+        }
+    }
+
+    internal static async Task<bool> CanConnectAsync(TestPki pki, int port, TestIdentity identity)
+    {
+        try
+        {
+            await using var client = await pki.ConnectAsync(port, identity);
+            await client.SendAsync("PING\r\n"u8.ToArray());
+            return await client.ReadAsync() == "+PONG";
+        }
+        catch (Exception e) when (e is IOException or AuthenticationException)
+        {
+            return false;
+        }
+    }
+
+    private static Task<InProcessCluster> StartAsync(TestPki pki, bool isMutual) =>
+        InProcessCluster.StartWithRespAsync(
+            "",
+            pki.GetSettings(pki.IssueServer(), isMutual)
+                + "firecloud.security.anonymous-access = write\nfirecloud.http.listen = \"127.0.0.1:0\"",
+            [1]
+        );
+}
