@@ -9,6 +9,7 @@ namespace Firecloud.Client;
 /// Submits the calls of a client to its connection and tracks them until they complete, so that every call gets a result even if
 /// the call is cancelled or the client closes. This class is thread-safe.
 /// </summary>
+/// <remarks>A connection keeps the arrays of a call after it completes, so they must never change.</remarks>
 /// <param name="connection">The connection that executes the calls.</param>
 /// <param name="log">The log that observes each result.</param>
 internal sealed class CallDispatcher(IClusterConnection connection, ClientLog log)
@@ -128,13 +129,6 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         CancellationToken? throwingToken
     )
     {
-        // A node in this process keeps the arrays that it receives, so it must not receive arrays that the caller may reuse.
-        if (connection is LocalConnection)
-        {
-            key = key with { Bytes = [.. key.Bytes] };
-            if (operation is not { Value: null, Expected: null })
-                operation = operation with { Value = operation.Value?.ToArray(), Expected = operation.Expected?.ToArray() };
-        }
         var call = new ClientCall<T>(new Key(key.Bytes), operation, (int)timeout.TotalMilliseconds, convert, throwingToken, this);
         if (flow is not null)
             call.Flow = flow;

@@ -28,7 +28,7 @@ internal static class ClientOperations
     public static Operation CreatePut(StoreValue value, Expiry expiry) =>
         expiry == Expiry.Keep
             ? CreateConditional(UpdateCondition.None, value, expiry)
-            : expiry.ApplyTo(Operation.Put(value.RequireBytes()));
+            : expiry.ApplyTo(Operation.Put(value.CopyBytes()));
 
     public static Operation CreateCompareAndSet(EntryVersion expected, StoreValue value, Expiry expiry) =>
         CreateConditional(UpdateCondition.VersionEquals, value, expiry) with
@@ -39,7 +39,7 @@ internal static class ClientOperations
     public static Operation CreateCompareAndSet(StoreValue expected, StoreValue value, Expiry expiry) =>
         CreateConditional(UpdateCondition.ValueEquals, value, expiry) with
         {
-            Expected = expected.RequireBytes(),
+            Expected = expected.CopyBytes(),
         };
 
     public static Operation CreateCompareAndDelete(EntryVersion expected) =>
@@ -51,7 +51,7 @@ internal static class ClientOperations
     public static Operation CreateCompareAndDelete(StoreValue expected) =>
         CreateConditional(UpdateCondition.ValueEquals, default(StoreValue?), default) with
         {
-            Expected = expected.RequireBytes(),
+            Expected = expected.CopyBytes(),
         };
 
     private static Operation CreateConditional(UpdateCondition condition, StoreValue? value, Expiry expiry)
@@ -62,6 +62,6 @@ internal static class ClientOperations
             Change = value is null ? UpdateChange.Delete : UpdateChange.Set,
             Expiry = expiry.Rule,
         };
-        return expiry.ApplyTo(Operation.FromUpdate(update, value?.RequireBytes()) with { ReturnsExpiry = true });
+        return expiry.ApplyTo(Operation.FromUpdate(update, value?.CopyBytes()) with { ReturnsExpiry = true });
     }
 }

@@ -21,6 +21,9 @@ internal sealed class NoRouteException(string message, Exception cause) : Except
 
 internal static class ClientSystem
 {
+    private const string SecretRemedy =
+        "Set the Secret option, or secret=file:PATH in the connection string, to the output of 'firecloud client-secret'.";
+
     /// <summary>Builds the configuration of a client's actor system, except for the local address.</summary>
     /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
     public static Config BuildConfig(FirecloudClientOptions options)
@@ -46,7 +49,11 @@ internal static class ClientSystem
         }
         catch (ConfigurationException e)
         {
-            throw new FirecloudRefusedException(RefusalReason.InvalidRequest, e.Message, e);
+            throw new FirecloudRefusedException(
+                RefusalReason.InvalidRequest,
+                $"The client's secret is not usable. {e.Message} {SecretRemedy}",
+                e
+            );
         }
     }
 
@@ -59,6 +66,20 @@ internal static class ClientSystem
     /// </exception>
     public static ActorSystem Create(IPAddress local, Config config, ClientLog? log)
     {
+        var transport = config.GetConfig(UdpSettings.Section);
+        // The transport makes the same check, but its message names the settings of a node.
+        if (
+            !IPAddress.IsLoopback(local)
+            && !transport.GetBoolean("allow-insecure")
+            && SettingTypes.GetStrings(transport, "secrets").Count == 0
+        )
+        {
+            throw new FirecloudRefusedException(
+                RefusalReason.InvalidRequest,
+                $"The client has no secret, but reaches the nodes from {local}, which is not a loopback address. {SecretRemedy} "
+                    + "If the nodes have no secret and the network is trusted, set allowInsecure=true."
+            );
+        }
         var address = ConfigurationFactory.ParseString($"akka.remote.firecloud-udp.hostname = \"{local}\"");
         try
         {
@@ -69,7 +90,7 @@ internal static class ClientSystem
         }
         catch (Exception e)
         {
-            throw new FirecloudRefusedException($"The client cannot start: {e.GetBaseException().Message}", e);
+            throw new FirecloudRefusedException($"The client cannot start: {StartFailure.GetCause(e).Message}", e);
         }
     }
 

@@ -50,7 +50,7 @@ internal static class CompoundOperations
             if (ResultConverter.IsApplied(result))
             {
                 // The response to a retried write may lack the expiration time, so a kept expiration is taken from the old entry.
-                var entry = ResultConverter.ToEntry(result with { Value = change.Value?.Bytes });
+                var entry = ResultConverter.ToEntry(result with { Value = operation.Value });
                 return entry is not null && change.Expiry.Rule == ExpiryRule.Keep
                     ? entry with
                     {

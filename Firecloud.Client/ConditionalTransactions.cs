@@ -43,6 +43,7 @@ internal static class ConditionalTransactions
     {
         ArgumentNullException.ThrowIfNull(txn);
         ObjectDisposedException.ThrowIf(!client.IsOpen, client);
+        txn = txn.Copy();
         var mayWrite = new Dictionary<Key, bool>();
         foreach (var condition in txn.Conditions)
             mayWrite[condition.Key] = false;

@@ -6,15 +6,22 @@ namespace Firecloud.Client;
 /// <summary>
 /// The stored value of a key. Two entries are equal if they have the same type, bytes, version and expiration time.
 /// </summary>
-/// <param name="Value">
-/// The bytes of a string. For any other type, the bytes are an internal encoding; use <see cref="GetFields"/>,
-/// <see cref="GetMembers"/> or <see cref="GetScores"/> instead.
-/// </param>
+/// <param name="Value">The bytes of a string.</param>
 /// <param name="Version">
 /// The version of the value. The version increases with every write to the key, even if the key is deleted and recreated.
 /// </param>
 public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 {
+    /// <summary>
+    /// Gets the bytes of a string. For any other type, each call formats the value as the JSON that <see cref="Text"/> returns;
+    /// use <see cref="GetFields"/>, <see cref="GetMembers"/> or <see cref="GetScores"/> for the exact content.
+    /// </summary>
+    public ReadOnlyMemory<byte> Value
+    {
+        get => ValueFormat.ToDisplayBytes(StoredBytes, ValueKind);
+        init => (StoredBytes, Type) = (value, EntryType.String);
+    }
+
     /// <summary>
     /// Gets the time at which the value expires, or null if the value never expires. The time refers to the clock of the node
     /// that owns the key. For a sliding expiration, this time is a lower bound.
@@ -22,14 +29,15 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     public DateTimeOffset? ExpiresAt { get; init; }
 
     /// <summary>Gets the data type of the value.</summary>
-    public EntryType Type { get; init; }
+    public EntryType Type { get; internal init; }
 
     /// <summary>Gets a string decoded as UTF-8 text, a set as a JSON array, or a hash or a sorted set as a JSON object.</summary>
-    public string Text => Encoding.UTF8.GetString(DisplayBytes.Span);
+    public string Text => Encoding.UTF8.GetString(Value.Span);
 
     internal ValueKind ValueKind => (ValueKind)Type;
 
-    internal ReadOnlyMemory<byte> DisplayBytes => ValueFormat.ToDisplayBytes(Value, ValueKind);
+    /// <summary>Gets the value in the encoding of the store, which must not reach an application.</summary>
+    internal ReadOnlyMemory<byte> StoredBytes { get; private init; } = Value;
 
     /// <summary>Returns the fields of a hash. Each call decodes the fields into a new dictionary.</summary>
     /// <exception cref="InvalidOperationException"><see cref="Type"/> is not <see cref="EntryType.Hash"/>.</exception>
@@ -45,7 +53,7 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     /// <exception cref="InvalidOperationException">The value is neither a set nor a sorted set.</exception>
     public IReadOnlyList<StoreKey> GetMembers() =>
         Type is EntryType.Set or EntryType.SortedSet
-            ? [.. CollectionValue.Decode(Value.ToArray()).Order().Select(member => (StoreKey)member.Name.ToArray())]
+            ? [.. CollectionValue.Decode(StoredBytes.ToArray()).Order().Select(member => (StoreKey)member.Name.ToArray())]
             : throw new InvalidOperationException($"The entry has the type {Type}, so it has no members. Check Type first.");
 
     /// <summary>Returns the score of each member of a sorted set. Each call decodes the scores into a new dictionary.</summary>
@@ -53,7 +61,7 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     public IReadOnlyDictionary<StoreKey, double> GetScores() =>
         Type == EntryType.SortedSet
             ? CollectionValue
-                .Decode(Value.ToArray())
+                .Decode(StoredBytes.ToArray())
                 .ToDictionary(member => (StoreKey)member.Name.ToArray(), member => member.Score)
             : throw new InvalidOperationException($"The entry has the type {Type}, so it has no scores. Check Type first.");
 
@@ -64,10 +72,10 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
         && Version == other.Version
         && Type == other.Type
         && ExpiresAt == other.ExpiresAt
-        && Value.Span.SequenceEqual(other.Value.Span);
+        && StoredBytes.Span.SequenceEqual(other.StoredBytes.Span);
 
     /// <inheritdoc/>
-    public override int GetHashCode() => HashCode.Combine(Version, Value.Length);
+    public override int GetHashCode() => HashCode.Combine(Version, StoredBytes.Length);
 
     /// <summary>Returns <see cref="Text"/>.</summary>
     public override string ToString() => Text;

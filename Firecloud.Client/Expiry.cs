@@ -42,6 +42,12 @@ public readonly record struct Expiry
             _ => ExpiryRule.At,
         };
 
+    /// <inheritdoc cref="After"/>
+    public static implicit operator Expiry(TimeSpan duration) => After(duration);
+
+    /// <inheritdoc cref="At"/>
+    public static implicit operator Expiry(DateTimeOffset time) => At(time);
+
     /// <summary>Creates an expiration that is a duration after the cluster applies the write.</summary>
     /// <param name="duration">
     /// A positive duration, which is rounded up to whole milliseconds. <see cref="Timeout.InfiniteTimeSpan"/> and

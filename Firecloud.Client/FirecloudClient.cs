@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Protocol.Cluster;
@@ -139,6 +140,16 @@ public sealed class FirecloudClient : IFirecloudClient
         FirecloudClientOptions? options = null,
         CancellationToken cancellationToken = default
     ) => ClientFactory.ConnectAsync(nodes, options ?? new(), cancellationToken);
+
+    /// <inheritdoc cref="ConnectAsync(string, FirecloudClientOptions, CancellationToken)"/>
+    [OverloadResolutionPriority(-1)] // An argument of new() means the options.
+    public static Task<FirecloudClient> ConnectAsync(string connectionString, CancellationToken cancellationToken) =>
+        ConnectAsync(connectionString, null, cancellationToken);
+
+    /// <inheritdoc cref="ConnectAsync(IReadOnlyList{string}, FirecloudClientOptions, CancellationToken)"/>
+    [OverloadResolutionPriority(-1)] // An argument of new() means the options.
+    public static Task<FirecloudClient> ConnectAsync(IReadOnlyList<string> nodes, CancellationToken cancellationToken) =>
+        ConnectAsync(nodes, null, cancellationToken);
 
     /// <summary>
     /// Creates a client with the default options for an application that has an actor system. If no addresses are given, the
@@ -298,8 +309,8 @@ public sealed class FirecloudClient : IFirecloudClient
         Batches.DeleteAsync(this, keys, cancellationToken);
 
     /// <inheritdoc/>
-    public async Task<StoreValue?> HashGetAsync(StoreKey key, StoreKey field, CancellationToken cancellationToken = default) =>
-        Hashes.GetField(await GetAsync(key, cancellationToken).ConfigureAwait(false), field);
+    public Task<StoreValue?> HashGetAsync(StoreKey key, StoreKey field, CancellationToken cancellationToken = default) =>
+        Hashes.GetFieldAsync(this, key, field, cancellationToken);
 
     /// <inheritdoc/>
     public async Task<IReadOnlyDictionary<StoreKey, StoreValue>> HashGetAllAsync(
@@ -458,12 +469,11 @@ public sealed class FirecloudClient : IFirecloudClient
         CancellationToken cancellationToken
     ) => _calls.CallAsync(CheckCall(key), operation, convert, OperationTimeout, Flow, cancellationToken);
 
-    /// <summary>Throws if the client is closed or the key is empty, and otherwise returns the key.</summary>
+    /// <summary>Throws if the client is closed or the key is empty, and otherwise returns a copy of the key.</summary>
     internal StoreKey CheckCall(StoreKey key)
     {
         ObjectDisposedException.ThrowIf(!IsOpen, this);
-        key.RequireBytes();
-        return key;
+        return key with { Bytes = [.. key.RequireBytes()] };
     }
 
     private Task<CompareAndSetResult> CompareAsync(StoreKey key, Operation operation, CancellationToken cancellationToken) =>

@@ -55,6 +55,24 @@ public static class FirecloudClientExtensions
         );
     }
 
+    /// <inheritdoc cref="TransactAsync(IFirecloudClient, Func{ITransaction, Task}, CancellationToken)"/>
+    public static Task TransactAsync(
+        this IFirecloudClient client,
+        Action<ITransaction> body,
+        CancellationToken cancellationToken = default
+    )
+    {
+        ArgumentNullException.ThrowIfNull(body);
+        return client.TransactAsync(
+            transaction =>
+            {
+                body(transaction);
+                return Task.FromResult(true);
+            },
+            cancellationToken
+        );
+    }
+
     /// <summary>Lists the keys that start with a prefix, in byte order.</summary>
     /// <param name="client">The client that executes the operation.</param>
     /// <param name="prefix">The key prefix, or an empty string to list all keys.</param>

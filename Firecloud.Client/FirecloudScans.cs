@@ -12,7 +12,12 @@ internal static class FirecloudScans
         KeyRange range,
         int? limit,
         CancellationToken cancellationToken
-    ) => FlattenAsync(ReadPagesAsync(client, range, limit, withValues: false), e => new StoreKey(e.Key.Bytes), cancellationToken);
+    ) =>
+        FlattenAsync(
+            ReadPagesAsync(client, range, limit, withValues: false),
+            e => new StoreKey([.. e.Key.Bytes]),
+            cancellationToken
+        );
 
     public static IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> EntriesAsync(
         FirecloudClient client,
@@ -102,7 +107,7 @@ internal static class FirecloudScans
         };
 
     private static KeyValuePair<StoreKey, Entry> ToEntry(RangeEntry entry) =>
-        new(entry.Key.Bytes, ResultConverter.ToEntry(entry.ToResult())!);
+        new(entry.Key.Span.ToArray(), ResultConverter.ToEntry(entry.ToResult())!);
 
     private static void Validate(FirecloudClient client, KeyRange range, int? limit)
     {

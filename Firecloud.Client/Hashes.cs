@@ -10,7 +10,7 @@ internal static class Hashes
     public static Operation CreateChange(UpdateChange change, IEnumerable<KeyValuePair<StoreKey, StoreValue>> fields)
     {
         ArgumentNullException.ThrowIfNull(fields);
-        var encoded = fields.Select(f => (f.Key.Bytes ?? [], f.Value.RequireBytes())).ToList();
+        var encoded = fields.Select(f => (f.Key.Bytes.AsSpan().ToArray(), f.Value.CopyBytes())).ToList();
         return encoded.Count > 0
             ? Operation.FromUpdate(new Update { Change = change }, HashValue.Encode(encoded))
             : throw new ArgumentException("The collection of fields is empty. Specify at least one field.", nameof(fields));
@@ -22,10 +22,16 @@ internal static class Hashes
     public static Operation CreateIncrement(StoreKey field, long delta) =>
         CreateChange(UpdateChange.HashAdd, field, delta.ToString(CultureInfo.InvariantCulture));
 
-    public static StoreValue? GetField(Entry? entry, StoreKey field)
+    public static async Task<StoreValue?> GetFieldAsync(
+        FirecloudClient client,
+        StoreKey key,
+        StoreKey field,
+        CancellationToken cancellationToken
+    )
     {
-        var fields = ReadFields(entry);
-        return fields.Find(field.Bytes) ? new StoreValue(fields.Value.ToArray()) : default(StoreValue?);
+        var name = field.Bytes.AsSpan().ToArray();
+        var fields = ReadFields(await client.GetAsync(key, cancellationToken).ConfigureAwait(false));
+        return fields.Find(name) ? new StoreValue(fields.Value.ToArray()) : default(StoreValue?);
     }
 
     public static Dictionary<StoreKey, StoreValue> GetAllFields(Entry? entry)
@@ -38,6 +44,6 @@ internal static class Hashes
 
     private static HashFields ReadFields(Entry? entry) =>
         entry is null ? new HashFields([])
-        : entry.Type == EntryType.Hash ? new HashFields(entry.Value.Span)
+        : entry.Type == EntryType.Hash ? new HashFields(entry.StoredBytes.Span)
         : throw new FirecloudRefusedException(RefusalReason.WrongType, "The key's value is not a hash. Read it with GetAsync.");
 }

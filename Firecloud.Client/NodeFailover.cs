@@ -56,7 +56,8 @@ internal sealed class NodeFailover(FirecloudClient client, int cell, TimeSpan at
                 if (await attempt().ConfigureAwait(false) is { } result)
                     return result;
             }
-            catch (FirecloudRefusedException e) when (e.Reason == RefusalReason.PermissionDenied)
+            catch (FirecloudRefusedException e)
+                when (e.Reason == RefusalReason.PermissionDenied || client.Ranges.Connection.SystemTask.IsFaulted)
             {
                 throw;
             }

@@ -37,6 +37,9 @@ public readonly record struct StoreKey(byte[] Bytes)
     /// <exception cref="ArgumentNullException">The array is null.</exception>
     public static implicit operator StoreKey(byte[] key) => new(key ?? throw new ArgumentNullException(nameof(key)));
 
+    /// <summary>Converts a span, such as a UTF-8 literal, to a key by copying the bytes.</summary>
+    public static implicit operator StoreKey(ReadOnlySpan<byte> key) => new(key.ToArray());
+
     /// <inheritdoc cref="op_Implicit(string)"/>
     public static StoreKey FromString(string key) => key;
 
@@ -95,6 +98,12 @@ public readonly record struct StoreValue(byte[] Bytes)
     public static implicit operator StoreValue(ReadOnlyMemory<byte> value) =>
         value.Equals(default(ReadOnlyMemory<byte>)) ? throw CreateNullError() : FromReadOnlyMemory(value);
 
+    /// <inheritdoc cref="op_Implicit(ReadOnlyMemory{byte})"/>
+    public static implicit operator StoreValue(Memory<byte> value) => (ReadOnlyMemory<byte>)value;
+
+    /// <summary>Converts a span, such as a UTF-8 literal, to a value by copying the bytes.</summary>
+    public static implicit operator StoreValue(ReadOnlySpan<byte> value) => new(value.ToArray());
+
     /// <summary>Creates a value from the bytes that a callback writes to a buffer.</summary>
     /// <param name="write">A callback that writes the bytes of the value, for example by calling a serializer.</param>
     /// <exception cref="ArgumentNullException">The callback is null.</exception>
@@ -125,8 +134,8 @@ public readonly record struct StoreValue(byte[] Bytes)
     /// <summary>Returns the value decoded as UTF-8 text.</summary>
     public override string ToString() => Text;
 
-    /// <summary>Returns the bytes, or throws if this is the default value, whose array is null.</summary>
-    internal byte[] RequireBytes() => Bytes ?? throw CreateNullError();
+    /// <summary>Returns a copy of the bytes, or throws if this is the default value, whose array is null.</summary>
+    internal byte[] CopyBytes() => [.. Bytes ?? throw CreateNullError()];
 
     private static ArgumentNullException CreateNullError(string parameterName = "value") =>
         new(

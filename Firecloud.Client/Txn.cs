@@ -1,11 +1,16 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Text.Json;
+using System.Text.Json.Serialization.Metadata;
 using Firecloud.Protocol.Model;
+using static Firecloud.Client.JsonValues;
 
 namespace Firecloud.Client;
 
 /// <summary>
 /// A conditional transaction: if all conditions hold, the <see cref="Then"/> operations run, and otherwise the <see cref="Else"/>
-/// operations. Pass it to <see cref="IFirecloudClient.ExecuteAsync"/>. An instance is immutable and can be executed repeatedly.
+/// operations. Pass it to <see cref="IFirecloudClient.ExecuteAsync"/>. An instance can be executed repeatedly.
 /// </summary>
+/// <remarks>Changes to an instance are not thread-safe, and do not affect an execution that has started.</remarks>
 /// <example>
 /// <code>
 /// var move = new Txn()
@@ -16,42 +21,45 @@ namespace Firecloud.Client;
 public sealed class Txn
 {
     /// <summary>Gets the conditions. A transaction without conditions always runs the <see cref="ThenOperations"/>.</summary>
-    public IReadOnlyList<TxnCondition> Conditions { get; private init; } = [];
+    public IReadOnlyList<TxnCondition> Conditions { get; private set; } = [];
 
     /// <summary>Gets the operations that run in order if all conditions hold.</summary>
-    public IReadOnlyList<TxnOperation> ThenOperations { get; private init; } = [];
+    public IReadOnlyList<TxnOperation> ThenOperations { get; private set; } = [];
 
     /// <summary>Gets the operations that run in order if any condition fails.</summary>
-    public IReadOnlyList<TxnOperation> ElseOperations { get; private init; } = [];
+    public IReadOnlyList<TxnOperation> ElseOperations { get; private set; } = [];
 
-    /// <summary>Returns a copy of this transaction with additional conditions.</summary>
+    /// <summary>Adds conditions, and returns this transaction.</summary>
     /// <param name="conditions">The conditions, all of which must hold.</param>
     /// <exception cref="ArgumentNullException">The list or an element is null.</exception>
-    public Txn If(params IEnumerable<TxnCondition> conditions) => With(conditions, [], []);
+    public Txn If(params IEnumerable<TxnCondition> conditions)
+    {
+        Conditions = Append(Conditions, conditions);
+        return this;
+    }
 
-    /// <summary>Returns a copy of this transaction with additional operations for the case that all conditions hold.</summary>
+    /// <summary>Adds operations for the case that all conditions hold, and returns this transaction.</summary>
     /// <param name="operations">The operations. Each one sees the effects of the earlier ones.</param>
     /// <exception cref="ArgumentNullException">The list or an element is null.</exception>
-    public Txn Then(params IEnumerable<TxnOperation> operations) => With([], operations, []);
+    public Txn Then(params IEnumerable<TxnOperation> operations)
+    {
+        ThenOperations = Append(ThenOperations, operations);
+        return this;
+    }
 
-    /// <summary>Returns a copy of this transaction with additional operations for the case that a condition fails.</summary>
+    /// <summary>Adds operations for the case that a condition fails, and returns this transaction.</summary>
     /// <inheritdoc cref="Then" path="/param|/exception"/>
-    public Txn Else(params IEnumerable<TxnOperation> operations) => With([], [], operations);
+    public Txn Else(params IEnumerable<TxnOperation> operations)
+    {
+        ElseOperations = Append(ElseOperations, operations);
+        return this;
+    }
 
     /// <summary>Returns the operations that run if all conditions hold, or those that run otherwise.</summary>
     internal IReadOnlyList<TxnOperation> GetBranch(bool succeeded) => succeeded ? ThenOperations : ElseOperations;
 
-    private Txn With(
-        IEnumerable<TxnCondition> conditions,
-        IEnumerable<TxnOperation> onSuccess,
-        IEnumerable<TxnOperation> onFailure
-    ) =>
-        new()
-        {
-            Conditions = Append(Conditions, conditions),
-            ThenOperations = Append(ThenOperations, onSuccess),
-            ElseOperations = Append(ElseOperations, onFailure),
-        };
+    /// <summary>Returns an independent copy. It can share the lists, because every change replaces a list.</summary>
+    internal Txn Copy() => (Txn)MemberwiseClone();
 
     private static T[] Append<T>(IReadOnlyList<T> existing, IEnumerable<T> items)
     {
@@ -94,7 +102,7 @@ public sealed class TxnCondition
     /// <param name="value">The value.</param>
     public static TxnCondition ValueEquals(StoreKey key, StoreValue value)
     {
-        byte[] expected = [.. value.RequireBytes()];
+        var expected = value.CopyBytes();
         return new(key.CopyToKey(), read =>
             read is { Value: { } actual, ValueKind: ValueKind.String } && actual.SequenceEqual(expected)
         );
@@ -142,7 +150,20 @@ public sealed class TxnOperation
     /// <param name="value">The value, which is copied.</param>
     /// <param name="expiry">The expiration of the value. By default, the value never expires.</param>
     public static TxnOperation Put(StoreKey key, StoreValue value, Expiry expiry = default) =>
-        new(key, ClientOperations.CreatePut(new StoreValue([.. value.RequireBytes()]), expiry));
+        new(key, ClientOperations.CreatePut(value, expiry));
+
+    /// <summary>Creates an operation that sets a key to a value serialized as JSON. Its result is the new entry.</summary>
+    public static TxnOperation PutJson<T>(StoreKey key, T value, JsonTypeInfo<T> type, Expiry expiry = default) =>
+        Put(key, Serialize(value, type), expiry);
+
+    /// <summary>Creates an operation that sets a key to a value serialized as JSON. Its result is the new entry.</summary>
+    [RequiresUnreferencedCode(UsesReflection), RequiresDynamicCode(UsesReflection)]
+    public static TxnOperation PutJson<T>(
+        StoreKey key,
+        T value,
+        Expiry expiry = default,
+        JsonSerializerOptions? options = null
+    ) => PutJson(key, value, GetTypeInfo<T>(options), expiry);
 
     /// <summary>Creates an operation that deletes a key. Its result is the deleted entry, or null if there was none.</summary>
     /// <param name="key">The key.</param>

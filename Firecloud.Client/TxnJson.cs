@@ -76,7 +76,7 @@ internal static class TxnJson
         if (operation.Kind == OperationKind.Increment)
             json.WriteNumber("number", long.Parse(entry.Value.Span, CultureInfo.InvariantCulture));
         else if (operation.IsGet && entry.Type != EntryType.String)
-            ValueFormat.WriteJsonProperties(json, entry.Value.Span, entry.ValueKind);
+            ValueFormat.WriteJsonProperties(json, entry.StoredBytes.Span, entry.ValueKind);
         else if (operation.IsGet && Utf8.IsValid(entry.Value.Span))
             ValueFormat.WriteText(json, "value", entry.Value.Span);
         else if (operation.IsGet)

@@ -35,7 +35,10 @@ internal sealed class UnsentRequests
         {
             var message = $"None of the nodes {seeds} responded within {request.TimeoutMs} ms. ";
             request.Complete(
-                OperationResult.Refused(RefusalCode.TimedOut, message + "Nothing was written. Check the node addresses.")
+                OperationResult.Refused(
+                    RefusalCode.TimedOut,
+                    message + "Nothing was written. Check the node addresses and the secret, and that UDP traffic is not blocked."
+                )
             );
         }
         _waiting.RemoveAll(w => w.DeadlineMs <= nowMs);

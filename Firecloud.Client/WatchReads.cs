@@ -29,8 +29,12 @@ internal static class WatchReads
 
     public static WatchEvent CreateEvent(Key key, in OperationResult result) =>
         ResultConverter.ToEntry(result) is { } entry
-            ? new WatchEvent(WatchEventKind.Set, key.Bytes, entry) { Version = result.Version }
-            : new WatchEvent(WatchEventKind.Deleted, key.Bytes, null) { Version = result.Chosen, HasExpired = result.HasExpired };
+            ? new WatchEvent(WatchEventKind.Set, key.Span.ToArray(), entry) { Version = result.Version }
+            : new WatchEvent(WatchEventKind.Deleted, key.Span.ToArray(), null)
+            {
+                Version = result.Chosen,
+                HasExpired = result.HasExpired,
+            };
 
     /// <summary>Reads all watched keys. The result may include keys without a value.</summary>
     public static IAsyncEnumerable<(Key Key, OperationResult Result)> ListAsync(

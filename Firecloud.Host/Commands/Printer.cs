@@ -39,12 +39,12 @@ internal static class Printer
         if (entry is null)
             return bytesOnly ? ExitCodes.NegativeResult : PrintResult(json, ExitCodes.NegativeResult, Absent, ("found", false));
         if (bytesOnly)
-            StandardOutput.Write(entry.DisplayBytes.Span);
+            StandardOutput.Write(entry.Value.Span);
         else
             PrintResult(
                 json,
                 ExitCodes.Success,
-                json || Console.IsOutputRedirected ? entry.DisplayBytes : EscapeValue(entry.DisplayBytes, Absent),
+                json || Console.IsOutputRedirected ? entry.Value : EscapeValue(entry.Value, Absent),
                 [("found", true), .. CreateValueFields(entry), ("version", $"{entry.Version}")]
             );
         return ExitCodes.Success;
@@ -80,7 +80,7 @@ internal static class Printer
             : PrintResult(
                 json,
                 ExitCodes.NegativeResult,
-                (byte[])[.. "not swapped; current value: "u8, .. EscapeValue(swap.Current?.DisplayBytes, NoValue)],
+                (byte[])[.. "not swapped; current value: "u8, .. EscapeValue(swap.Current?.Value, NoValue)],
                 [("swapped", false), .. CreateValueFields(swap.Current), ("version", swap.Current?.Version.ToString())]
             );
 
@@ -103,7 +103,7 @@ internal static class Printer
             {
                 var printsValue = entry is null || step.Operation.Kind is OperationKind.Get or OperationKind.Increment;
                 output.WriteByte((byte)'\n');
-                output.Write(printsValue ? EscapeValue(entry?.DisplayBytes, Absent) : "done"u8);
+                output.Write(printsValue ? EscapeValue(entry?.Value, Absent) : "done"u8);
             }
         }
         output.WriteByte((byte)'\n');
@@ -131,7 +131,7 @@ internal static class Printer
             [
                 eventName,
                 key is null ? null : Escaping.Field(key),
-                entry is null ? null : Escaping.Field(entry.DisplayBytes.Span),
+                entry is null ? null : Escaping.Field(entry.Value.Span),
             ];
             WriteLine(string.Join('\t', fields.OfType<string>()));
             return;
@@ -202,7 +202,7 @@ internal static class Printer
     }
 
     private static (string Name, JsonNode? Value)[] CreateValueFields(Entry? entry) =>
-        entry is null ? [("value", null)] : ValueFormat.ToJsonProperties(entry.Value.Span, entry.ValueKind);
+        entry is null ? [("value", null)] : ValueFormat.ToJsonProperties(entry.StoredBytes.Span, entry.ValueKind);
 
     private static (string Name, JsonNode? Value) CreateJsonField(string name, ReadOnlyMemory<byte>? bytes) =>
         bytes is not { } presentBytes ? (name, null)

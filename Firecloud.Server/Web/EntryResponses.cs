@@ -19,7 +19,7 @@ internal static class EntryResponses
     /// <param name="send">A function that encodes the entry before it first waits.</param>
     /// <exception cref="OperationCanceledException">The request was aborted while it was waiting.</exception>
     public static Task SendAsync(HttpContext context, Entry? entry, Func<Task> send) =>
-        SendAsync(context, entry is { Type: not EntryType.String } ? entry.Value.Length : 0, send);
+        SendAsync(context, entry is { Type: not EntryType.String } ? entry.StoredBytes.Length : 0, send);
 
     /// <summary>Encodes and sends a response that contains any number of entries.</summary>
     /// <param name="context">The request, whose user is charged.</param>

@@ -93,7 +93,7 @@ internal sealed class KeyEndpoints
         return account.ReadAsync(expectedBytes, key.Length + _node.Settings.Limits.MaxValueBytes, async () =>
         {
             var entry = await GetClient(context).GetAsync(key, context.RequestAborted);
-            if (!account.TryCoverResponse(key.Length + (entry?.Value.Length ?? 0)))
+            if (!account.TryCoverResponse(key.Length + (entry?.StoredBytes.Length ?? 0)))
                 return false;
             await RespondAsync(context, key, entry, preconditions);
             return true;
@@ -136,7 +136,7 @@ internal sealed class KeyEndpoints
         }
         else
         {
-            ValueFormat.WriteJsonProperties(json, entry.Value.Span, entry.ValueKind);
+            ValueFormat.WriteJsonProperties(json, entry.StoredBytes.Span, entry.ValueKind);
         }
         json.WriteString("version", entry.Version.ToString());
         if (entry.ExpiresAt is { } time)

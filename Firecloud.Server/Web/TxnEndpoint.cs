@@ -192,7 +192,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, We
 
         void BeforeCommit(TxnResult result)
         {
-            var actual = new TxnSize(reads.Bytes, TxnSize.GetReturned(txn, result).Sum(entry => (long)entry.Value.Length));
+            var actual = new TxnSize(reads.Bytes, TxnSize.GetReturned(txn, result).Sum(entry => (long)entry.StoredBytes.Length));
             actual.Validate(limits);
             hasOutgrown = reads.HasLostValue;
             if (hasOutgrown)
@@ -214,7 +214,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, We
     {
         var structuredBytes = TxnSize
             .GetReturned(txn, result)
-            .Sum(entry => entry.Type != EntryType.String ? entry.Value.Length : 0);
+            .Sum(entry => entry.Type != EntryType.String ? entry.StoredBytes.Length : 0);
         var cost = EntryResponses.GetEncodingCost(structuredBytes) + TimeSpan.FromTicks(result.Entries.Count * TicksPerResult);
         return EntryResponses.RunAsync(context, cost, () =>
             JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json => TxnJson.WriteResult(json, txn, result))

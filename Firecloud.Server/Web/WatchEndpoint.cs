@@ -85,7 +85,7 @@ internal sealed class WatchEndpoint
             {
                 if (watchEvent.Key.Bytes is { } key && !user.CanSeeKey(key))
                     continue;
-                await account.ReserveResponseAsync(watchEvent.Entry?.Value.Length ?? 0);
+                await account.ReserveResponseAsync(watchEvent.Entry?.StoredBytes.Length ?? 0);
                 await EntryResponses.SendAsync(context, watchEvent.Entry, () => SendAsync(FormatEvent(watchEvent)));
                 account.ReduceTo(0);
             }
@@ -180,7 +180,7 @@ internal sealed class WatchEndpoint
             if (watchEvent.Entry is { } entry)
             {
                 if (entry.Type != EntryType.String)
-                    ValueFormat.WriteJsonProperties(json, entry.Value.Span, entry.ValueKind);
+                    ValueFormat.WriteJsonProperties(json, entry.StoredBytes.Span, entry.ValueKind);
                 else if (Utf8.IsValid(entry.Value.Span))
                     ValueFormat.WriteText(json, "value", entry.Value.Span);
                 else

@@ -106,11 +106,11 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
         var client = GetClient(remote);
         var (write, large) = (new Txn().Then(Put(A, "1")), new byte[1 << 20]);
         StoreKey[] many = [.. Enumerable.Range(0, 1024).Select(i => (StoreKey)$"{_prefix}{i}")];
-        await AssertInvalidAsync(write.Then(many.Select(Get)), "1025 keys, but the limit is 1024");
-        await AssertInvalidAsync(write.Then(Get(new byte[101])), "101 bytes, but the limit is 100");
-        await AssertInvalidAsync(write.Then(Put(B, new byte[large.Length + 1])), "firecloud.limits.value");
-        await AssertInvalidAsync(write.Then(Put(B, large), Put(C, large)), "twice firecloud.limits.value");
-        await AssertRefusedAsync(RefusalReason.WrongType, client.ExecuteAsync(write.Then(Put(B, "text"), Increment(B))));
+        await AssertInvalidAsync(write.Copy().Then(many.Select(Get)), "1025 keys, but the limit is 1024");
+        await AssertInvalidAsync(write.Copy().Then(Get(new byte[101])), "101 bytes, but the limit is 100");
+        await AssertInvalidAsync(write.Copy().Then(Put(B, new byte[large.Length + 1])), "firecloud.limits.value");
+        await AssertInvalidAsync(write.Copy().Then(Put(B, large), Put(C, large)), "twice firecloud.limits.value");
+        await AssertRefusedAsync(RefusalReason.WrongType, client.ExecuteAsync(write.Copy().Then(Put(B, "text"), Increment(B))));
         await AssertRefusedAsync(
             RefusalReason.InvalidRequest,
             client.TransactAsync(async tx =>

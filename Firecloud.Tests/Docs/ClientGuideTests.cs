@@ -98,7 +98,7 @@ public sealed class ClientGuideTests(ClientFixture fixture) : IClassFixture<Clie
     public async Task Json_sample_stores_the_final_state_of_the_order()
     {
         Assert.True(await ClientGuide.UseJsonAsync(_client));
-        Assert.Equal("""{"State":"shipped","Items":3}""", (await _client.GetAsync("order:1"))?.Text);
+        Assert.Equal("""{"state":"shipped","items":3}""", (await _client.GetAsync("order:1"))?.Text);
     }
 
     [Fact]

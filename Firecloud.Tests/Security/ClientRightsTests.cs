@@ -66,20 +66,26 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         );
         foreach (var client in new[] { created, App })
         {
-            await AssertDeniedAsync(() => client.ExecuteAsync(write.If(TxnCondition.Exists("private"))), "private is outside");
-            await AssertDeniedAsync(() => client.ExecuteAsync(write.Else(TxnOperation.Delete("private"))), "private is outside");
             await AssertDeniedAsync(
-                () => client.ExecuteAsync(write.If(TxnCondition.LockHeld("private", "0"))),
+                () => client.ExecuteAsync(write.Copy().If(TxnCondition.Exists("private"))),
+                "private is outside"
+            );
+            await AssertDeniedAsync(
+                () => client.ExecuteAsync(write.Copy().Else(TxnOperation.Delete("private"))),
+                "private is outside"
+            );
+            await AssertDeniedAsync(
+                () => client.ExecuteAsync(write.Copy().If(TxnCondition.LockHeld("private", "0"))),
                 "private is outside"
             );
         }
         await AssertDeniedAsync(() => fixture.Reader.ExecuteAsync(write), "this client may only read");
         await Assert.ThrowsAsync<FirecloudRefusedException>(() =>
-            App.ExecuteAsync(write.Then(TxnOperation.Get("app:".PadRight(2000))))
+            App.ExecuteAsync(write.Copy().Then(TxnOperation.Get("app:".PadRight(2000))))
         );
         // A transaction lock would have given the record a new version.
         Assert.Equal(chosen, (await App.RunAsync("app:untouched", Operation.Get, null, default)).Chosen);
-        Assert.False((await App.ExecuteAsync(write.If(TxnCondition.LockHeld("app:lock", "0")))).Succeeded);
+        Assert.False((await App.ExecuteAsync(write.Copy().If(TxnCondition.LockHeld("app:lock", "0")))).Succeeded);
     }
 
     [Fact]

@@ -41,6 +41,7 @@ internal sealed class FirecloudHybridCache : HybridCache
     )
     {
         var current = _current;
+        tags = tags?.ToArray(); // The factory may start after this caller has cancelled.
         // A conditional write needs the version of the key, even if HybridCache does not read the value.
         var disabled = (options?.Flags ?? _defaultFlags) & HybridCacheEntryFlags.DisableDistributedCache;
         var readVersion = disabled == HybridCacheEntryFlags.DisableDistributedCacheRead;

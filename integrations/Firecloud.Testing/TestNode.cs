@@ -3,6 +3,7 @@ using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Transport;
+using Firecloud.Transport.Common;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Testing;
@@ -42,7 +43,17 @@ internal sealed class TestNode(int index, IReadOnlyList<string> members, TimePro
             }
             """
         );
-        _system = AkkaOverUdp.CreateSystem("firecloud", FirecloudNode.SystemConfig(settings));
+        try
+        {
+            _system = AkkaOverUdp.CreateSystem("firecloud", FirecloudNode.SystemConfig(settings));
+        }
+        catch (AggregateException e)
+        {
+            throw new InvalidOperationException(
+                $"Test node {index} cannot start on {members[index]}: {StartFailure.GetCause(e).Message}",
+                e
+            );
+        }
         ((SleepingScheduler)_system.Scheduler).Time = new WallClockOnly(clock);
         _node = FirecloudNode.StartWithHooks(_system, hooks);
     }

@@ -329,7 +329,7 @@ internal sealed class ClientNotifications : IKeySubscriber
     {
         // If the value was omitted, the change is older than this client's watch, which would otherwise have requested the value.
         if (_watchedPrefix == prefix && !watchEvent.IsValueOmitted)
-            Enqueue(CreateWatchMessage(watchEvent), key.Length + (watchEvent.Entry?.Value.Length ?? 0));
+            Enqueue(CreateWatchMessage(watchEvent), key.Length + (watchEvent.Entry?.StoredBytes.Length ?? 0));
         if (_channels.Count + _patterns.Count == 0)
             return;
         var name = KeyEvents.GetName(watchEvent);
@@ -434,7 +434,7 @@ internal sealed class ClientNotifications : IKeySubscriber
                 return;
             writer.Bulk(watchEvent.Key.Bytes.AsSpan());
             if (watchEvent.Entry is { } entry)
-                CollectionResponses.WriteValue(writer, entry.Value.Span, entry.ValueKind);
+                CollectionResponses.WriteValue(writer, entry.StoredBytes.Span, entry.ValueKind);
             else
                 writer.Null();
         };

@@ -39,7 +39,7 @@ internal sealed class UserFeed
     /// <summary>Queues an event for a group of this user's subscribers.</summary>
     public void Post(SubscriberGroup group, in WatchEvent watchEvent)
     {
-        var bytes = (watchEvent.Key.Bytes?.Length ?? 0) + (watchEvent.Entry?.Value.Length ?? 0);
+        var bytes = (watchEvent.Key.Bytes?.Length ?? 0) + (watchEvent.Entry?.StoredBytes.Length ?? 0);
         var discarded = _queue.Add((group, watchEvent), bytes);
         if (discarded.Count == 0)
             return;
