@@ -42,14 +42,8 @@ internal static class HealthEndpoints
             }
         }
         var readiness = new ReadinessGate();
-        app.MapGet(
-            LivenessPath,
-            (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), readiness: null))
-        );
-        app.MapGet(
-            ReadinessPath,
-            (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), readiness))
-        );
+        app.MapGet(LivenessPath, (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), readiness: null)));
+        app.MapGet(ReadinessPath, (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), readiness)));
     }
 
     // The node remains ready while another cell is down. Otherwise, a load balancer would also cut off all healthy cells.
