@@ -51,7 +51,7 @@ public sealed class FirecloudServers : IAsyncDisposable
             throw new ArgumentException("The node does not run in the specified actor system.", nameof(node));
         var (servers, settings) = (new FirecloudServers(), node.Settings);
         // The Redis and HTTP servers share one user registry, so that failed logins on either port count towards the same limit.
-        var users = new UserRegistry(settings.Security.Users, system.Time());
+        var users = new UserRegistry(settings.Access.Users, system.Time());
         try
         {
             if (settings.Http is not null)

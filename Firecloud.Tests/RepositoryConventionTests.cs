@@ -168,11 +168,13 @@ public partial class RepositoryConventionTests
     public void Reference_conf_contains_exactly_the_settings_that_the_code_reads()
     {
         var read = Read("NodeSettings", "firecloud.")
-            .Where(r => r is not ("firecloud.storage" or "firecloud.resp"))
+            .Where(r => r is not ("firecloud.storage" or "firecloud.resp" or "firecloud.security"))
             .Concat(Read("ControlSettings", "firecloud."))
             .Concat(Read("JoinSettings", "firecloud."))
             .Concat(Read("StorageSettings", "firecloud.storage."))
             .Concat(Read("RespSettings", "firecloud.resp."))
+            .Concat(Read("SecuritySettings", "firecloud.security."))
+            .Concat(Read("UserSettings", "firecloud.security."))
             .Distinct()
             .Order(StringComparer.Ordinal);
         var defined = UnknownKeys.GetPaths(NodeSettings.Reference, "firecloud").Order(StringComparer.Ordinal);

@@ -7,6 +7,7 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Reflection;
+using System.Runtime.CompilerServices;
 using System.Text;
 using Akka.Actor;
 using Akka.Configuration;
@@ -35,6 +36,8 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     /// <summary>The scheme identifier of the transport. The resulting Akka addresses start with akka.udp.</summary>
     public const string Scheme = TransportConstants.Scheme;
 
+    private static readonly ConditionalWeakTable<ActorSystem, UdpTransport> Instances = [];
+
     private readonly UdpSettings _settings;
     private readonly ILoggingAdapter _log;
     private volatile UdpNode? _node;
@@ -61,6 +64,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
             );
         }
         _log = Logging.GetLogger(system, typeof(UdpTransport));
+        Instances.AddOrUpdate(system, this);
     }
 
     /// <summary>Returns the default configuration, which defines all settings under akka.remote.firecloud-udp.</summary>
@@ -261,6 +265,25 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
             default:
                 return false;
         }
+    }
+
+    /// <summary>
+    /// Reads the client secrets of a configuration. The returned action applies them, and closes the sessions of removed secrets.
+    /// </summary>
+    /// <exception cref="ConfigurationException">A secret or its file is invalid.</exception>
+    internal static Action PrepareClientSecrets(ActorSystem system, Config config)
+    {
+        if (!Instances.TryGetValue(system, out var transport) || transport._settings.Ring is not { } ring)
+            return () => { };
+        var next = new UdpSettings(config.GetConfig(UdpSettings.Section), ring.MemberSecrets).Ring!;
+        if (next.Clients.Count > 0)
+            transport._settings.RequireClientRestrictions();
+        return () =>
+        {
+            ring.ReplaceClients(next);
+            foreach (var link in transport._node?.Links.All ?? [])
+                link.EvictUnauthorizedClient(MonotonicClock.NowUs);
+        };
     }
 
     private static InvalidAssociationException CreateAssociationError(Address remote, string reason) =>

@@ -95,6 +95,20 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is predicted to be full within 24 hours."
+      - alert: FirecloudReloadFailed
+        expr: firecloud_reload_failed == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot reload its credentials and still uses the previous ones."
+          description: "Run 'firecloud doctor', and correct the file that it names."
+      - alert: FirecloudUsersDiffer
+        expr: min by (job) (firecloud_users_checksum) != max by (job) (firecloud_users_checksum)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The nodes have different users."
+          description: "Run 'firecloud doctor', and copy the same user entries to every node."
       - alert: FirecloudHighRequestLatency
         expr: >
           histogram_quantile(0.99, sum by (instance, le) (rate(firecloud_operation_duration_seconds_bucket[5m]))) > 0.25

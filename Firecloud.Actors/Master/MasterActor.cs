@@ -276,6 +276,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                     )
                     .OfType<MemberStatus>(),
             ],
+            UsersChecksum = _node.Settings.Access.Users.Checksum,
+            ReloadError = _node.Reloader?.Error,
             Clients = GetClientStatuses(transport),
             Counters = CollectCounters(transport),
             Tls = _node.Counters.Tls,

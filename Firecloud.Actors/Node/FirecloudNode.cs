@@ -55,8 +55,20 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         ScanLimiter = KeyScan.CreateLimiter(system.Time());
         var log = Logging.GetLogger(system, typeof(FirecloudNode));
         Reloader = new SettingsReloader(system.Settings.Config, settings, log, TimeProvider.System);
+        Reloader.Register((security, _) => () => settings.Access.ReplaceUsers(security.Users));
+        Reloader.Register(
+            (_, config) =>
+                UdpTransport.PrepareClientSecrets(
+                    system,
+                    config.WithFallback(AkkaOverUdp.Config).WithFallback(NodeSettings.Reference)
+                )
+        );
         system.RegisterOnTermination(Reloader.Dispose);
-        _context = new NodeContext(settings, store.Configuration, boot, log, system.Time()) { TestHooks = hooks };
+        _context = new NodeContext(settings, store.Configuration, boot, log, system.Time())
+        {
+            TestHooks = hooks,
+            Reloader = Reloader,
+        };
         var (context, reopenStore) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
         _control = new MemberControlPlane(system);
         _control.OnConfigurationInstalled(context);
@@ -173,12 +185,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         var provider = ConfigurationFactory.ParseString(
             $"akka.actor.provider = {(settings.JoinsCluster ? "cluster" : "remote")}"
         );
-        // If a user list is configured, anonymous access is disabled by default. This also applies to an empty list, so that
-        // removing the last user does not open the node to anonymous clients.
-        var isAuto = SettingTypes.Find(user, "firecloud.security.anonymous-access")?.GetString() is null or "auto";
-        if (isAuto && SettingTypes.Find(user, "firecloud.security.users") is not null)
-            user = ConfigurationFactory.ParseString("firecloud.security.anonymous-access = none").WithFallback(user);
-        var config = user.WithFallback(address)
+        var config = SecuritySettings
+            .ResolveAnonymousAccess(user)
+            .WithFallback(address)
             .WithFallback(provider)
             .WithFallback(AkkaOverUdp.Config)
             .WithFallback(NodeSettings.Reference);
@@ -211,6 +220,17 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     {
         ArgumentNullException.ThrowIfNull(subscriber);
         _supervisor.Tell(new NodeEventsActor.Subscribe(subscriber), ActorRefs.NoSender);
+    }
+
+    /// <summary>Applies the users, client secrets and TLS files of a new configuration to the node and its servers.</summary>
+    /// <remarks>The node reloads the files that its configuration names by itself when their content changes.</remarks>
+    /// <param name="user">The user's complete configuration, as for <see cref="SystemConfig"/>.</param>
+    /// <exception cref="ConfigurationException">The configuration is invalid. The previous credentials remain.</exception>
+    public void ReloadCredentials(Config user)
+    {
+        ArgumentNullException.ThrowIfNull(user);
+        if (Reloader.Reload(_ => user) is { } error)
+            throw new ConfigurationException(error);
     }
 
     /// <summary>Returns the current status of this node.</summary>

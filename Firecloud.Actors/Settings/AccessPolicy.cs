@@ -11,7 +11,7 @@ internal enum AccessLevel
     /// <summary>Allows only health probes and authentication.</summary>
     None,
 
-    /// <summary>Allows access to the status, the metrics and the web page over HTTP.</summary>
+    /// <summary>Allows access to the status, the metrics and the web page, and the commands PING and INFO.</summary>
     Status,
 
     /// <summary>Allows reading, scanning and watching keys.</summary>
@@ -52,6 +52,9 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
     /// <summary>True if the client may run Lua scripts, whose commands have the client's other rights.</summary>
     public bool MayRunScripts { get; init; } = true;
 
+    /// <summary>Gets the credential with which the client has logged in, or null if its rights never change.</summary>
+    public Credential? Credential { get; init; }
+
     /// <summary>Gets the keys that a range read may return. The caller must check the level.</summary>
     public RangeScope Scope { get; } = Prefixes.Count == 0 ? RangeScope.Unrestricted : new RangeScope(Prefixes);
 
@@ -85,7 +88,8 @@ internal sealed class AccessPolicy
     /// <summary>The principal of the UDP peers that have the members' secret, or of all peers if there is no secret.</summary>
     public static readonly Principal Member = new("members", AccessLevel.Admin, []);
 
-    private readonly Dictionary<string, Principal> _users;
+    // The rights of unnamed client secrets until a user defines them. Removing that user must not restore these rights.
+    private readonly Credential _defaultClient = new(new Principal(KeyRing.DefaultClientName, AccessLevel.Write, []), null);
 
     /// <param name="kv739">Whether the kv739 text protocol is enabled, or null if the setting is <c>auto</c>.</param>
     /// <param name="hasSecret">True if a shared secret is configured for the cluster members.</param>
@@ -93,12 +97,8 @@ internal sealed class AccessPolicy
     public AccessPolicy(bool? kv739, bool hasSecret, SecuritySettings security)
     {
         HasSecret = hasSecret;
-        _users = security.Users.ToDictionary(
-            user => user.Name,
-            user => Principal.From(user).WithoutAdmin(),
-            StringComparer.Ordinal
-        );
-        _users.TryAdd(KeyRing.DefaultClientName, new Principal(KeyRing.DefaultClientName, AccessLevel.Write, []));
+        Users = new UserTable([]);
+        ReplaceUsers(security.Users);
         var isSecured = hasSecret || security.Users.Count > 0 || security.ClientCa.Length > 0;
         var level = security.AnonymousLevel ?? (isSecured ? AccessLevel.None : AccessLevel.Admin);
         Anonymous = new Principal("default", level, []) { IsAnonymous = true };
@@ -109,6 +109,9 @@ internal sealed class AccessPolicy
             _ => null,
         };
     }
+
+    /// <summary>Gets the current users.</summary>
+    public UserTable Users { get; }
 
     /// <summary>True if UDP peers must authenticate with a secret.</summary>
     public bool HasSecret { get; }
@@ -152,6 +155,19 @@ internal sealed class AccessPolicy
     /// <param name="peer">The authenticated identity of the peer, or null if the peer has no session.</param>
     public Principal? ForPeer(PeerIdentity? peer) =>
         !HasSecret || peer is { Client: null } ? Member
-        : peer is { Client: { } name } ? _users.GetValueOrDefault(name) ?? new Principal(name, AccessLevel.None, [])
+        : peer is { Client: { } name } ? ForClientSecret(name)
         : null;
+
+    /// <summary>Applies a new list of users to all listeners.</summary>
+    public void ReplaceUsers(IReadOnlyList<UserSettings> users)
+    {
+        Users.Replace(users);
+        if (Users.ByName.ContainsKey(KeyRing.DefaultClientName))
+            _defaultClient.Revoke();
+    }
+
+    private Principal ForClientSecret(string name) =>
+        Users.ByName.TryGetValue(name, out var user) ? user.Passwordless.User
+        : name == KeyRing.DefaultClientName ? _defaultClient.User
+        : new Principal(name, AccessLevel.None, []);
 }

@@ -21,6 +21,9 @@ internal sealed class PasswordHash
 
     private PasswordHash(int iterations, byte[] salt, byte[] hash) => (_iterations, _salt, _hash) = (iterations, salt, hash);
 
+    /// <summary>Gets the salt in Base64, which identifies the hash and is independent of the password.</summary>
+    public string Salt => Convert.ToBase64String(_salt);
+
     /// <summary>Hashes a password with a new random salt.</summary>
     /// <param name="password">The plaintext password.</param>
     public static PasswordHash Create(string password) => Create(Encoding.UTF8.GetBytes(password), Iterations);
@@ -31,10 +34,6 @@ internal sealed class PasswordHash
         var salt = RandomNumberGenerator.GetBytes(SaltSize);
         return new PasswordHash(iterations, salt, Derive(password, salt, iterations));
     }
-
-    /// <summary>Creates a hash that no password matches. Checking a password takes as long as with any other hash.</summary>
-    public static PasswordHash CreateUnmatchable() =>
-        new(Iterations, RandomNumberGenerator.GetBytes(SaltSize), RandomNumberGenerator.GetBytes(HashSize));
 
     /// <summary>Parses a hash in the format that <see cref="ToString"/> produces.</summary>
     /// <param name="text">
@@ -68,10 +67,7 @@ internal sealed class PasswordHash
 
     /// <summary>Returns the hash in the format that is used in configuration files.</summary>
     public override string ToString() =>
-        string.Create(
-            CultureInfo.InvariantCulture,
-            $"{Scheme}:{_iterations}:{Convert.ToBase64String(_salt)}:{Convert.ToBase64String(_hash)}"
-        );
+        string.Create(CultureInfo.InvariantCulture, $"{Scheme}:{_iterations}:{Salt}:{Convert.ToBase64String(_hash)}");
 
     private static byte[] Derive(ReadOnlySpan<byte> password, byte[] salt, int iterations) =>
         Rfc2898DeriveBytes.Pbkdf2(password, salt, iterations, HashAlgorithmName.SHA256, HashSize);

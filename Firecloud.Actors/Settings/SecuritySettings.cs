@@ -1,3 +1,6 @@
+using Akka.Configuration;
+using Firecloud.Transport.Settings;
+
 namespace Firecloud.Actors.Settings;
 
 /// <summary>Specifies which events are written to the audit log.</summary>
@@ -113,4 +116,15 @@ internal sealed class SecuritySettings
     /// whose name matches the certificate subject.
     /// </summary>
     public bool SubjectIsUser { get; }
+
+    /// <summary>
+    /// Disables anonymous access by default if a configuration has a user list. This also applies to an empty list, so that
+    /// removing the last user does not open the node.
+    /// </summary>
+    /// <param name="user">The user's configuration, without the defaults.</param>
+    public static Config ResolveAnonymousAccess(Config user) =>
+        SettingTypes.Find(user, "firecloud.security.anonymous-access")?.GetString() is null or "auto"
+        && SettingTypes.Find(user, "firecloud.security.users") is not null
+            ? ConfigurationFactory.ParseString("firecloud.security.anonymous-access = none").WithFallback(user)
+            : user;
 }

@@ -46,10 +46,13 @@ internal sealed class SettingsReloader : IDisposable
     /// <summary>Gets the security settings that are in effect.</summary>
     public SecuritySettings Security { get; private set; }
 
+    /// <summary>Gets the configuration of the last successful reload, or null if there was none.</summary>
+    public Config? Reloaded { get; private set; }
+
     /// <summary>Gets the reason why the last reload failed, or null if it succeeded.</summary>
     public string? Error => _error;
 
-    /// <summary>Adds a step to all later reloads, until the result is disposed. Steps apply in the order of registration.</summary>
+    /// <summary>Adds a step to all later reloads, until the result is disposed.</summary>
     public IDisposable Register(ReloadStep step)
     {
         lock (_lock)
@@ -64,14 +67,18 @@ internal sealed class SettingsReloader : IDisposable
     {
         lock (_lock)
         {
-            _source = source ?? _source;
-            // The digest is taken first, so that a change during the reload causes another one. So does a change of the file set.
+            if (source is not null)
+                _source = opened => SecuritySettings.ResolveAnonymousAccess(source(opened));
+            // The digest is taken first, so that a change during the reload causes another one.
             _loadedDigest = ComputeDigest();
             var files = new SortedSet<string>(StringComparer.Ordinal);
             try
             {
                 Load(files);
+                var hasOtherFiles = !files.SetEquals(_files);
                 (_files, _error) = (files, null);
+                if (hasOtherFiles)
+                    return Reload(); // The digest does not cover the new files yet.
                 _log.Info("F340 Loaded the credentials (users: {UserCount}).", Security.Users.Count);
             }
             catch (Exception e) when (e is not OutOfMemoryException)
@@ -87,7 +94,7 @@ internal sealed class SettingsReloader : IDisposable
     /// <summary>Reloads if the files have changed and two polls agree, which skips files that are still being written.</summary>
     public void Poll()
     {
-        if (!_lock.TryEnter())
+        if (!_lock.TryEnter(PollInterval))
             return;
         try
         {
@@ -152,8 +159,16 @@ internal sealed class SettingsReloader : IDisposable
             throw new ConfigurationException(
                 $"The effect of {name} cannot change in a running node. Undo the change or restart the node."
             );
+        // A spare starts its data node with the reloaded configuration.
+        if (
+            _initial.Join is not null
+            && (next.Address, next.Storage.DataDirectory) != (_initial.Address, _initial.Storage.DataDirectory)
+        )
+            throw new ConfigurationException(
+                "The address and the data directory of a running spare cannot change. Restart the spare."
+            );
         var actions = _steps.ConvertAll(step => step(next.Security, config));
-        Security = next.Security;
+        (Security, Reloaded) = (next.Security, config);
         actions.ForEach(apply => apply());
     }
 

@@ -1,5 +1,6 @@
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 
@@ -27,7 +28,7 @@ internal static class UnknownKeys
             var inSecurity = $"{section}.security{path[section.Length..].Replace(".resp.", ".", StringComparison.Ordinal)}";
             var nearest = known.Contains(inSecurity) ? inSecurity : known.MinBy(k => EditDistance(k, path));
             throw new ConfigurationException(
-                $"{path} is not a Firecloud setting. Did you mean {nearest}? All settings are listed in reference.conf and udp-transport.conf."
+                $"{Secrets.Redact(path)} is not a Firecloud setting. Did you mean {nearest}? All settings are listed in reference.conf and udp-transport.conf."
             );
         }
     }

@@ -67,6 +67,8 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
             {
                 AccessDecision.Allowed => null,
                 AccessDecision.KeyForbidden => DescribeKeyDenial(key),
+                _ when Principal.Level == AccessLevel.Status =>
+                    $"Permission denied: user {Principal.Name} may only see the status. Grant read or write rights in firecloud.security.users.",
                 _ when Principal.Level == AccessLevel.None =>
                     $"Permission denied: the client secret '{Principal.Name}' belongs to no user. "
                         + $"Add \"{Principal.Name} - read|write [PREFIX ...]\" to firecloud.security.users on every node.",
@@ -115,7 +117,14 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     }
 
     /// <summary>Removes the list of clients from a status, unless the caller has admin rights.</summary>
-    public NodeStatus Restrict(NodeStatus status) => Principal.Level == AccessLevel.Admin ? status : status with { Clients = [] };
+    public NodeStatus Restrict(NodeStatus status) =>
+        Principal.Level == AccessLevel.Admin
+            ? status
+            : status with
+            {
+                Clients = [],
+                ReloadError = status.ReloadError is null ? null : "See F341 in the log of the node.",
+            };
 
     private static byte[] GetKeyOrLockName(byte[] key) => LockNames.IsLockKey(key) ? LockNames.TrimPrefix(key).ToArray() : key;
 

@@ -170,6 +170,9 @@ internal sealed class NodeContext
     /// <summary>Gets the hooks of a node in a test cluster, or null for any other node.</summary>
     public INodeTestHooks? TestHooks { get; init; }
 
+    /// <summary>Gets the reloader of the credentials, or null if the actors run without a node.</summary>
+    public SettingsReloader? Reloader { get; init; }
+
     /// <summary>Gets the clock of the node, which also drives the timers of the actors.</summary>
     public TimeProvider Time => _shared.Time;
 
@@ -181,7 +184,7 @@ internal sealed class NodeContext
 
     /// <summary>Returns a context for the same node with a newly installed configuration.</summary>
     public NodeContext WithConfiguration(ConfigurationRecord record) =>
-        new(Settings, record, Boot, _shared) { TestHooks = TestHooks };
+        new(Settings, record, Boot, _shared) { TestHooks = TestHooks, Reloader = Reloader };
 
     /// <summary>
     /// Returns true if the address belongs to another member of the cluster. This does not authenticate a sender, for which

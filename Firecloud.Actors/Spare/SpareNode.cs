@@ -26,6 +26,7 @@ internal sealed class SpareNode : IAsyncDisposable
           coordinated-shutdown { run-by-clr-shutdown-hook = off, run-by-actor-system-terminate = off }
           remote.log-remote-lifecycle-events = DEBUG
           remote.firecloud-udp { port = 0, members = [], receive-buffer = 208 KiB, send-buffer = 208 KiB, datagrams-per-call = 2 }
+          remote.firecloud-udp { client-secrets = [], derived-client-secret = off }
           discovery.dns.class = "{{typeof(DnsDiscovery).FullName}}, {{typeof(DnsDiscovery).Assembly.GetName().Name}}"
         }
         """
@@ -74,8 +75,13 @@ internal sealed class SpareNode : IAsyncDisposable
             _ = _system.Terminate();
             throw;
         }
+        Reloader = new SettingsReloader(config, _settings, _log, TimeProvider.System);
+        _system.RegisterOnTermination(Reloader.Dispose);
         Completion = Task.Run(() => RunAsync(assignment, _stopping.Token));
     }
+
+    /// <summary>Gets the reloader that tracks the credentials with which the next data node starts.</summary>
+    public SettingsReloader Reloader { get; }
 
     /// <summary>Gets the running data node, or null while the node is a spare.</summary>
     public FirecloudNode? Node => _node;
@@ -155,7 +161,8 @@ internal sealed class SpareNode : IAsyncDisposable
     {
         _poller.Merge(assignment.Placement.Map);
         var revocation = new TaskCompletionSource<ClusterMap>(TaskCreationOptions.RunContinuationsAsynchronously);
-        var system = AkkaOverUdp.CreateSystem(NodeSystemName, assignment.ToConfig(_settings).WithFallback(_config));
+        var config = Reloader.Reloaded is { } reloaded ? FirecloudNode.SystemConfig(reloaded) : _config;
+        var system = AkkaOverUdp.CreateSystem(NodeSystemName, assignment.ToConfig(_settings).WithFallback(config));
         IAsyncDisposable? servers = null;
         try
         {

@@ -1,4 +1,5 @@
 using Akka.Actor;
+using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -100,7 +101,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             Sender.Tell(_node.Encode(AdminReply.Denied(denial)), Self);
         }
         else
-            _hub.OnRequest(request, new ReplyTarget(Sender), now, caller.Requester);
+            _hub.OnRequest(request, new ReplyTarget(new Watcher(Sender, caller.Principal.Credential)), now, caller.Requester);
     }
 
     private void Send(long now)
@@ -109,10 +110,14 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         var (lastResponse, frame) = (default(object), default(Frame));
         foreach (var (replyTo, response) in _hub.Responses)
         {
+            var watcher = replyTo.GetAddress<Watcher>();
+            // The rights may have been reduced while the request waited. The client repeats it, and it is authorized again.
+            if (watcher.Credential is { IsRevoked: true })
+                continue;
             // Encode a response only once if consecutive watchers receive the same instance.
             if (!ReferenceEquals(response, lastResponse))
                 (lastResponse, frame) = (response, _node.Encode(response));
-            replyTo.GetAddress<IActorRef>().Tell(frame!, Self);
+            watcher.Actor.Tell(frame!, Self);
         }
         _hub.Responses.Clear();
         if (_hub.IsIdle)
@@ -145,4 +150,6 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     }
 
     private sealed record GetCompleted(Key Key, OperationResult Result);
+
+    private sealed record Watcher(IActorRef Actor, Credential? Credential);
 }

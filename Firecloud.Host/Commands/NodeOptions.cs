@@ -2,6 +2,8 @@ using System.Collections;
 using System.CommandLine;
 using System.Diagnostics.CodeAnalysis;
 using Akka.Configuration;
+using Firecloud.Actors.Settings;
+using Firecloud.Host.Logs;
 using Firecloud.Host.Settings;
 
 namespace Firecloud.Host.Commands;
@@ -55,9 +57,22 @@ internal static class NodeOptions
         }
     }
 
+    /// <summary>Returns a function that reads the settings again, or null if they do not come from a regular file.</summary>
+    public static ConfigSource? GetReloadSource(ParseResult parseResult) =>
+        parseResult.GetValue(ConfigFile) is { } file
+        && (File.ResolveLinkTarget(Path.GetFullPath(file), returnFinalTarget: true) ?? new FileInfo(file))
+            is FileInfo { Exists: true, Length: > 0 }
+            ? opened => NodeLog.AddTo(SettingsLayer.Merge(Read(parseResult, file, [], opened)))
+            : null;
+
     /// <summary>Reads the settings from the command line, the environment and a file, highest precedence first.</summary>
     /// <exception cref="ConfigurationException">A configuration source cannot be read or is invalid.</exception>
-    public static IReadOnlyList<SettingsLayer> Read(ParseResult parseResult, string? file, string[] legacyArguments)
+    public static IReadOnlyList<SettingsLayer> Read(
+        ParseResult parseResult,
+        string? file,
+        string[] legacyArguments,
+        ISet<string>? opened = null
+    )
     {
         var variables = ReadEnvironment();
         if (
@@ -78,7 +93,7 @@ internal static class NodeOptions
                 ? [new SettingsLayer("command-line arguments", LegacyArguments.Read(legacyArguments))]
                 : (SettingsLayer[])[],
             .. variables,
-            .. file is not null ? [new SettingsLayer(file, ConfigFiles.Read(file))] : (SettingsLayer[])[],
+            .. file is not null ? [new SettingsLayer(file, ConfigFiles.Read(file, opened))] : (SettingsLayer[])[],
         ];
         return [.. SecretOptions.Read(parseResult, SettingsLayer.Merge(layers)), .. layers];
     }

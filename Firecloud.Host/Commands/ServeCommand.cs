@@ -24,7 +24,7 @@ internal static class ServeCommand
         command.SetAction(
             (parseResult, cancellationToken) =>
                 NodeOptions.TryRead(parseResult, out var layers) && TryBuildConfig(layers) is { } config
-                    ? RunAsync(config, NodeSettings.From(config))
+                    ? RunAsync(config, NodeSettings.From(config), NodeOptions.GetReloadSource(parseResult))
                     : Task.FromResult(ExitCodes.BadInput)
         );
         return command;
@@ -48,7 +48,7 @@ internal static class ServeCommand
         }
     }
 
-    private static async Task<int> RunAsync(Config config, NodeSettings settings)
+    private static async Task<int> RunAsync(Config config, NodeSettings settings, ConfigSource? source)
     {
         var name = settings.Join is null ? $"Node {settings.Self}" : $"The spare {settings.Address}";
         if (MinimumMemoryCheck.Validate(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } error)
@@ -59,6 +59,8 @@ internal static class ServeCommand
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
         LineLoggerProvider.AddTo(builder.Logging, settings.LogFormat);
         builder.Services.AddSingleton<IHostLifetime, SignalLifetime>().AddSingleton(config).AddSingleton(settings);
+        if (source is not null)
+            builder.Services.AddSingleton(source);
         builder.Services.AddSingleton<NodeService>().AddHostedService(services => services.GetRequiredService<NodeService>());
         builder.Services.AddHostedService<SystemdNotificationService>();
         var host = builder.Build();

@@ -6,11 +6,10 @@ namespace Firecloud.Host.Commands;
 /// <summary>Handles the termination signals: SIGTERM, SIGINT, SIGQUIT and SIGHUP.</summary>
 internal sealed class ShutdownSignals : IDisposable
 {
-    private readonly TaskCompletionSource _shutdownRequested = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly PosixSignalRegistration[] _registrations;
 
-    /// <param name="onSignal">An optional callback that is invoked with the signal number for every signal.</param>
-    public ShutdownSignals(Action<int>? onSignal = null) =>
+    /// <param name="onSignal">A callback that is invoked with the signal number for every signal.</param>
+    public ShutdownSignals(Action<int> onSignal) =>
         _registrations = [
             Register(PosixSignal.SIGTERM, Libc.SigTerm, onSignal),
             Register(PosixSignal.SIGINT, Libc.SigInt, onSignal),
@@ -18,21 +17,17 @@ internal sealed class ShutdownSignals : IDisposable
             Register(PosixSignal.SIGHUP, Libc.SigHup, onSignal),
         ];
 
-    /// <summary>Gets a task that completes when the first termination signal arrives.</summary>
-    public Task ShutdownRequested => _shutdownRequested.Task;
-
     public void Dispose()
     {
         foreach (var registration in _registrations)
             registration.Dispose();
     }
 
-    private PosixSignalRegistration Register(PosixSignal signal, int number, Action<int>? onSignal) =>
+    private static PosixSignalRegistration Register(PosixSignal signal, int number, Action<int> onSignal) =>
         PosixSignalRegistration.Create(signal, context =>
         {
             // Suppress the default handling of the signal, which would end the process immediately.
             context.Cancel = true;
-            _shutdownRequested.TrySetResult();
-            onSignal?.Invoke(number);
+            onSignal(number);
         });
 }

@@ -1,14 +1,18 @@
+using Firecloud.Host.Jobs;
+using Firecloud.Host.Startup;
 using Microsoft.Extensions.Hosting;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>Stops the node's host when the process receives a termination signal.</summary>
+/// <summary>Reloads the credentials on SIGHUP, and stops the node's host on the other termination signals.</summary>
 internal sealed class SignalLifetime : IHostLifetime, IDisposable
 {
-    private readonly ShutdownSignals _signals = new();
+    private readonly ShutdownSignals _signals;
 
-    public SignalLifetime(IHostApplicationLifetime host) =>
-        _ = _signals.ShutdownRequested.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default);
+    public SignalLifetime(IHostApplicationLifetime host, NodeService node) =>
+        _signals = new ShutdownSignals(signal =>
+            _ = signal == Libc.SigHup ? Task.Run(node.Reload) : Task.Run(host.StopApplication)
+        );
 
     public Task WaitForStartAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 

@@ -46,6 +46,18 @@ internal static class ClusterChecks
                 s => $"version {s.Version}",
                 "Complete the rolling upgrade. See docs/operations/runbook.md."
             ),
+            .. FindMismatches(
+                responding,
+                s => $"users with the checksum {s.UsersChecksum}",
+                "Copy the same firecloud.security.users entries, with the same hashes, to every node."
+            ),
+            .. responding
+                .Where(n => n.Status!.ReloadError is not null)
+                .Select(n => new Finding(
+                    n.Node,
+                    $"The node cannot reload its credentials. {n.Status!.ReloadError}",
+                    "Correct the file. The previous credentials stay in effect until then."
+                )),
             .. responding.SelectMany(FindResourceProblems),
             .. responding.SelectMany(FindLinkProblems),
             .. responding.SelectMany(n => TlsChecks.FindExpiring(n.Node, n.Status!.Tls, n.Status.ClockMs)),

@@ -14,9 +14,13 @@ using Microsoft.Extensions.Logging;
 namespace Firecloud.Host.Startup;
 
 /// <summary>A hosted service that starts the node and its listeners in order, and stops them in reverse order.</summary>
-internal sealed class NodeService(Config config, NodeSettings settings, IHostApplicationLifetime host, ILoggerFactory loggers)
-    : IHostedService,
-        IAsyncDisposable
+internal sealed class NodeService(
+    Config config,
+    NodeSettings settings,
+    IHostApplicationLifetime host,
+    ILoggerFactory loggers,
+    ConfigSource? source = null
+) : IHostedService, IAsyncDisposable
 {
     private readonly ILogger _log = loggers.CreateLogger("node");
     private ActorSystem? _system;
@@ -27,6 +31,13 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
     /// <summary>Gets the running node, or null if the node has not started yet or is a spare.</summary>
     public FirecloudNode? Node => _node ?? _spare?.Node;
 
+    /// <summary>Reloads the credentials. A node that is still starting loads them by itself.</summary>
+    public void Reload()
+    {
+        _spare?.Reloader.Reload(source);
+        Node?.Reloader.Reload(source);
+    }
+
     public async Task StartAsync(CancellationToken cancellationToken)
     {
         await HostNameResolution.WaitUntilResolvableAsync(settings.Address.Host, _log, cancellationToken);
@@ -34,6 +45,8 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
         if (settings.Join is not null)
         {
             _spare = new SpareNode(config, StartServersAsync, () => SpareProbeServer.StartAsync(settings));
+            if (source is not null)
+                _spare.Reloader.Reload(source);
             // Stopping during the startup would look like a termination signal, and hide the spare's error.
             var completion = _spare.Completion;
             host.ApplicationStarted.Register(() => completion.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default));
@@ -69,6 +82,8 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
 
     private async Task<IAsyncDisposable?> StartServersAsync(ActorSystem system, FirecloudNode node)
     {
+        if (source is not null)
+            node.Reloader.Reload(source);
         var servers = await FirecloudServers.StartAsync(system, node);
         if (system.WhenTerminated.IsCompleted)
             return servers;

@@ -13,8 +13,7 @@ public sealed class LogOutputTests
     [InlineData("exec \"$@\" > /dev/full 2>&1", "TERM")]
     // The log output is a full pipe that is never read.
     [InlineData("mkfifo $PIPE && exec 3<> $PIPE && rm $PIPE && head -c 65536 /dev/zero >&3 && exec \"$@\" >&3", "TERM")]
-    // Reset SIGHUP to its default action. If the tests run under nohup, the node would otherwise inherit an ignored SIGHUP.
-    [InlineData("exec env --default-signal=HUP \"$@\"", "HUP")]
+    [InlineData("exec env --default-signal=QUIT \"$@\"", "QUIT")]
     public async Task Node_serves_and_shuts_down_cleanly_even_if_its_log_output_is_blocked(string shell, string signal)
     {
         var addresses = FreePorts.Udp(4).Select(p => $"127.0.0.1:{p}").ToArray();

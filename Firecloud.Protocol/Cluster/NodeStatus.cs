@@ -132,6 +132,12 @@ internal sealed record NodeStatus
     /// </summary>
     public string? NotVotingReason { get; init; }
 
+    /// <summary>Gets a checksum that is equal on nodes with the same users.</summary>
+    public uint UsersChecksum { get; init; }
+
+    /// <summary>Gets the reason why the last reload of the credentials failed, or null if it succeeded.</summary>
+    public string? ReloadError { get; init; }
+
     /// <summary>Gets the cluster ID in hexadecimal, or null before the cluster is bootstrapped.</summary>
     public string? Cluster { get; init; }
 

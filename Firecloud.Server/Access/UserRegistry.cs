@@ -4,6 +4,7 @@
 // A cached password succeeds immediately, so every other response tells the client that its guess was wrong, even a refusal or a
 // delay. Each such attempt therefore counts as a failure of its sources: the client's address and, if the client is logged in,
 // its user. A source makes one attempt at a time, so that it cannot start more guesses before the earlier ones have been counted.
+using System.Collections.Concurrent;
 using System.Net;
 using System.Security.Cryptography;
 using System.Text;
@@ -29,39 +30,30 @@ internal sealed class UserRegistry
     private const int MaxSources = 4096;
     private const int MaxCredentialLength = 1024;
 
-    private readonly Dictionary<string, (PasswordHash Hash, Principal User)> _users;
+    private readonly UserTable _users;
     private readonly TimeProvider _time;
     private readonly byte[] _key = RandomNumberGenerator.GetBytes(32);
     private readonly PasswordCheckQueue _checks = new();
     private readonly Lock _lock = new();
-    private readonly HashSet<string> _validCredentials = [];
+    private readonly ConcurrentDictionary<string, Credential> _validCredentials = [];
     private readonly HashSet<string> _invalidCredentials = [];
     private readonly Dictionary<IPAddress, LoginSource> _sources = [];
-    private readonly Dictionary<string, LoginSource> _userSources;
+    private readonly ConcurrentDictionary<string, LoginSource> _userSources = [];
 
     /// <param name="users">The configured users.</param>
     /// <param name="time">The clock that measures the delays after failed logins.</param>
-    public UserRegistry(IReadOnlyList<UserSettings> users, TimeProvider time)
-    {
-        _users = users.ToDictionary(
-            u => u.Name,
-            u => (u.Passwords.Count > 0 ? u.Passwords[0] : PasswordHash.CreateUnmatchable(), Principal.From(u)),
-            StringComparer.Ordinal
-        );
-        _userSources = users.ToDictionary(u => u.Name, u => new LoginSource($"user {u.Name}"), StringComparer.Ordinal);
-        _time = time;
-    }
+    public UserRegistry(UserTable users, TimeProvider time) => (_users, _time) = (users, time);
 
     /// <summary>True if at least one user is configured.</summary>
-    public bool HasUsers => _users.Count > 0;
+    public bool HasUsers => _users.ByName.Count > 0;
 
     /// <summary>
     /// Returns true if a user with this name exists. If no users are configured, only the user "default" exists.
     /// </summary>
-    public bool Contains(string name) => HasUsers ? _users.ContainsKey(name) : name == "default";
+    public bool Contains(string name) => HasUsers ? _users.ByName.ContainsKey(name) : name == "default";
 
-    /// <summary>Returns the user with the given name, or null if there is no such user.</summary>
-    public Principal? Find(string name) => _users.TryGetValue(name, out var found) ? found.User : null;
+    /// <summary>Returns the rights of a user who logs in without a password, or null if there is no such user.</summary>
+    public Principal? Find(string name) => _users.ByName.GetValueOrDefault(name)?.Passwordless.User;
 
     /// <summary>Authenticates a client by user name and password.</summary>
     /// <param name="name">The user name, as sent in the AUTH command.</param>
@@ -77,13 +69,12 @@ internal sealed class UserRegistry
         CancellationToken cancellationToken
     )
     {
-        if (password.Length > MaxCredentialLength || name.Length > MaxCredentialLength || _users.Count == 0)
+        if (password.Length > MaxCredentialLength || name.Length > MaxCredentialLength || !HasUsers)
             return InvalidCredentials(wasVerified: false);
         var address = GetOrAddSource(ConnectionLimiter.NormalizeAddress(clientAddress));
-        LoginSource[] sources =
-            currentUser is { IsAnonymous: false } && _userSources.TryGetValue(currentUser.Name, out var user)
-                ? [user, address]
-                : [address];
+        LoginSource[] sources = currentUser is { IsAnonymous: false }
+            ? [_userSources.GetOrAdd(currentUser.Name, user => new LoginSource($"user {user}")), address]
+            : [address];
         var turns = 0;
         try
         {
@@ -109,11 +100,8 @@ internal sealed class UserRegistry
         CancellationToken cancellationToken
     )
     {
-        // If the user name is unknown, verify the password against another user's hash anyway, so that the response time does not
-        // reveal which users exist.
-        var (hash, user) = _users.TryGetValue(name, out var found)
-            ? (found.Hash, found.User)
-            : (_users.Values.First().Hash, null);
+        var version = _users.Version;
+        var passwords = _users.ByName.GetValueOrDefault(name)?.Passwords ?? [];
         var digest = Convert.ToHexString(
             HMACSHA256.HashData(
                 _key,
@@ -125,12 +113,14 @@ internal sealed class UserRegistry
         var isThrottled = slowest.GetRemainingDelayMs(name, nowMs) > 0;
         if (!Array.TrueForAll(sources, source => source.MayUseCache(name, nowMs)))
             return Throttled();
+        if (FindCached(digest) is { } cached)
+            return new LoginResult(cached, null, WasVerified: true);
+        // A wrong password may become right when the users are reloaded.
+        var attempt = $"{version} {digest}";
         lock (_lock)
         {
-            if (_validCredentials.Contains(digest))
-                return new LoginResult(user, null, WasVerified: true);
             // A repeated wrong password is not a new guess, so a client with an outdated password does not lock the user out.
-            if (_invalidCredentials.Contains(digest))
+            if (_invalidCredentials.Contains(attempt))
                 return isThrottled ? Throttled() : InvalidCredentials(wasVerified: false);
         }
         bool? isValid = null;
@@ -138,21 +128,25 @@ internal sealed class UserRegistry
         {
             if (isThrottled)
             {
-                // The user has logged in from the throttled source before, so the cache holds the right password.
-                Remember(digest, isValid: false);
+                // The password is known to be wrong only if the cache holds all passwords of the user.
+                if (passwords.All(_validCredentials.Values.Contains))
+                    RememberFailure(attempt);
                 return Throttled();
             }
             var check = _checks.TryEnqueueAsync(
-                digest,
+                attempt,
                 sources[^1],
-                () => hash.Matches(password) && user is not null,
+                () => Verify(digest, password, passwords),
                 cancellationToken
             );
             isValid = check is null ? null : await check;
             if (isValid is null)
                 return new LoginResult(null, LoginErrors.TooManyLogins, WasVerified: false);
-            Remember(digest, isValid.Value);
-            return isValid.Value ? new LoginResult(user, null, WasVerified: true) : InvalidCredentials(wasVerified: true);
+            if (!isValid.Value)
+                RememberFailure(attempt);
+            return FindCached(digest) is { } user
+                ? new LoginResult(user, null, WasVerified: true)
+                : InvalidCredentials(wasVerified: true);
         }
         finally
         {
@@ -166,13 +160,32 @@ internal sealed class UserRegistry
 
     private static LoginResult InvalidCredentials(bool wasVerified) => new(null, LoginErrors.WrongPassword, wasVerified);
 
-    private void Remember(string digest, bool isValid)
+    private Principal? FindCached(string digest) =>
+        _validCredentials.TryGetValue(digest, out var credential) && !credential.IsRevoked ? credential.User : null;
+
+    private bool Verify(string digest, byte[] password, IReadOnlyList<Credential> candidates)
+    {
+        if (candidates.FirstOrDefault(candidate => candidate.Password!.Matches(password)) is { } match)
+        {
+            foreach (var outdated in _validCredentials.Where(entry => entry.Value.IsRevoked))
+                _validCredentials.TryRemove(outdated);
+            _validCredentials[digest] = match;
+            return true;
+        }
+        // Every failure computes the same number of hashes, so that the response time does not reveal which users exist.
+        var decoys = _users.ByName.Values.MaxBy(user => user.Passwords.Count)?.Passwords ?? [];
+        foreach (var decoy in decoys.Skip(candidates.Count))
+            _ = decoy.Password!.Matches(password);
+        return false;
+    }
+
+    private void RememberFailure(string attempt)
     {
         lock (_lock)
         {
             if (_invalidCredentials.Count == MaxCachedFailures)
                 _invalidCredentials.Clear();
-            (isValid ? _validCredentials : _invalidCredentials).Add(digest);
+            _invalidCredentials.Add(attempt);
         }
     }
 

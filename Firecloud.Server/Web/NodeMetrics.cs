@@ -34,6 +34,12 @@ internal sealed class NodeMetrics : IDisposable
             "The total votes of the voting members that this node can reach, including its own.",
             s => s.VotesReachable
         );
+        AddGauge("firecloud.reload.failed", "{node}", "1 if the last reload of the credentials failed, otherwise 0.", s =>
+            s.ReloadError is null ? 0 : 1
+        );
+        AddGauge("firecloud.users.checksum", "{checksum}", "A checksum that is equal on nodes with the same users.", s =>
+            s.UsersChecksum
+        );
         AddGauge("firecloud.votes.needed", "{vote}", "The number of votes required for a quorum.", s => s.VotesNeeded);
         AddGauge(
             "firecloud.votes.spare",

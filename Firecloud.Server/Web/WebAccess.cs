@@ -129,6 +129,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
         if (await AuthenticateAsync(context) is not { } user)
             return;
         context.Items[typeof(Principal)] = user;
+        using var revocation = user.Credential?.Revoked.UnsafeRegister(static state => ((HttpContext)state!).Abort(), context);
         // A transaction may be read-only, so its endpoint authorizes and audits the writes after it has parsed the body.
         changesState &= !TxnEndpoint.Matches(request);
         var required = GetRequiredLevel(request.Path, changesState);
@@ -176,7 +177,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             ? JsonResponses.WriteErrorAsync(
                 context,
                 StatusCodes.Status403Forbidden,
-                $"User {user.Name} does not have permission to {(required == AccessLevel.Admin ? "administer the cluster" : "write")}. See firecloud.security.users."
+                $"User {user.Name} does not have permission to {(required == AccessLevel.Admin ? "administer the cluster" : required == AccessLevel.Read ? "read" : "write")}. See firecloud.security.users."
             )
             : ChallengeAsync(context, LoginRequired);
 
@@ -203,8 +204,11 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             // A connection stays logged in while its address is throttled. Any other credentials end that login, so that a client
             // that shares the connection through a proxy cannot test guesses against it.
             var connection = context.Features.GetRequiredFeature<HttpConnection>();
-            if (connection.Login is { } previous && AreEqual(previous.Credentials, credentials))
-                return previous.User;
+            if (
+                connection.Login is { User.Credential: { IsRevoked: false } credential } previous
+                && AreEqual(previous.Credentials, credentials)
+            )
+                return credential.User;
             connection.Login = null;
             var remoteAddress = context.Connection.RemoteIpAddress;
             var login = await users.LogInAsync(name, password, remoteAddress, currentUser: null, context.RequestAborted);
@@ -239,7 +243,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
         settings.Security.SubjectIsUser
         && context.Connection.ClientCertificate is { } certificate
         && ServerTls.GetCommonName(certificate) is { } name
-            ? users.Find(name)?.WithoutAdmin()
+            ? users.Find(name)
             : null;
 
     // Returns the reason why this request is not eligible for anonymous access, or null if it is eligible.

@@ -107,7 +107,7 @@ internal sealed class WebServer : IAsyncDisposable
     public static async Task<WebServer> StartAsync(ActorSystem system, FirecloudNode node, UserRegistry? users = null)
     {
         var listen = node.Settings.Http!;
-        users ??= new UserRegistry(node.Settings.Security.Users, system.Time());
+        users ??= new UserRegistry(node.Settings.Access.Users, system.Time());
         var server = new WebServer(system, node, users, await listen.ResolveAsync(), ServerTls.LoadAndFollow(node));
         try
         {

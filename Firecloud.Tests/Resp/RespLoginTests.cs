@@ -123,7 +123,9 @@ public sealed class RespLoginTests
     {
         var time = new FakeTimeProvider();
         var users = new UserRegistry(
-            [new UserSettings("default", [PasswordHash.Create("open sesame"u8.ToArray(), 1000)], AccessLevel.Admin, [])],
+            new UserTable([
+                new UserSettings("default", [PasswordHash.Create("open sesame"u8.ToArray(), 1000)], AccessLevel.Admin, []),
+            ]),
             time
         );
         Assert.NotNull((await LogInAsync("open sesame", IPAddress.Parse("192.0.2.2"))).User);

@@ -228,7 +228,7 @@ public sealed class RespSecurityTests
             StringComparison.Ordinal
         );
         Assert.Contains(
-            "'all' is not a valid access level",
+            "the third field is not a valid access level",
             Assert.ThrowsAny<ConfigurationException>(() => ParseSettings($"users = [\"a {hash} all\"]")).Message,
             StringComparison.Ordinal
         );

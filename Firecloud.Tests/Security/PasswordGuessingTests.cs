@@ -19,7 +19,7 @@ public sealed class PasswordGuessingTests
     {
         var hash = PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000);
         _users = new UserRegistry(
-            [new("admin", [hash], AccessLevel.Admin, []), new("reader", [hash], AccessLevel.Read, [])],
+            new UserTable([new("admin", [hash], AccessLevel.Admin, []), new("reader", [hash], AccessLevel.Read, [])]),
             _time
         );
     }

@@ -128,7 +128,7 @@ public sealed partial class SettingTypesTests : IDisposable
     [Theory]
     [InlineData("base { audit = writes }\nfirecloud.security = ${base} \n")]
     [InlineData("level = writes\nfirecloud.security.audit = ${level}")]
-    [InlineData("// JSON\n{ \"firecloud\": { \"resp\": { \"audit\": \"writes\" } } } # end\n\n")]
+    [InlineData("// JSON\n{ \"firecloud\": { \"security\": { \"audit\": \"writes\" } } } # end\n\n")]
     [InlineData("firecloud.security = { users = [] } { audit = writes }\nfirecloud.storage {}")]
     public void Settings_file_may_use_HOCON_substitutions_JSON_syntax_and_object_concatenation(string text) =>
         Assert.Equal(AuditKind.Writes, NodeSettings.From(Start(ReadFile(text))).Security.Audit);

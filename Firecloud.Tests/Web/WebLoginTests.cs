@@ -37,7 +37,7 @@ public sealed class WebLoginTests
             [1],
             $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.security.users = [\"ann {hash} admin\"]"
         );
-        var users = new UserRegistry(cluster.Node(0).Settings.Security.Users, new FakeTimeProvider());
+        var users = new UserRegistry(cluster.Node(0).Settings.Access.Users, new FakeTimeProvider());
         await using var server = await WebServer.StartAsync(cluster.System(0), cluster.Node(0), users);
         using var ann = new HttpClient();
         using var attacker = new HttpClient();

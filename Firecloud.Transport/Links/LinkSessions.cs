@@ -135,6 +135,8 @@ internal sealed class LinkSessions : ISessionOwner
             return DatagramError.None;
         if (datagram.Length < DatagramHeader.Size + seal.Overhead)
             return DatagramError.Malformed;
+        if (candidate?.Secret is { IsRevoked: true })
+            return DatagramError.WrongKey;
         var error = seal.Open(datagram);
         if (error == DatagramError.Replayed)
             Current?.CountDuplicate();

@@ -202,7 +202,7 @@ internal sealed class PeerLink
     {
         lock (_gate)
         {
-            if (!_sessions.Handshake.OnHelloAck(hello, secret, nowUs))
+            if (secret is { IsRevoked: true } || !_sessions.Handshake.OnHelloAck(hello, secret, nowUs))
                 return;
             RearmTimer();
         }
@@ -352,16 +352,13 @@ internal sealed class PeerLink
         }
     }
 
-    /// <summary>
-    /// Ends the session and the handshakes of a client that claimed an address before the address became a member's. The client
-    /// would otherwise receive the messages for that member.
-    /// </summary>
-    public void EvictClientAtMemberAddress(long nowUs)
+    /// <summary>Evicts a client whose secret is revoked or whose address now belongs to a member.</summary>
+    public void EvictUnauthorizedClient(long nowUs)
     {
         lock (_gate)
         {
             _sessions.Handshake.Candidates.DiscardClientsAtMemberAddress(_peer.Remote);
-            if (_peer.IsClient && _peer.IsReserved)
+            if (_peer.IsClient && (_peer.IsReserved || _peer.Secret!.IsRevoked))
                 Evict(nowUs);
         }
     }

@@ -298,7 +298,7 @@ internal sealed class UdpNode
     private void EvictClientsAtReservedAddresses()
     {
         foreach (var link in Links.All)
-            link.EvictClientAtMemberAddress(MonotonicClock.NowUs);
+            link.EvictUnauthorizedClient(MonotonicClock.NowUs);
         foreach (var link in Links.All)
             link.RestoreMemberReachability();
     }

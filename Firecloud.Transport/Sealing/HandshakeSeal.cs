@@ -4,6 +4,7 @@
 //
 // This class provides no replay protection. The handshake protocol handles replays.
 using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
 using Firecloud.Transport.Common;
 using Firecloud.Transport.Datagrams;
@@ -13,7 +14,7 @@ namespace Firecloud.Transport.Sealing;
 internal sealed class HandshakeSeal : ISeal
 {
     private readonly KeyRing _ring;
-    private readonly AesGcm[] _keys;
+    private readonly ConditionalWeakTable<SecretKey, AesGcm> _keys = [];
 
     // AesGcm is not thread-safe. A single lock is sufficient because handshakes are rare.
     private readonly Lock _gate = new();
@@ -23,7 +24,6 @@ internal sealed class HandshakeSeal : ISeal
     public HandshakeSeal(KeyRing ring)
     {
         _ring = ring;
-        _keys = [.. ring.Keys.Select(DeriveKey)];
         _prefix = RandomId.Next();
     }
 
@@ -45,7 +45,7 @@ internal sealed class HandshakeSeal : ISeal
                 _prefix = RandomId.Next();
             BinaryPrimitives.WriteUInt64LittleEndian(nonce, _prefix);
             BinaryPrimitives.WriteUInt32LittleEndian(nonce[8..], _counter);
-            Gcm.Seal(_keys[secret.Index], nonce, datagram, Overhead);
+            Gcm.Seal(_keys.GetValue(secret, DeriveKey), nonce, datagram, Overhead);
         }
     }
 
@@ -67,7 +67,14 @@ internal sealed class HandshakeSeal : ISeal
         {
             foreach (var candidate in candidates)
             {
-                if (!Gcm.TryOpenWithoutException(_keys[candidate.Index], datagram[^Overhead..^Gcm.TagSize], datagram, Overhead))
+                if (
+                    !Gcm.TryOpenWithoutException(
+                        _keys.GetValue(candidate, DeriveKey),
+                        datagram[^Overhead..^Gcm.TagSize],
+                        datagram,
+                        Overhead
+                    )
+                )
                     continue;
                 secret = candidate;
                 return DatagramError.None;

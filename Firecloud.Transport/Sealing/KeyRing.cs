@@ -14,13 +14,15 @@ namespace Firecloud.Transport.Sealing;
 
 /// <summary>A configured secret and its derived root key.</summary>
 /// <param name="Id">The key ID that identifies the secret in datagram headers, from 1 to 255.</param>
-/// <param name="Index">The index of the secret in the key ring.</param>
 /// <param name="Owner">The identity that the secret authenticates.</param>
 /// <param name="Root">The 32-byte root key from which all other keys are expanded.</param>
-internal sealed record SecretKey(byte Id, int Index, KeyOwner Owner, byte[] Root)
+internal sealed record SecretKey(byte Id, KeyOwner Owner, byte[] Root)
 {
     /// <summary>Gets whether this is a client secret rather than a member secret.</summary>
     public bool IsClientSecret => Owner.IsClient;
+
+    /// <summary>Gets or sets whether the secret has been removed from the configuration.</summary>
+    public bool IsRevoked { get; set; }
 
     /// <summary>Derives a key from the root key with HKDF-Expand.</summary>
     /// <param name="info">The label that identifies the purpose of the key.</param>
@@ -36,7 +38,7 @@ internal sealed record SecretKey(byte Id, int Index, KeyOwner Owner, byte[] Root
 /// <param name="isClient">True for a client, and false for the cluster members.</param>
 internal sealed class KeyOwner(string name, bool isClient)
 {
-    private readonly List<SecretKey> _keys = [];
+    private volatile SecretKey[] _keys = [];
 
     public string Name => name;
 
@@ -56,7 +58,19 @@ internal sealed class KeyOwner(string name, bool isClient)
         return null;
     }
 
-    public void Add(SecretKey key) => _keys.Add(key);
+    public void Add(SecretKey key) => _keys = [.. _keys, key];
+
+    /// <summary>Takes over the keys of a newer version of this identity. Unchanged keys keep their objects.</summary>
+    public KeyOwner Adopt(KeyOwner next)
+    {
+        _keys =
+        [
+            .. next.Keys.Select(key =>
+                Find(key.Id) is { } kept && kept.Root.AsSpan().SequenceEqual(key.Root) ? kept : key with { Owner = this }
+            ),
+        ];
+        return this;
+    }
 }
 
 internal sealed class KeyRing
@@ -76,9 +90,8 @@ internal sealed class KeyRing
     /// </summary>
     private const int MaxKeysPerId = 32;
 
-    private readonly SecretKey[][] _byId = [.. Enumerable.Repeat(Array.Empty<SecretKey>(), 256)];
-    private readonly List<SecretKey> _keys = [];
-    private readonly List<KeyOwner> _clients = [];
+    private volatile SecretKey[][] _byId = [.. Enumerable.Repeat(Array.Empty<SecretKey>(), 256)];
+    private volatile List<KeyOwner> _clients = [];
 
     /// <summary>Derives the keys for the configured secrets.</summary>
     /// <param name="members">
@@ -90,6 +103,7 @@ internal sealed class KeyRing
     /// </exception>
     public KeyRing(IReadOnlyList<string> members, IReadOnlyList<(string Name, string Secret)> clients)
     {
+        MemberSecrets = members;
         MemberOwner = new KeyOwner("members", isClient: false);
         foreach (var secret in members)
             Add(MemberOwner, secret);
@@ -103,11 +117,11 @@ internal sealed class KeyRing
     /// <summary>Gets the secret keys that cluster members use, in the order in which they are configured.</summary>
     public IReadOnlyList<SecretKey> Members => MemberOwner.Keys;
 
+    /// <summary>Gets the member secrets, against which reloaded client secrets are validated.</summary>
+    public IReadOnlyList<string> MemberSecrets { get; }
+
     /// <summary>Gets the client identities in configuration order.</summary>
     public IReadOnlyList<KeyOwner> Clients => _clients;
-
-    /// <summary>Gets all keys, indexed by <see cref="SecretKey.Index"/>.</summary>
-    public IReadOnlyList<SecretKey> Keys => _keys;
 
     /// <summary>Returns the keys with the given ID, member keys first. The result is empty if the ID is unknown.</summary>
     public ReadOnlySpan<SecretKey> FindById(byte id) => _byId[id];
@@ -118,6 +132,18 @@ internal sealed class KeyRing
         Span<byte> derived = stackalloc byte[32];
         HKDF.Expand(HashAlgorithmName.SHA256, ExtractRootKey(memberSecret), derived, "firecloud-udp clients"u8);
         return Base64Url.EncodeToString(derived);
+    }
+
+    /// <summary>Takes over the clients of another ring, and marks the keys that it lacks as revoked.</summary>
+    public void ReplaceClients(KeyRing next)
+    {
+        var previousKeys = _clients.SelectMany(client => client.Keys).ToList();
+        // Sessions compare owners by reference, so a client that remains must keep its object.
+        _clients = [.. next.Clients.Select(client => _clients.Find(old => old.Name == client.Name)?.Adopt(client) ?? client)];
+        var keys = Members.Concat(_clients.SelectMany(client => client.Keys)).ToLookup(key => (int)key.Id);
+        _byId = [.. Enumerable.Range(0, _byId.Length).Select(id => keys[id].ToArray())];
+        foreach (var key in previousKeys)
+            key.IsRevoked = !keys[key.Id].Contains(key);
     }
 
     private static byte[] ExtractRootKey(string secret) =>
@@ -138,7 +164,7 @@ internal sealed class KeyRing
         HKDF.Expand(HashAlgorithmName.SHA256, root, id, "firecloud-udp key id"u8);
         if (id[0] == 0)
             id[0] = 0xFF; // Key ID 0 is reserved for unencrypted datagrams.
-        var key = new SecretKey(id[0], _keys.Count, owner, root);
+        var key = new SecretKey(id[0], owner, root);
         foreach (var other in _byId[key.Id])
         {
             if (other.Root.AsSpan().SequenceEqual(root))
@@ -162,7 +188,6 @@ internal sealed class KeyRing
                 $"{GetSettingName(owner)} has the same key ID as {MaxKeysPerId} other secrets, which is the limit. Generate a different secret."
             );
         }
-        _keys.Add(key);
         owner.Add(key);
         _byId[key.Id] = [.. _byId[key.Id], key];
     }

@@ -49,7 +49,7 @@ internal static class HoconValidator
                 case '$' when rest.StartsWith("${?"):
                     throw SyntaxError(
                         line,
-                        $"{rest[..Math.Min(rest.Length, LengthUntil(rest, "}") + 1)]} is not supported, because optional substitutions and environment "
+                        $"{Secrets.Redact(rest[..Math.Min(LengthUntil(rest, "\n"), LengthUntil(rest, "}") + 1)].ToString())} is not supported, because optional substitutions and environment "
                             + "variables are not available. Specify the value, or use ${path} to refer to another setting."
                     );
                 // Reject these characters when they appear unquoted in a list, because Akka's parser would loop on them until it

@@ -1,6 +1,7 @@
 // Error messages in this file must never contain a secret.
 using System.Buffers.Text;
 using System.Security.Cryptography;
+using System.Text.RegularExpressions;
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
 using Firecloud.Transport.Sealing;
@@ -8,7 +9,7 @@ using Firecloud.Transport.Sealing;
 namespace Firecloud.Transport.Settings;
 
 /// <summary>Generates secrets, and reads and validates the secrets in the configuration.</summary>
-internal static class Secrets
+internal static partial class Secrets
 {
     private const string FilePrefix = "file:";
     private const int MaxNameLength = 64;
@@ -53,9 +54,10 @@ internal static class Secrets
     /// </summary>
     /// <param name="section">The transport's configuration section.</param>
     /// <param name="acceptsDerived">True if clients may use the secrets that are derived from the members' secrets.</param>
-    internal static KeyRing? Read(Config section, bool acceptsDerived)
+    /// <param name="members">The member secrets, or null to read them from the section.</param>
+    internal static KeyRing? Read(Config section, bool acceptsDerived, IReadOnlyList<string>? members)
     {
-        var members = ReadSecretList(section, "secrets");
+        members ??= ReadSecretList(section, "secrets");
         var clients = ReadClientSecrets(section);
         if (acceptsDerived && clients.Count > 0)
         {
@@ -85,6 +87,12 @@ internal static class Secrets
             .Select(entry => (entry.IsObject() ? entry.GetObject().GetKey("secret") : entry)?.GetString()?.Trim('"', ' ') ?? "")
             .Where(source => source.StartsWith(FilePrefix, StringComparison.Ordinal))
             .Select(source => source[FilePrefix.Length..]);
+
+    /// <summary>Hides what looks like a secret or a hash, which a syntax error can move into any key or value.</summary>
+    internal static string Redact(string text) => SecretPattern().Replace(text, "***");
+
+    [GeneratedRegex(@"pbkdf2\S*|(?=[a-z+/_-]*[A-Z0-9])[\w+/-]{22,}")]
+    private static partial Regex SecretPattern();
 
     // Decodes a secret, copies its first bytes to the buffer and returns the total decoded length. Returns 0 if the encoding is
     // invalid.
@@ -146,7 +154,7 @@ internal static class Secrets
             if (key is "name" or "secret")
                 continue;
             throw new ConfigurationException(
-                $"{settingPath}.{key} is not a known setting. A client entry supports only name and secret."
+                $"{settingPath}.{Redact(key)} is not a known setting. A client entry supports only name and secret."
             );
         }
         var (name, source) = (ReadString("name"), ReadString("secret"));

@@ -61,7 +61,7 @@ internal static class SettingTypes
     public static ConfigurationException CreateMismatchError(string path, HoconValue value, string expected)
     {
         var isSensitive = path[(path.LastIndexOf('.') + 1)..] is "secret" or "secrets" or "client-secrets" or "users";
-        return new ConfigurationException($"{path} = {Format(value, isSensitive)}: expected {expected}.");
+        return new ConfigurationException($"{path} = {Secrets.Redact(Format(value, isSensitive))}: expected {expected}.");
     }
 
     private static void Check(HoconValue actual, HoconValue reference, string path)

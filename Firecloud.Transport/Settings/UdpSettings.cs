@@ -25,8 +25,9 @@ internal sealed class UdpSettings
 
     /// <summary>Reads and validates the transport's configuration section.</summary>
     /// <param name="config">The transport's configuration section, as Akka passes it to the transport.</param>
+    /// <param name="memberSecrets">The member secrets, or null to read them from the section.</param>
     /// <exception cref="ConfigurationException">A setting is missing, malformed or out of range.</exception>
-    public UdpSettings(Config config)
+    public UdpSettings(Config config, IReadOnlyList<string>? memberSecrets = null)
     {
         SettingTypes.Check(config, Defaults, Section);
         _config = config;
@@ -80,7 +81,7 @@ internal sealed class UdpSettings
         );
         RelayBytesPerSecond = ReadByteSize("relay-rate", 0, 16L << 30);
         AllowInsecure = ReadBoolean("allow-insecure");
-        Ring = Secrets.Read(config, ReadBoolean("derived-client-secret"));
+        Ring = Secrets.Read(config, ReadBoolean("derived-client-secret"), memberSecrets);
         ClientBufferBytes = ReadMemorySize(
             "client-buffers",
             1 << 20,
@@ -94,16 +95,8 @@ internal sealed class UdpSettings
             AllowsSystemMessages = ReadBoolean("system-messages"),
             AllowsForeignSenders = ReadBoolean("foreign-senders"),
         };
-        foreach (var key in (string[])["client-paths", "client-serializers"])
-        {
-            // Reject an empty list, because it disables the restriction and would give clients the same access as members.
-            if (Ring is { Clients.Count: > 0 } && ReadStrings(key).Count == 0)
-                throw InvalidSetting(
-                    key,
-                    "[]",
-                    "must not be empty when client secrets are accepted; list the values that clients may use"
-                );
-        }
+        if (Ring is { Clients.Count: > 0 })
+            RequireClientRestrictions();
         if (IPAddress.TryParse(Hostname, out var bindAddress))
             RequireSecretUnlessLoopback(bindAddress);
     }
@@ -165,6 +158,21 @@ internal sealed class UdpSettings
 
     /// <summary>Gets the key ring, or null if no secret is configured.</summary>
     public KeyRing? Ring { get; }
+
+    /// <summary>Throws unless the settings restrict the messages that clients may send.</summary>
+    public void RequireClientRestrictions()
+    {
+        foreach (var key in (string[])["client-paths", "client-serializers"])
+        {
+            // Reject an empty list, because it disables the restriction and would give clients the same access as members.
+            if (ReadStrings(key).Count == 0)
+                throw InvalidSetting(
+                    key,
+                    "[]",
+                    "must not be empty when client secrets are accepted; list the values that clients may use"
+                );
+        }
+    }
 
     /// <summary>
     /// Gets whether the transport may listen on a non-loopback address without a secret. If a secret is configured, this setting

@@ -82,6 +82,7 @@ internal static class CommandRules
             spec.Flags.HasFlag(CommandFlags.NoAuth) ? AccessLevel.None
             : call.IsAdmin ? AccessLevel.Admin
             : spec.Flags.HasFlag(CommandFlags.Write) ? AccessLevel.Write
+            : spec.Name is "PING" or "INFO" ? AccessLevel.Status
             : AccessLevel.Read;
         var decision = AccessPolicy.Authorize(user, required);
         if (decision == AccessDecision.Allowed)

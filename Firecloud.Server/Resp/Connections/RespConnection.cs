@@ -136,10 +136,11 @@ internal sealed class RespConnection
             return RespErrors.TooManyClients;
         }
         _input.ResetUnauthenticatedBytes();
-        if (Session.User is not null && Session.User != user)
+        if (Session.User is { } previous && (previous.Name, previous.IsAnonymous) != (user.Name, user.IsAnonymous))
             Notifications.OnUserChanged();
         Session.User = user;
         Cpu.ChangeUser(user.Name);
+        Session.AbortOnRevocation(Abort);
         return null;
     }
 

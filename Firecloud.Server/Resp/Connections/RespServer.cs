@@ -99,7 +99,6 @@ internal sealed class RespServer : IAsyncDisposable
         Audit = new AuditLog(node.Settings.Security.Audit, Log, Time);
         _certificateWarning = new RateLimitedWarning(Log, 310, Time);
         _tls = tls;
-        AcceptsRemoteClients = !node.Settings.Security.IsProtected || Users.HasUsers || tls?.RequiresClientCertificate == true;
         _web = RespHost.Create(address, settings, limits, usesTls: tls is not null, listen => ConfigurePipeline(listen, tls));
         _timeoutTimer = Time.CreateTimer(_ => CloseTimedOutConnections(), null, TimeoutCheckInterval, TimeoutCheckInterval);
     }
@@ -170,7 +169,8 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>
     /// True if remote clients can connect. False if protected mode restricts the server to loopback connections.
     /// </summary>
-    public bool AcceptsRemoteClients { get; }
+    public bool AcceptsRemoteClients =>
+        !Node.Settings.Security.IsProtected || Users.HasUsers || Node.Settings.Security.ClientCa.Length > 0;
 
     /// <summary>Gets the endpoint that the server listens on.</summary>
     public IPEndPoint Address { get; private set; } = new(IPAddress.None, 0);
@@ -212,7 +212,7 @@ internal sealed class RespServer : IAsyncDisposable
         var server = new RespServer(
             system,
             node,
-            users ?? new UserRegistry(node.Settings.Security.Users, time),
+            users ?? new UserRegistry(node.Settings.Access.Users, time),
             await settings.Listen!.ResolveAsync(),
             tls,
             time
@@ -381,6 +381,7 @@ internal sealed class RespServer : IAsyncDisposable
         }
         finally
         {
+            session.IgnoreRevocation();
             _clients.TryRemove(session.Id, out _);
         }
     }
@@ -426,7 +427,7 @@ internal sealed class RespServer : IAsyncDisposable
             || context.Features.Get<ITlsConnectionFeature>()?.ClientCertificate is not { } certificate
         )
             return null;
-        return ServerTls.GetCommonName(certificate) is { } name ? Users.Find(name)?.WithoutAdmin() : null;
+        return ServerTls.GetCommonName(certificate) is { } name ? Users.Find(name) : null;
     }
 
     private void CloseTimedOutConnections()

@@ -15,6 +15,8 @@ namespace Firecloud.Server.Resp.Connections;
 /// <param name="time">The clock of the server.</param>
 internal sealed class RespSession(TimeProvider time)
 {
+    private CancellationTokenRegistration _revocation;
+
     /// <summary>The client ID, which the server assigns sequentially, starting at 1.</summary>
     public required long Id { get; init; }
 
@@ -45,8 +47,12 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>The user of the connection, or null if the client has not authenticated.</summary>
     public Principal? User
     {
-        get;
-        set => (field, Flow) = (value, null!);
+        get => field?.Credential?.User ?? field;
+        set
+        {
+            IgnoreRevocation();
+            (field, Flow) = (value, null!);
+        }
     }
 
     /// <summary>True if the user has the right to write keys.</summary>
@@ -95,6 +101,14 @@ internal sealed class RespSession(TimeProvider time)
                 + $"flags={FormatFlags(pushes)} db=0 sub={pushes.SubscriptionCount - pushes.PatternCount} psub={pushes.PatternCount} ssub=0 "
                 + $"multi={Transaction?.Count ?? -1} events=r cmd={LastCommand} user={User?.Name ?? "(none)"} redir={(pushes.Tracking is null ? -1 : 0)} resp={Protocol} lib-name={Library} lib-ver={LibraryVersion}"
         );
+
+    /// <summary>Aborts the connection if the credential of the current login is revoked.</summary>
+    public void AbortOnRevocation(Action<string> abort) =>
+        _revocation = User?.Credential?.Revoked.Register(() => abort("Its credential was removed, or its user has lost rights."))
+            ?? default;
+
+    /// <summary>Ends the effect of <see cref="AbortOnRevocation"/>.</summary>
+    public void IgnoreRevocation() => _revocation.Dispose();
 
     private static string FormatFlags(ClientNotifications pushes) =>
         (pushes.SubscriptionCount > 0 ? "P" : "")

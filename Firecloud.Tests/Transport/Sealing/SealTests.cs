@@ -218,7 +218,7 @@ public class SealTests
     {
         var (one, two) = (CreateKeyRing(OldSecret, NewSecret), CreateKeyRing(NewSecret, OldSecret));
         Assert.Equal(one.Members[0].Id, two.Members[1].Id);
-        Assert.Equal(4, one.Keys.Count);
+        Assert.Equal(4, one.Members.Count + one.Clients.Sum(client => client.Keys.Count));
         var clients = Assert.Single(one.Clients).Keys;
         Assert.All(clients, key => Assert.Contains(key, one.FindById(key.Id).ToArray()));
         Assert.Equal(clients[0].Id, CreateKeyRing(KeyRing.DeriveClientSecret(OldSecret)).Members[0].Id);
