@@ -35,6 +35,12 @@ internal sealed class ConfigReader(Config config, string path)
             );
     }
 
+    /// <summary>Reads the path of a PEM file. The content of such a file is rejected without being printed.</summary>
+    public string ReadPemPath(string key) =>
+        ReadString(key) is var file && SecretFile.IsContent(file)
+            ? throw InvalidSetting(key, "***", "the value looks like the content of a file. Specify the path of a PEM file.")
+            : file;
+
     public int ReadMilliseconds(string key, long min, long max) =>
         (int)ReadInRange(key, () => (long)config.GetTimeSpan(key, null, allowInfinite: false).TotalMilliseconds, min, max, " ms");
 

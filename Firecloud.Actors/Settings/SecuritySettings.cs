@@ -48,10 +48,10 @@ internal sealed class SecuritySettings
                 "must be off, admin (logins and admin commands) or writes (all writes as well)."
             ),
         };
-        Certificate = reader.ReadString("tls.certificate");
-        CertificateKey = reader.ReadString("tls.key");
-        ClientCa = reader.ReadString("tls.client-ca");
-        ClientCrl = reader.ReadString("tls.client-crl");
+        Certificate = reader.ReadPemPath("tls.certificate");
+        CertificateKey = reader.ReadPemPath("tls.key");
+        ClientCa = reader.ReadPemPath("tls.client-ca");
+        ClientCrl = reader.ReadPemPath("tls.client-crl");
         SubjectIsUser = reader.ReadBoolean("tls.subject-is-user");
         if (Certificate.Length > 0 != CertificateKey.Length > 0)
         {

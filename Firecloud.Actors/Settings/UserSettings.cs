@@ -39,6 +39,20 @@ internal sealed record UserSettings(
         ConfigurationException Invalid(string remedy) => reader.InvalidSetting("users", $"*** (entry {users.Count + 1})", remedy);
     }
 
+    /// <summary>Returns an entry without its hashes. An invalid entry is hidden entirely.</summary>
+    public static string Redact(string text)
+    {
+        try
+        {
+            var name = Parse(text, reason => new ConfigurationException(reason)).Name;
+            return $"{name} *** {text.Split(' ', 3, StringSplitOptions.RemoveEmptyEntries)[2]}";
+        }
+        catch (ConfigurationException)
+        {
+            return "*** (invalid entry)";
+        }
+    }
+
     private static UserSettings Parse(string text, Func<string, ConfigurationException> invalid)
     {
         const string HashRemedy = "Run 'firecloud hash-password' to create a hash.";

@@ -83,14 +83,12 @@ internal static partial class ConfigCommand
 
     private static string FormatString(string path, string text)
     {
-        if (SecretSettings.Contains(path) && !text.StartsWith("file:", StringComparison.Ordinal))
+        if (SecretSettings.Contains(path) && (text.Split(':', 2) is not ["file", var file] || SecretFile.IsContent(file)))
             return Redacted;
-        // A user entry has the form NAME HASH RIGHTS [PREFIX ...]. Redact the password hash.
-        if (
-            path == "firecloud.security.users"
-            && text.Split(' ', StringSplitOptions.RemoveEmptyEntries) is [var name, _, .. var rights]
-        )
-            text = $"{name} {Redacted} {string.Join(' ', rights)}";
+        if (path.StartsWith("firecloud.security.tls.", StringComparison.Ordinal) && SecretFile.IsContent(text))
+            return Redacted;
+        if (path == "firecloud.security.users")
+            text = UserSettings.Redact(text);
         return UnquotedStringPattern().IsMatch(text) ? text : ClientSystem.Quote(text);
     }
 

@@ -36,14 +36,20 @@ internal static class KnownSettings
     /// <summary>Gets the default values of the Firecloud and transport settings.</summary>
     public static Config Defaults { get; } = NodeSettings.Reference.WithFallback(UdpTransport.DefaultConfig());
 
-    /// <summary>Rejects unknown settings and settings of the wrong type.</summary>
-    /// <exception cref="ConfigurationException">A setting is unknown or has the wrong type.</exception>
+    /// <summary>Rejects settings that are unknown, have the wrong type or would expose secrets.</summary>
+    /// <exception cref="ConfigurationException">A setting is rejected.</exception>
     public static void Check(Config userConfig)
     {
         SettingTypes.Check(userConfig, NodeSettings.Reference);
         SettingTypes.Check(userConfig, AkkaDefaults.Value);
         UnknownKeys.ThrowIfUnknown(userConfig, NodeSettings.Reference, "firecloud");
         UnknownKeys.ThrowIfUnknown(userConfig, AkkaDefaults.Value, "akka", OpenSections);
+        if (SettingTypes.Find(userConfig, "akka.log-config-on-start")?.GetString() is not (null or "off" or "false" or "no"))
+        {
+            throw new ConfigurationException(
+                "akka.log-config-on-start must be off, because Akka would log secrets and password hashes. Run 'firecloud config' instead."
+            );
+        }
     }
 
     /// <summary>Returns true if the value of a setting is a list.</summary>

@@ -52,6 +52,9 @@ internal sealed class UserRegistry
     /// </summary>
     public bool Contains(string name) => HasUsers ? _users.ByName.ContainsKey(name) : name == "default";
 
+    /// <summary>Returns the name to log for a login. An unknown name is hidden, because it may be a password.</summary>
+    public string GetAuditName(string name) => name == "default" || Contains(name) ? name : "(unknown)";
+
     /// <summary>Returns the rights of a user who logs in without a password, or null if there is no such user.</summary>
     public Principal? Find(string name) => _users.ByName.GetValueOrDefault(name)?.Passwordless.User;
 

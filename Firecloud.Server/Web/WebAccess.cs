@@ -192,12 +192,12 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
     // Returns the principal of the request. If authentication fails, sends an error response and returns null.
     private async Task<Principal?> AuthenticateAsync(HttpContext context)
     {
-        if (GetCertificateUser(context) is { } certificateUser)
-            return certificateUser;
+        // A password takes precedence over the certificate, which never grants admin rights.
         if (
             users.HasUsers
             && AuthenticationHeaderValue.TryParse(context.Request.Headers.Authorization, out var authorization)
-            && authorization is { Scheme: "Basic", Parameter: { } credentials }
+            && authorization.Scheme.Equals("Basic", StringComparison.OrdinalIgnoreCase)
+            && authorization.Parameter is { } credentials
             && TryDecodeCredentials(credentials, out var name, out var password)
         )
         {
@@ -218,10 +218,12 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
                 // audited separately.
                 return login.User;
             MarkAudited(context);
-            audit.LogLogin(remoteAddress, name, login);
+            audit.LogLogin(remoteAddress, users.GetAuditName(name), login);
             await ChallengeAsync(context, login.Error!);
             return null;
         }
+        if (GetCertificateUser(context) is { } certificateUser)
+            return certificateUser;
         var anonymous = settings.Access.Anonymous;
         if (anonymous.Level == AccessLevel.None || requiresClientCertificate || CheckAnonymousOrigin(context) is not { } reason)
             return anonymous;

@@ -84,6 +84,10 @@ public sealed class InformationLeakTests : IAsyncLifetime
         }
         foreach (var path in new[] { "/", "/metrics", "/api/v1/status", "/api/v1/keys?prefix=" })
             outputs.Add(await http.GetStringAsync(path));
+        await using var mistaken = await RespTestClient.ConnectAsync(_port);
+        outputs.AddRange(await RunAsync(mistaken, $"AUTH {Password} other;HELLO 3 AUTH {Password} other"));
+        http.DefaultRequestHeaders.Authorization = new("Basic", Convert.ToBase64String(Encoding.UTF8.GetBytes($"{Password}:")));
+        await Assert.ThrowsAsync<HttpRequestException>(() => http.GetStringAsync("/metrics"));
         outputs.AddRange(ReadLog(inbox));
         foreach (var secret in new[] { Marker, Hash, TestSecrets.Members, TestSecrets.Clients, "\"heldBytes\"" })
             Assert.All(outputs, output => Assert.DoesNotContain(secret, output, StringComparison.Ordinal));

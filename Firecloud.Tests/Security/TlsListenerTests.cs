@@ -1,6 +1,10 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Security.Authentication;
+using System.Text;
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Actors.Settings;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -48,6 +52,46 @@ public sealed class TlsListenerTests
             var expected = path.EndsWith('z') ? HttpStatusCode.OK : HttpStatusCode.Forbidden;
             Assert.Equal(expected, (await http.GetAsync($"http://{address}{path}")).StatusCode);
             Assert.Equal(isMutual ? expected : HttpStatusCode.OK, (await http.GetAsync($"https://{address}{path}")).StatusCode);
+        }
+    }
+
+    [Fact]
+    public async Task Certificate_login_is_audited_and_a_password_takes_precedence()
+    {
+        using var pki = new TestPki();
+        var hash = PasswordHash.Create("right"u8.ToArray(), 1000);
+        var settings = $$"""
+            {{pki.GetSettings(pki.IssueServer(), requiresClientCertificate: true)}}
+            akka { loglevel = INFO, stdout-loglevel = OFF, loggers = [] }
+            firecloud { cluster = off, http.listen = "127.0.0.1:0", resp.listen = "127.0.0.1:0" }
+            firecloud.security.tls.subject-is-user = on
+            firecloud.security.users = ["boss {{hash}} admin"]
+            """;
+        await using var cluster = await InProcessCluster.StartAsync([1], settings);
+        using var inbox = Inbox.Create(cluster.System(0));
+        cluster.System(0).EventStream.Subscribe(inbox.Receiver, typeof(Info));
+        var boss = pki.IssueClient("boss");
+        Assert.True(await CanConnectAsync(pki, (await cluster.StartRespServerAsync(0)).Address.Port, boss));
+        var entry = inbox.ReceiveWhere(line => $"{line}".Contains("F303", StringComparison.Ordinal), TimeSpan.FromSeconds(20));
+        Assert.Contains("logged in as user boss", $"{entry}", StringComparison.Ordinal);
+
+        var url = $"https://{(await cluster.StartWebServerAsync(0)).Address}/api/v1/members";
+        using var http = pki.CreateHttpClient(boss);
+        http.DefaultRequestHeaders.Add("X-Firecloud", "1");
+        // Only an administrator reaches the validation of the body.
+        Assert.Equal(HttpStatusCode.BadRequest, await PostAsync("boss:right"));
+        Assert.Equal(HttpStatusCode.Forbidden, await PostAsync(null));
+        Assert.Equal(HttpStatusCode.Unauthorized, await PostAsync("boss:wrong"));
+
+        async Task<HttpStatusCode> PostAsync(string? login)
+        {
+            // The name of the scheme is case-insensitive.
+            http.DefaultRequestHeaders.Authorization = login is null
+                ? null
+                : new("basic", Convert.ToBase64String(Encoding.UTF8.GetBytes(login)));
+            using var body = new StringContent("{}", Encoding.UTF8, "application/json");
+            using var response = await http.PostAsync(url, body);
+            return response.StatusCode;
         }
     }
 

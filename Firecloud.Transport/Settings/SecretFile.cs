@@ -1,10 +1,17 @@
 namespace Firecloud.Transport.Settings;
 
-/// <summary>Checks the permissions of a file that contains a secret.</summary>
+/// <summary>Checks the path and the permissions of a file that contains a secret.</summary>
 internal static class SecretFile
 {
     private const UnixFileMode Group = UnixFileMode.GroupRead | UnixFileMode.GroupWrite;
     private const UnixFileMode Others = UnixFileMode.OtherRead | UnixFileMode.OtherWrite;
+    private const int MaxPathLength = 4096;
+
+    /// <summary>Returns true if a secret or PEM text was given in place of a path. Such a path must not be printed.</summary>
+    public static bool IsContent(string path) =>
+        path.Length > MaxPathLength
+        || path.Contains("-----BEGIN", StringComparison.Ordinal)
+        || (!Path.Exists(path) && path.Split(',', ' ', '\r', '\n').Any(IsSecret));
 
     /// <summary>
     /// Checks that other users cannot read or modify a file, as ssh does for private keys. Group read access is allowed if the
@@ -37,4 +44,8 @@ internal static class SecretFile
         }
         return $"other users can read or modify the file {path}. Restrict access with: chmod 600 {path}";
     }
+
+    // A long path without dots is also valid Base64, but it starts with an existing directory.
+    private static bool IsSecret(string word) =>
+        Secrets.FindWeakness(word) is null && !(word.IndexOf('/', 2) is > 0 and var end && Directory.Exists(word[..end]));
 }

@@ -190,6 +190,12 @@ internal static partial class Secrets
         if (!entry.StartsWith(FilePrefix, StringComparison.Ordinal))
             return [Validate(name, entry.Trim())];
         var path = entry[FilePrefix.Length..];
+        if (SecretFile.IsContent(path))
+        {
+            throw new ConfigurationException(
+                $"{name}: the file does not exist, and its path looks like a secret. Save the secret in a file and specify its path."
+            );
+        }
         string[] lines;
         try
         {

@@ -180,7 +180,7 @@ internal static class ConnectionCommands
             // The login was canceled, because the client disconnected or exceeded the input limit for unauthenticated clients.
             return new LoginResult(null, RespErrors.UnauthenticatedInputTooLarge, false);
         }
-        server.Audit.LogLogin(session.RemoteEndPoint, name, login);
+        server.Audit.LogLogin(session.RemoteEndPoint, server.Users.GetAuditName(name), login);
         return login;
     }
 

@@ -346,7 +346,7 @@ internal sealed class RespServer : IAsyncDisposable
             if (Audit.Kind != AuditKind.Off)
                 Audit.LogCommand(user: null, session.RemoteEndPoint, "a connection", [], AuditWriter.WasRefused);
         }
-        else if ((GetCertificateUser(context) ?? session.Anonymous) is { } user)
+        else if ((AuthenticateCertificate(context) ?? session.Anonymous) is { } user)
             refusal = connection.LogIn(user);
         if (refusal is not null)
         {
@@ -419,15 +419,18 @@ internal sealed class RespServer : IAsyncDisposable
         return Channels.DeliverAsync(user, messages);
     }
 
-    // Returns the user that the client's certificate identifies, or null.
-    private Principal? GetCertificateUser(ConnectionContext context)
+    // Returns the user that the client's certificate identifies, or null. The login is audited.
+    private Principal? AuthenticateCertificate(ConnectionContext context)
     {
         if (
             !Node.Settings.Security.SubjectIsUser
             || context.Features.Get<ITlsConnectionFeature>()?.ClientCertificate is not { } certificate
+            || ServerTls.GetCommonName(certificate) is not { } name
+            || Users.Find(name) is not { } user
         )
             return null;
-        return ServerTls.GetCommonName(certificate) is { } name ? Users.Find(name) : null;
+        Audit.LogLogin(context.RemoteEndPoint, name, new LoginResult(user, null, WasVerified: true));
+        return user;
     }
 
     private void CloseTimedOutConnections()
