@@ -40,6 +40,7 @@ internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Acti
         ConnectionDelegate? application = null;
         if (AdmitsProbes)
             listen.Use(secure => context => SelectProtocolAsync(context, secure, application!));
+        listen.Use(next => context => StartHandshakeAsync(context, next));
         listen.UseHttps(
             new TlsHandshakeCallbackOptions
             {
@@ -54,6 +55,14 @@ internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Acti
         });
         if (tls.RequiresClientCertificate)
             _ = RevalidateAsync(listen.ApplicationServices.GetRequiredService<IHostApplicationLifetime>().ApplicationStopping);
+    }
+
+    private static Task StartHandshakeAsync(ConnectionContext context, ConnectionDelegate next)
+    {
+        var transport = new HandshakeTransport(context.Transport);
+        context.Features.Set(transport);
+        context.Transport = transport;
+        return next(context);
     }
 
     private async Task SelectProtocolAsync(ConnectionContext context, ConnectionDelegate secure, ConnectionDelegate plain)
@@ -108,6 +117,8 @@ internal sealed class TlsListener(ServerTls tls, TimeSpan handshakeTimeout, Acti
 
     private async Task RunSessionAsync(ConnectionContext context, ConnectionDelegate next)
     {
+        context.Features.Get<HandshakeTransport>()!.IsEstablished = true;
+        await Task.Yield(); // The session must not occupy a handshake thread.
         if (context.Features.Get<AcceptedChain>() is { } chain)
             _sessions[context] = chain;
         try

@@ -1,3 +1,4 @@
+using System.IO.Pipelines;
 using System.Net;
 using System.Net.Sockets;
 using System.Security.Authentication;
@@ -5,6 +6,7 @@ using System.Text;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
+using Firecloud.Server.Access;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -95,6 +97,29 @@ public sealed class TlsListenerTests
         }
     }
 
+    [Fact]
+    public async Task HandshakeTransport_uses_a_handshake_thread_only_until_the_session_is_established()
+    {
+        var pipe = new Pipe();
+        var transport = new HandshakeTransport(new DuplexPipe(pipe.Reader, pipe.Writer));
+        // A turn that is granted before the reader awaits it does not switch threads.
+        var threads = new List<string?>();
+        while (threads.Count < 10_000 && !threads.Contains(HandshakeTransport.ThreadName))
+            threads.Add(await Task.Run(ReadAsync));
+        Assert.Contains(HandshakeTransport.ThreadName, threads);
+        transport.IsEstablished = true;
+        Assert.NotEqual(HandshakeTransport.ThreadName, await Task.Run(ReadAsync));
+
+        async Task<string?> ReadAsync()
+        {
+            await pipe.Writer.WriteAsync(new byte[1]);
+            transport.AdvanceTo((await transport.ReadAsync()).Buffer.End);
+            var thread = Thread.CurrentThread.Name;
+            await Task.Yield();
+            return thread;
+        }
+    }
+
     internal static async Task<bool> CanConnectAsync(TestPki pki, int port, TestIdentity identity)
     {
         try
@@ -116,4 +141,6 @@ public sealed class TlsListenerTests
                 + "firecloud.security.anonymous-access = write\nfirecloud.http.listen = \"127.0.0.1:0\"",
             [1]
         );
+
+    private sealed record DuplexPipe(PipeReader Input, PipeWriter Output) : IDuplexPipe;
 }
