@@ -12,17 +12,13 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
-    [ConditionalFact(Needs.NetworkNamespaces, Needs.OpenSsl)]
-    public async Task Documented_setup_commands_produce_a_working_cluster_on_four_machines()
+    [ConditionalFact(Needs.NetworkNamespaces, Needs.OpenSsl, Needs.Curl, Needs.Redis, Needs.PythonRedis)]
+    public async Task Documented_deployment_serves_every_call_during_rotations_and_rolling_restarts()
     {
         var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "deployment.md"));
         var steps = page[page.IndexOf("## 1. ", StringComparison.Ordinal)..page.IndexOf("## 7. ", StringComparison.Ordinal)];
-        // Redirect the documented build/ output to a temporary directory, so that the test does not write into the repository.
-        var blocks = CodeBlock()
-            .Matches(steps)
-            .Select(m => m.Groups[1].Value.Replace("build/", $"{_directory}/", StringComparison.Ordinal))
-            .ToList();
-        Assert.Equal(7, blocks.Count);
+        var blocks = CodeBlock().Matches(steps).Select(m => RedirectOutput(m.Groups[1].Value)).ToList();
+        Assert.Equal(8, blocks.Count);
         var verifyCommands = blocks[^1].Split('\n');
         var status = Assert.Single(verifyCommands, l => l.EndsWith(" status", StringComparison.Ordinal));
 
@@ -31,6 +27,8 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
         AssertSucceeded(
             await DotnetSdk.RunInRepositoryAsync(Command.Program("env", "RunAnalyzers=false", "bash", "-ec", blocks[0]))
         );
+        var scripts = Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Docs");
+        var renewal = blocks[3][blocks[3].IndexOf("for machine", StringComparison.Ordinal)..];
         var script = Path.Combine(_directory, "script");
         await File.WriteAllTextAsync(
             script,
@@ -39,13 +37,19 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
             {verifyCommands[0]}
             for i in $(seq 60); do {status} --timeout 1000 > /dev/null && break; sleep 0.5; done
             {string.Join('\n', verifyCommands[1..])}
+            renew_certificates() ({renewal})
+            {RedirectOutput(await File.ReadAllTextAsync(Path.Combine(scripts, "rotate-under-load.sh")))}
             """
         );
-        var machines = Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Docs", "four-machines.sh");
+        var machines = Path.Combine(scripts, "four-machines.sh");
         var printed = AssertSucceeded(await DotnetSdk.RunAsync(Command.Program("env", "-C", Command.Root, machines, script)));
         Assert.Matches(@"10\.0\.0\.1:8808 +voting, serving +5 \(quorum: 3\)", printed);
-        Assert.EndsWith("done\nhello\n", printed, StringComparison.Ordinal);
+        Assert.Contains("done\nhello\n", printed, StringComparison.Ordinal);
+        Assert.EndsWith("After the rotations: hello\n", printed, StringComparison.Ordinal);
     }
+
+    // The test must not write into the repository.
+    private string RedirectOutput(string commands) => commands.Replace("build/", $"{_directory}/", StringComparison.Ordinal);
 
     private string AssertSucceeded(ProcessResult run)
     {

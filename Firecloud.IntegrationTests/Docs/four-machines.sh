@@ -2,8 +2,8 @@
 # Usage: four-machines.sh SCRIPT
 #
 # Runs a script on a simulated administrator's machine that can reach four simulated servers, 10.0.0.1 to 10.0.0.4, with ssh and scp.
-# Each server is a network namespace with its own /etc, /opt and /var/lib. A systemctl stub runs the ExecStart command of a unit
-# as the user of that unit.
+# Each server is a network namespace with its own /etc, /opt, /usr/local/bin and /var/lib. A systemctl stub runs the ExecStart
+# command of a unit as the user of that unit.
 set -euo pipefail
 export PATH="$PATH:/usr/sbin:/sbin"
 script="$(realpath "$1")"
@@ -33,7 +33,7 @@ for i in 1 2 3 4; do
     ip -n "$name-$i" address add "10.0.0.$i/24" dev eth0
     ip -n "$name-$i" link set eth0 up
     folder="$machines_folder/10.0.0.$i"
-    mkdir -p "$folder"/{opt,var}
+    mkdir -p "$folder"/{opt,var,bin}
     cp -a /etc "$folder/etc"
     echo "$name-$i" > "$folder/name"
 done
@@ -46,8 +46,11 @@ cat > "$bin/ssh" <<'SSH'
 set -euo pipefail
 export machine="$machines_folder/${1#root@}"
 shift
+unset FIRECLOUD_NODES FIRECLOUD_SECRET_FILE
+PATH="$PATH:/usr/local/bin"
 exec nsenter --net="/run/netns/$(cat "$machine/name")" unshare --mount bash -c '
-    mount --bind "$machine/etc" /etc && mount --bind "$machine/opt" /opt && mount --bind "$machine/var" /var/lib && eval "$1"' - "$*"
+    mount --bind "$machine/etc" /etc && mount --bind "$machine/opt" /opt && mount --bind "$machine/var" /var/lib &&
+    mount --bind "$machine/bin" /usr/local/bin && eval "$1"' - "$*"
 SSH
 cat > "$bin/scp" <<'SCP'
 #!/usr/bin/env bash
@@ -59,21 +62,30 @@ exec cp -rp "${@:2:$#-2}" "$machines_folder/${machine#root@}${to#*:}"
 SCP
 cat > "$bin/systemctl" <<'SYSTEMCTL'
 #!/usr/bin/env bash
-# A stub that supports only this form: systemctl enable --now --no-block UNIT
+# A stub that starts, stops and reloads a service. It does not wait for the service to become ready.
 set -euo pipefail
-[[ "$1 $2 $3" == "enable --now --no-block" ]]
-unit="/etc/systemd/system/$4.service"
+unit="/etc/systemd/system/${*: -1}.service"
 setting() { sed -n "s/^$1=//p" "$unit"; }
+case "${*:1:$#-1}" in
+    "enable --now --no-block" | "start --no-block") ;;
+    reload) MAINPID="$(< "$machine/pid")" exec bash -c "$(setting ExecReload)" ;;
+    stop)
+        kill "$(< "$machine/pid")"
+        while [[ -e "/proc/$(< "$machine/pid")/exe" ]]; do sleep 0.05; done
+        exit
+        ;;
+    *) exit 2 ;;
+esac
 read -r -a command < <(setting ExecStart)
 install -d -o "$(setting User)" -g "$(setting Group)" -m "$(setting StateDirectoryMode)" "/var/lib/$(setting StateDirectory)"
 cd /
 setsid setpriv --reuid "$(setting User)" --regid "$(setting Group)" --init-groups --no-new-privs \
-    "${command[@]}" > "$machine/log" 2>&1 < /dev/null &
+    "${command[@]}" >> "$machine/log" 2>&1 < /dev/null &
 echo $! > "$machine/pid"
 SYSTEMCTL
 chmod +x "$bin"/*
 
 if ! PATH="$bin:$PATH" nsenter --net="/run/netns/$name-0" bash -e "$script"; then
-    tail -n 5 "$machines_folder"/*/log >&2 || true
+    tail -n 15 "$machines_folder"/*/log >&2 || true
     exit 1
 fi
