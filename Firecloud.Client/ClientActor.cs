@@ -35,7 +35,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private readonly GatewayLimits _limits;
     private readonly TimeProvider _time = Context.System.Time();
     private readonly ulong _clientId = RandomId.Next();
-    private readonly UnsentRequests _awaitingConnection = new();
+    private readonly UnsentRequests _awaitingConnection;
     private readonly Dictionary<Address, int> _byAddress = [];
     private readonly RequestReporter _reporter;
     private Configuration? _configuration;
@@ -69,6 +69,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     )
     {
         (_limits, _connected, _publish, _log) = (limits, connected, publish, log);
+        _awaitingConnection = new UnsentRequests(ClientSystem.GetConnectRemedy(Context.System.Settings.Config, systemName));
         _remoteActors = new RemoteActors(Context.System, systemName, $"user/{ActorNames.Node}/{ActorNames.Clients}");
         (_seeds, _reporter) = (new SeedNodes(Context.System, seeds, log), new RequestReporter(SendReport));
     }

@@ -49,13 +49,25 @@ internal static class ClientSystem
         }
         catch (ConfigurationException e)
         {
-            throw new FirecloudRefusedException(
-                RefusalReason.InvalidRequest,
-                $"The client's secret is not usable. {e.Message} {SecretRemedy}",
-                e
-            );
+            // The transport's message is addressed to the operator of a node.
+            var cause = e
+                .Message.Replace($"{UdpSettings.Section}.secrets[0]", "The client's secret", StringComparison.Ordinal)
+                .Replace($" {Secrets.WeakSecretRemedy}", "", StringComparison.Ordinal);
+            throw new FirecloudRefusedException(RefusalReason.InvalidRequest, $"{cause} {SecretRemedy}", e);
         }
     }
+
+    /// <summary>Returns what to check if no node responds. A node does not tell a client that its secret is wrong.</summary>
+    /// <param name="config">The configuration of the client's actor system.</param>
+    /// <param name="nodeSystemName">The name that the client expects the nodes' actor system to have.</param>
+    public static string GetConnectRemedy(Config config, string nodeSystemName) =>
+        "Check that the nodes are running, that these are their UDP ports and not their Redis or HTTP ports, that UDP traffic "
+        + $"is not blocked, and that their actor system is named '{nodeSystemName}' (nodeSystemName). "
+        + (
+            SettingTypes.GetStrings(config, $"{UdpSettings.Section}.secrets").Count == 0
+                ? "The client has no secret, so nodes that have one ignore it. 'firecloud client-secret' prints the secret to use."
+                : "Nodes also ignore a client whose secret is wrong."
+        );
 
     /// <summary>Creates the actor system.</summary>
     /// <param name="local">The local address to bind to.</param>
@@ -129,6 +141,14 @@ internal static class ClientSystem
         var members = new List<Member>();
         foreach (var text in nodes)
         {
+            if (ConnectionString.MayContainSecret(text ?? ""))
+            {
+                throw new ArgumentException(
+                    $"Node address {members.Count + 1} is not of the form host:port, and is not shown because it may contain a "
+                        + "secret. A list of nodes cannot contain a connection string or credentials.",
+                    nameof(nodes)
+                );
+            }
             if (HostPort.ParseOrGetError(text ?? "", out var host, out var port) is { } error)
                 throw new ArgumentException(error, nameof(nodes));
             members.Add(new Member(host, port));

@@ -68,7 +68,8 @@ internal sealed class RemoteConnection : IClusterConnection
     {
         (_nodes, SystemTask) = (nodes, Task.FromResult(system));
         var limits = FirecloudClientOptions.GatewayLimits with { QuorumGraceMs = (int)options.QuorumGrace.TotalMilliseconds };
-        (_membership, Outage) = (Membership.From(nodes), new OutageTimer(nodes, options, system.Time()));
+        var remedy = ClientSystem.GetConnectRemedy(system.Settings.Config, options.NodeSystemName);
+        (_membership, Outage) = (Membership.From(nodes), new OutageTimer(nodes, options, remedy, system.Time()));
         Action<Membership> publish = membership =>
         {
             _membership = membership;
@@ -110,15 +111,15 @@ internal sealed class RemoteConnection : IClusterConnection
         }
         catch (TimeoutException)
         {
-            throw CreateConnectTimeoutError(_nodes, timeout);
+            throw CreateConnectTimeoutError(this, timeout);
         }
     }
 
-    public static FirecloudRefusedException CreateConnectTimeoutError(IReadOnlyList<Member> nodes, TimeSpan timeout) =>
+    public static FirecloudRefusedException CreateConnectTimeoutError(IClusterConnection connection, TimeSpan timeout) =>
         new(
             RefusalReason.TimedOut,
-            $"None of the nodes {string.Join(", ", nodes)} responded within {timeout.TotalMilliseconds:0} ms. "
-                + "Check that the nodes are running, that the addresses and ports are correct, that UDP traffic is not blocked, and that the client uses the correct secret."
+            $"None of the nodes {string.Join(", ", connection.Seeds)} responded within {timeout.TotalMilliseconds:0} ms. "
+                + connection.Outage?.Remedy
         );
 
     public async ValueTask DisposeAsync() => await _actor.GracefulStop(TimeSpan.FromSeconds(2)).ConfigureAwait(false);

@@ -38,7 +38,7 @@ internal static class ConnectionString
     }
 
     // Errors quote node addresses, so "user:password@host:port" and a mistyped secret setting must not be treated as addresses.
-    private static bool MayContainSecret(string item) =>
+    public static bool MayContainSecret(string item) =>
         item.AsSpan().ContainsAny('=', '@')
         || (
             item.StartsWith("secret", StringComparison.OrdinalIgnoreCase)

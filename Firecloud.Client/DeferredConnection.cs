@@ -35,7 +35,7 @@ internal sealed class DeferredConnection : IClusterConnection
     public DeferredConnection(IReadOnlyList<Member> nodes, FirecloudClientOptions options, TimeProvider time)
     {
         (_nodes, _options, _time, _config) = (nodes, options, time, ClientSystem.BuildConfig(options));
-        _startupOutage = new OutageTimer(nodes, options, time);
+        _startupOutage = new OutageTimer(nodes, options, ClientSystem.GetConnectRemedy(_config, options.NodeSystemName), time);
         SystemTask = GetSystemAsync();
         _starting = Task.Run(StartAsync);
     }
@@ -94,7 +94,7 @@ internal sealed class DeferredConnection : IClusterConnection
         {
             throw _lastError is { } lastError
                 ? new FirecloudRefusedException(lastError.Message, e)
-                : RemoteConnection.CreateConnectTimeoutError(_nodes, timeout);
+                : RemoteConnection.CreateConnectTimeoutError(this, timeout);
         }
         await connection.WaitUntilConnectedAsync(timeout, cancellationToken).ConfigureAwait(false);
     }
@@ -202,7 +202,7 @@ internal sealed class DeferredConnection : IClusterConnection
             foreach (var (request, _) in _waiting.Where(w => w.DeadlineMs <= now))
             {
                 var timeout = TimeSpan.FromMilliseconds(request.TimeoutMs);
-                var error = _lastError ?? RemoteConnection.CreateConnectTimeoutError(_nodes, timeout);
+                var error = _lastError ?? RemoteConnection.CreateConnectTimeoutError(this, timeout);
                 request.Complete(OperationResult.Refused(RefusalCode.TimedOut, $"{error.Message} Nothing was written."));
             }
             _waiting.RemoveAll(w => w.DeadlineMs <= now);

@@ -1,3 +1,4 @@
+using System.Diagnostics.Contracts;
 using System.Runtime.CompilerServices;
 using Akka.Actor;
 using Akka.Configuration;
@@ -177,6 +178,7 @@ public sealed class FirecloudClient : IFirecloudClient
         ClientFactory.CreateFor(system, options, nodes);
 
     /// <inheritdoc cref="IFirecloudClient.WithTimeout"/>
+    [Pure]
     public FirecloudClient WithTimeout(TimeSpan timeout) =>
         new(this, FirecloudClientOptions.ValidateTimeout(timeout, nameof(timeout)), Flow);
 

@@ -1,3 +1,5 @@
+using System.Diagnostics.Contracts;
+
 namespace Firecloud.Client;
 
 /// <summary>
@@ -23,6 +25,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <returns>A lightweight object that shares this client's connection. Disposing it has no effect.</returns>
     /// <exception cref="ArgumentOutOfRangeException">The timeout is out of range.</exception>
     /// <example><code>await store.WithTimeout(TimeSpan.FromMilliseconds(200)).GetAsync("flag");</code></example>
+    [Pure]
     IFirecloudClient WithTimeout(TimeSpan timeout);
 
     /// <summary>Reads a key.</summary>
@@ -336,7 +339,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <exception cref="FirecloudRefusedException">A page could not be read, for example because the quorum is lost.</exception>
     /// <exception cref="OperationCanceledException">The scan was cancelled.</exception>
     /// <example>
-    /// <code>await foreach (var key in store.KeysAsync(KeyRange.Prefix("event:").Reverse(), 10)) Console.WriteLine(key);</code>
+    /// <code>await foreach (var key in store.KeysAsync(KeyRange.Prefix("event:").Reversed, 10)) Console.WriteLine(key);</code>
     /// </example>
     IAsyncEnumerable<StoreKey> KeysAsync(KeyRange range, int? limit = null, CancellationToken cancellationToken = default);
 

@@ -14,7 +14,9 @@ internal static class JsonValues
     private static readonly ConditionalWeakTable<JsonSerializerOptions, JsonSerializerOptions> WebOptions = [];
 
     public static byte[] Serialize<T>(T value, JsonTypeInfo<T> type) =>
-        JsonSerializer.SerializeToUtf8Bytes(value, WithWebDefaults(type));
+        FindMistake(value) is { } mistake
+            ? throw new ArgumentException($"{mistake} Nothing was written.", nameof(value))
+            : JsonSerializer.SerializeToUtf8Bytes(value, WithWebDefaults(type));
 
     public static JsonEntry<T>? Deserialize<T>(Entry? entry, JsonTypeInfo<T> type) =>
         entry is null ? null
@@ -33,7 +35,25 @@ internal static class JsonValues
     {
         options ??= JsonSerializerOptions.Web;
         options.MakeReadOnly(populateMissingResolver: true);
-        return (JsonTypeInfo<T>)options.GetTypeInfo(typeof(T));
+        var type = (JsonTypeInfo<T>)options.GetTypeInfo(typeof(T));
+        return
+            type is { Kind: JsonTypeInfoKind.Object, Properties.Count: 0, PolymorphismOptions: null }
+            && typeof(T).GetFields().Any(member => !member.IsStatic)
+            ? throw new NotSupportedException(
+                $"{typeof(T)} has only fields, which JSON ignores, so its data would be lost. Use a type with properties, "
+                    + "such as a record, or pass options that set IncludeFields."
+            )
+            : type;
+    }
+
+    // These wrappers serialize without an error, but the stored JSON would be read back as an object with default values.
+    private static string? FindMistake<T>(T value)
+    {
+        var definition = typeof(T).IsGenericType ? typeof(T).GetGenericTypeDefinition() : null;
+        return value is Task || definition == typeof(ValueTask<>) ? "The value is a task. Await it first."
+            : definition == typeof(JsonEntry<>) ? "The value is a JsonEntry. Pass its Value property."
+            : value is Entry ? "The value is an Entry. Pass the result of its ReadJson method."
+            : null;
     }
 
     // A generated context that does not configure names would ignore every property that the reflection overloads have written.

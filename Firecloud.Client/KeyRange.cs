@@ -1,3 +1,4 @@
+using System.Diagnostics.Contracts;
 using System.Runtime.CompilerServices;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
@@ -6,7 +7,7 @@ namespace Firecloud.Client;
 
 /// <summary>A range of keys and the direction in which a scan reads it. Instances are immutable.</summary>
 /// <remarks>Keys are ordered by their unsigned bytes, so "B" precedes "a" and "10" precedes "9". Strings are UTF-8.</remarks>
-/// <example><code>var newestFirst = KeyRange.Prefix("event:").Reverse();</code></example>
+/// <example><code>var newestFirst = KeyRange.Prefix("event:").Reversed;</code></example>
 public sealed class KeyRange
 {
     private KeyRange(KeyInterval bounds, bool isReverse = false, KeyInterval? remaining = null) =>
@@ -49,16 +50,17 @@ public sealed class KeyRange
     /// <exception cref="ArgumentNullException">The bound is null.</exception>
     public static KeyRange Before(StoreKey end) => new(new KeyInterval([], Copy(end)));
 
-    /// <summary>Returns a range with the same keys and the opposite direction.</summary>
+    /// <summary>Gets a range with the same keys and the opposite direction.</summary>
     /// <exception cref="InvalidOperationException">The range already continues after a cursor.</exception>
-    public KeyRange Reverse() =>
+    public KeyRange Reversed =>
         ReferenceEquals(Remaining, Bounds)
             ? new(Bounds, !IsReverse)
-            : throw new InvalidOperationException("A cursor belongs to one direction. Call Reverse before After.");
+            : throw new InvalidOperationException("A cursor belongs to one direction. Use Reversed before After.");
 
     /// <summary>Returns the part of this range that follows a page.</summary>
     /// <param name="cursor">The <see cref="EntryPage.Cursor"/> of the previous page, or null to start at the beginning.</param>
     /// <exception cref="ArgumentException">The cursor is corrupt, or belongs to another range or direction.</exception>
+    [Pure]
     public KeyRange After(string? cursor) =>
         new(Bounds, IsReverse, RangeCursor.Parse(Bounds, IsReverse, cursor) ?? throw new ArgumentException(RangeCursor.Error));
 

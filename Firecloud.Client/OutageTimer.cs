@@ -9,13 +9,17 @@ namespace Firecloud.Client;
 /// </summary>
 /// <param name="seeds">The configured nodes, which the error message lists.</param>
 /// <param name="options">The options that specify how long to wait before and after the first connection.</param>
+/// <param name="remedy">The value of <see cref="Remedy"/>.</param>
 /// <param name="time">The clock that measures the outage.</param>
-internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOptions options, TimeProvider time)
+internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOptions options, string remedy, TimeProvider time)
 {
     private const long NoOutage = long.MaxValue;
 
     private long _refuseFromMs = time.MonotonicMs() + (long)options.ConnectTimeout.TotalMilliseconds;
     private volatile bool _hasOperationFailed;
+
+    /// <summary>Gets the text that tells the user what to check while no node responds.</summary>
+    public string Remedy => remedy;
 
     /// <summary>Gets the result with which new operations are refused, or null if they may be submitted.</summary>
     public OperationResult? Refusal =>
@@ -23,7 +27,7 @@ internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOp
             ? OperationResult.Refused(
                 RefusalCode.NotReady,
                 $"No node is reachable. Nothing was written. The client keeps trying to connect to {string.Join(", ", seeds)}. "
-                    + "Check that the nodes are running, that UDP traffic is not blocked, and that the secret is correct."
+                    + Remedy
             )
             : null;
 

@@ -122,7 +122,7 @@ internal sealed class RangeCall(RangeCalls calls, RangeRequest request) : IDispo
             _tried.Count > 0
                 ? $"The range was not read within {request.TimeoutMs} ms by {string.Join(", ", _tried)}. It is safe to retry."
                 : RemoteConnection
-                    .CreateConnectTimeoutError(calls.Connection.Seeds, TimeSpan.FromMilliseconds(request.TimeoutMs))
+                    .CreateConnectTimeoutError(calls.Connection, TimeSpan.FromMilliseconds(request.TimeoutMs))
                     .Message;
         return OperationResult.Refused(RefusalCode.TimedOut, message);
     }

@@ -1,11 +1,13 @@
 using System.Buffers;
 using System.Text;
+using System.Text.Json.Serialization;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 
 /// <summary>A key, lock name, hash field name or set member, which converts implicitly from a string or a byte array.</summary>
 /// <param name="Bytes">The bytes of the key.</param>
+[JsonConverter(typeof(StoreKeyJsonConverter))]
 public readonly record struct StoreKey(byte[] Bytes)
 {
     // The default encoding replaces unpaired surrogates, which would map different strings to the same key.
@@ -77,6 +79,7 @@ public readonly record struct StoreKey(byte[] Bytes)
 
 /// <summary>A value, which converts implicitly from a string or from bytes. A value may be empty, but not null.</summary>
 /// <param name="Bytes">The bytes of the value.</param>
+[JsonConverter(typeof(StoreValueJsonConverter))]
 public readonly record struct StoreValue(byte[] Bytes)
 {
     /// <summary>Gets the value decoded as UTF-8 text.</summary>

@@ -4,7 +4,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Client;
 
 /// <summary>Holds the requests that were submitted before any node responded. Only the client's actor uses this class.</summary>
-internal sealed class UnsentRequests
+/// <param name="remedy">The text that tells the user what to check if no node responds.</param>
+internal sealed class UnsentRequests(string remedy)
 {
     private const int MaxWaiting = 16384;
 
@@ -33,13 +34,8 @@ internal sealed class UnsentRequests
     {
         foreach (var (request, _) in _waiting.Where(w => w.DeadlineMs <= nowMs))
         {
-            var message = $"None of the nodes {seeds} responded within {request.TimeoutMs} ms. ";
-            request.Complete(
-                OperationResult.Refused(
-                    RefusalCode.TimedOut,
-                    message + "Nothing was written. Check the node addresses and the secret, and that UDP traffic is not blocked."
-                )
-            );
+            var message = $"None of the nodes {seeds} responded within {request.TimeoutMs} ms. Nothing was written. {remedy}";
+            request.Complete(OperationResult.Refused(RefusalCode.TimedOut, message));
         }
         _waiting.RemoveAll(w => w.DeadlineMs <= nowMs);
     }

@@ -1,5 +1,6 @@
 using System.Net;
 using System.Text;
+using System.Text.Json;
 using Firecloud.Client;
 using Xunit;
 using static Firecloud.Tests.Client.ClientJsonTests;
@@ -87,6 +88,40 @@ public sealed class ClientUsageTests(SingleNodeFixture fixture)
         await _client.HashSetAsync(_key, new Dictionary<string, string> { ["a"] = "1" });
         var (value, _) = (await _client.GetAsync(_key))!;
         Assert.Equal("""{"a":"1"}""", Encoding.UTF8.GetString(value.Span));
+    }
+
+    [Fact]
+    public async Task PutJson_rejects_a_value_that_cannot_be_read_back()
+    {
+        await _client.PutJsonAsync(_key, 1);
+        var entry = await _client.GetJsonAsync<int>(_key);
+        await Assert.ThrowsAsync<ArgumentException>(() => _client.PutJsonAsync(_key, entry));
+        await Assert.ThrowsAsync<ArgumentException>(() => _client.PutJsonAsync(_key, Task.FromResult(2)));
+        await Assert.ThrowsAsync<NotSupportedException>(() => _client.PutJsonAsync(_key, (2, 3)));
+        Assert.Equal(entry, await _client.GetJsonAsync<int>(_key));
+    }
+
+    [Fact]
+    public void Keys_and_values_serialize_as_JSON_strings()
+    {
+        const string Json = """{"name":"Ada"}""";
+        Assert.Equal(Json, JsonSerializer.Serialize(JsonSerializer.Deserialize<IReadOnlyDictionary<StoreKey, StoreValue>>(Json)));
+        Assert.Throws<JsonException>(() => JsonSerializer.Serialize(new StoreKey([0xff])));
+    }
+
+    [Theory, InlineData("a:1,secret=marker"), InlineData("redis://user:marker@a:1"), InlineData("secret=marker")]
+    public void Error_for_an_invalid_node_address_omits_credentials(string address)
+    {
+        var error = Assert.Throws<ArgumentException>(() => FirecloudClient.Create([address]));
+        Assert.DoesNotContain("marker", error.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Timeout_names_the_missing_secret_and_the_system_name_when_no_node_responds()
+    {
+        await using var client = FirecloudClient.Create("127.0.0.1:1,operationTimeout=100ms,nodeSystemName=shop");
+        var error = await Assert.ThrowsAsync<FirecloudRefusedException>(() => client.GetAsync(_key));
+        Assert.Matches("'shop'.*The client has no secret", error.Message);
     }
 
     [Fact]

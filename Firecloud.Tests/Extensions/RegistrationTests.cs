@@ -131,7 +131,7 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
         other.Services.AddAkka("other", akka =>
             akka.AddHocon(FirecloudClient.ActorSystemConfig, HoconAddMode.Prepend)
                 .AddHocon("akka.remote.firecloud-udp { hostname = 127.0.0.1, port = 0 }", HoconAddMode.Prepend)
-                .WithFirecloud([node], new FirecloudClientOptions { NodeSystemName = "shop" })
+                .WithFirecloud($"{node},nodeSystemName=shop")
         );
         other.Services.AddFirecloudFromActorSystem();
         using var otherHost = other.Build();
@@ -157,7 +157,8 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
             () => services.AddDataProtection().PersistKeysToFirecloud(""),
             () => _builder.Configuration.AddFirecloud("a:1", prefix: null!),
             () => _builder.Configuration.AddFirecloud("a:1", startupTimeout: TimeSpan.FromSeconds(-1)),
-            () => akka.WithFirecloud(null!),
+            () => akka.WithFirecloud(nodes: null!),
+            () => akka.WithFirecloud(""),
             () => akka.WithFirecloud(["nowhere"]),
             () => akka.WithFirecloud(["a:1"], lease: new() { HeartbeatTimeout = Timeout.InfiniteTimeSpan }),
             () => akka.WithFirecloud(["a:1"], lease: new() { HeartbeatInterval = TimeSpan.Zero }),
@@ -165,6 +166,15 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
             () => akka.WithFirecloudNode(null!),
         ];
         Assert.All(calls, call => Assert.ThrowsAny<ArgumentException>(call));
+    }
+
+    [Theory, InlineData("short"), InlineData("file:/no/such/file")]
+    public void WithFirecloud_rejects_an_unusable_secret_with_the_remedy_for_a_client(string secret)
+    {
+        var akka = new AkkaConfigurationBuilder(_builder.Services, "app");
+        var error = Assert.Throws<FirecloudRefusedException>(() => akka.WithFirecloud($"a:1,secret={secret}"));
+        Assert.Matches("^The client's secret.*firecloud client-secret", error.Message);
+        Assert.DoesNotMatch("akka|new-secret", error.Message);
     }
 
     // Records the first message of the client's log category.

@@ -11,6 +11,10 @@ namespace Firecloud.Transport.Settings;
 /// <summary>Generates secrets, and reads and validates the secrets in the configuration.</summary>
 internal static partial class Secrets
 {
+    /// <summary>The remedy for a weak secret of a node. It does not apply to a client, which cannot choose its secret.</summary>
+    internal const string WeakSecretRemedy =
+        "Generate a secret with: firecloud new-secret. Then roll it out as described in docs/operations/runbook.md, Secrets.";
+
     private const string FilePrefix = "file:";
     private const int MaxNameLength = 64;
 
@@ -218,8 +222,5 @@ internal static partial class Secrets
     private static string Validate(string name, string secret) =>
         FindWeakness(secret) is not { } weakness
             ? secret
-            : throw new ConfigurationException(
-                $"{name} has {secret.Length} characters and {weakness}. Generate a secret with: firecloud new-secret. Then "
-                    + "roll it out as described in docs/operations/runbook.md, Secrets."
-            );
+            : throw new ConfigurationException($"{name} has {secret.Length} characters and {weakness}. {WeakSecretRemedy}");
 }

@@ -26,6 +26,7 @@ public static class FirecloudHosting
     /// </param>
     /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use the Akka.Coordination defaults.</param>
     /// <exception cref="ArgumentException">The list is null, or an address or a lease timeout is invalid.</exception>
+    /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
     public static AkkaConfigurationBuilder WithFirecloud(
         this AkkaConfigurationBuilder builder,
         IEnumerable<string> nodes,
@@ -38,6 +39,9 @@ public static class FirecloudHosting
         string[] addresses = [.. nodes];
         if (addresses.Length > 0)
             _ = ClientSystem.ParseAddresses(addresses);
+        // The client is created on first use, so an unusable secret would otherwise not fail the start of the application.
+        if (options?.Secret is { Length: > 0 })
+            _ = ClientSystem.BuildConfig(options);
         builder.AddHocon(FirecloudLeaseOption.Default, HoconAddMode.Append);
         lease?.Apply(builder);
         if (options is not null)
@@ -49,6 +53,25 @@ public static class FirecloudHosting
                 + $"allow-insecure = {(options?.AllowInsecure == true ? "on" : "off")}\n}}",
             HoconAddMode.Prepend
         );
+    }
+
+    /// <summary>Configures the actor system's <see cref="FirecloudClient"/> from a connection string.</summary>
+    /// <param name="builder">The builder of the actor system.</param>
+    /// <param name="connectionString">The node addresses and settings, such as "db1:8808,secret=file:PATH".</param>
+    /// <param name="options">The client options, which the connection string overrides, or null to use the defaults.</param>
+    /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use the Akka.Coordination defaults.</param>
+    /// <exception cref="ArgumentException">The connection string or a lease timeout is invalid.</exception>
+    /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
+    public static AkkaConfigurationBuilder WithFirecloud(
+        this AkkaConfigurationBuilder builder,
+        string connectionString,
+        FirecloudClientOptions? options = null,
+        FirecloudLeaseOption? lease = null
+    )
+    {
+        var (nodes, parsed) = ConnectionString.Parse(connectionString, options);
+        ClientSystem.ValidateAddresses(nodes);
+        return builder.WithFirecloud(nodes, parsed, lease);
     }
 
     /// <summary>
@@ -78,7 +101,7 @@ public static class FirecloudHosting
     /// application has already registered one. The actor system can have any name.
     /// </summary>
     /// <remarks>
-    /// Configure the actor system with <see cref="WithFirecloudNode"/> or <see cref="WithFirecloud"/>. Those methods cannot
+    /// Configure the actor system with <see cref="WithFirecloudNode"/> or <c>WithFirecloud</c>. Those methods cannot
     /// register the client themselves, because Akka.Hosting runs them after the service provider has been built.
     /// </remarks>
     /// <param name="services">The service collection, in which <c>AddAkka</c> must also register the actor system.</param>

@@ -36,7 +36,7 @@ public sealed class FirecloudLease : Lease, IDisposable
 
     /// <param name="settings">The lease settings that Akka.Coordination provides.</param>
     /// <param name="system">
-    /// The actor system, configured with <see cref="FirecloudHosting.WithFirecloud"/> or running a Firecloud node.
+    /// The actor system, configured with <c>WithFirecloud</c> or running a Firecloud node.
     /// </param>
     public FirecloudLease(LeaseSettings settings, ExtendedActorSystem system)
         : base(settings) => _client = SystemClient.Get(system).Client;

@@ -41,7 +41,7 @@ public sealed class FirecloudLeaseOption : LeaseOptionBase
             """;
 
     /// <summary>
-    /// Adds the lease's section to the actor system configuration. <see cref="FirecloudHosting.WithFirecloud"/> calls this method
+    /// Adds the lease's section to the actor system configuration. <c>WithFirecloud</c> calls this method
     /// automatically.
     /// </summary>
     /// <param name="builder">The builder of the actor system.</param>
