@@ -2,7 +2,6 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Transactions;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Shared;
