@@ -38,7 +38,9 @@ internal static class ClientSystem
                 akka.coordinated-shutdown.run-by-clr-shutdown-hook = off
                 akka.remote.firecloud-udp.allow-insecure = {{(options.AllowInsecure ? "on" : "off")}}
                 akka.remote.firecloud-udp.fast-path = {{(options.FastPath ? "on" : "off")}}
-                akka.remote.firecloud-udp.secrets = [{{(options.Secret is null ? "" : Quote(options.Secret))}}]
+                akka.remote.firecloud-udp.secrets = [{{(
+                    options.Secret is null ? "" : string.Join(", ", options.OlderSecrets.Prepend(options.Secret).Select(Quote))
+                )}}]
                 """
             )
             .WithFallback(AkkaOverUdp.Config);

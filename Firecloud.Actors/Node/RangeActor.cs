@@ -124,8 +124,8 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
     private void OnClientRequest(RangeRequest request, Caller caller, long now)
     {
         var replyTo = new ReplyTarget(Sender);
-        var needsAdmin = request.ReadsCommitSlots || request.WithStatistics;
-        var scope = request.ReadsCommitSlots ? RangeScope.CommitSlots : caller.Principal.Scope;
+        var needsAdmin = request.ReadsReservedKeys || request.WithStatistics;
+        var scope = request.ReadsReservedKeys ? RangeScope.Reserved : caller.Principal.Scope;
         if ((needsAdmin ? caller.GetDenial(AccessLevel.Admin) : caller.GetDenial(request.Interval)) is { } error)
         {
             _denials.Log(_node, caller, "Range", request.Interval.Start);

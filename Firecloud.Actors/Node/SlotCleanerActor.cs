@@ -80,8 +80,8 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
         RecordVersion[] idleUpTo = [.. _highestListed];
         for (var remaining = TransactionKeys.Slots; remaining is not null && !_isStopped; )
         {
-            var request = new RangeRequest(remaining, PageSize, PageTimeoutMs) { ReadsCommitSlots = true };
-            var read = new LocalRangeRequest(request, RangeScope.CommitSlots, _flow) { IsCellOnly = true };
+            var request = new RangeRequest(remaining, PageSize, PageTimeoutMs) { ReadsReservedKeys = true };
+            var read = new LocalRangeRequest(request, RangeScope.Reserved, _flow) { IsCellOnly = true };
             ranges.Tell(read, ActorRefs.NoSender);
             var page = await read.Completion.Task.ConfigureAwait(false);
             var idle = new List<RangeEntry>();

@@ -38,7 +38,7 @@ internal sealed class RangeScanReader(FirecloudClient client, TimeSpan timeout)
     {
         while (interval is not null)
         {
-            var request = new RangeRequest(interval, int.MaxValue, 0) { WithValues = withValues, ReadsCommitSlots = readsSlots };
+            var request = new RangeRequest(interval, int.MaxValue, 0) { WithValues = withValues, ReadsReservedKeys = readsSlots };
             var page = await ReadPageAsync(request, cancellationToken).ConfigureAwait(false);
             _count += page.Entries.Count;
             if (page.Statistics is { } statistics)

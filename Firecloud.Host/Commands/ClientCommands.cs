@@ -1,7 +1,7 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
+using System.Globalization;
 using Firecloud.Client;
-using Firecloud.Host.Jobs;
 using Firecloud.Host.Shared;
 using Firecloud.Transport.Common;
 
@@ -13,13 +13,15 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static class ClientCommands
 {
-    private static readonly string[] DefaultNodes = ["127.0.0.1:8808", "127.0.0.1:8809", "127.0.0.1:8810", "127.0.0.1:8811"];
-
     private static readonly Option<string[]> NodesOption = new("--node")
     {
         Description =
-            "The address (host:port) of a node, as listed in firecloud.members. Can be repeated. Defaults to FIRECLOUD_NODES, or to 127.0.0.1:8808 through 8811 if that variable is not set.",
-        DefaultValueFactory = _ => GetDefaultNodes(),
+            "The address (host:port) of a node, as listed in firecloud.members. Can be repeated. Defaults to FIRECLOUD_NODES, to the members in the node's configuration, or to a local cluster.",
+        // The help requests the default value without a command.
+        DefaultValueFactory = result =>
+            result.Parent?.Parent is CommandResult command
+                ? ConnectionDefaults.For(command).Nodes
+                : ConnectionDefaults.LocalNodes,
         Validators = { result => ValidateNodes(result, result.GetValueOrDefault<string[]>()) },
     };
 
@@ -30,6 +32,14 @@ internal static class ClientCommands
         Description = "The operation timeout in milliseconds (10 to 600000).",
         DefaultValueFactory = _ => 5000,
         Validators = { ValidateTimeout },
+    };
+
+    private static readonly Option<Expiry> TimeToLiveOption = new("--ttl")
+    {
+        Description = "The time after which the key expires. By default, the key never expires.",
+        HelpName = "SECONDS",
+        Arity = ArgumentArity.ExactlyOne,
+        CustomParser = ParseTimeToLive,
     };
 
     public static IEnumerable<Command> CreateAll() =>
@@ -82,6 +92,7 @@ internal static class ClientCommands
         var printPrevious = new Option<bool>("--old") { Description = "Print the previous value." };
         var command = CreateKeyCommand("put", "Set the value of a key.", key, value);
         KeyValueArguments.AddValueOptions(command, value);
+        command.Options.Add(TimeToLiveOption);
         command.Options.Add(printPrevious);
         command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, async (client, _) =>
                 {
@@ -89,13 +100,14 @@ internal static class ClientCommands
                         KeyValueArguments.GetKey(parseResult, key),
                         (await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken))!.Value
                     );
+                    var expiry = parseResult.GetValue(TimeToLiveOption);
                     return parseResult.GetValue(printPrevious)
                         ? Printer.PrintPutResult(
-                            await client.GetAndPutAsync(name, newValue, cancellationToken: cancellationToken),
+                            await client.GetAndPutAsync(name, newValue, expiry, cancellationToken),
                             parseResult.GetValue(JsonOption)
                         )
                         : Printer.PrintVersion(
-                            await client.PutAsync(name, newValue, cancellationToken: cancellationToken),
+                            await client.PutAsync(name, newValue, expiry, cancellationToken),
                             parseResult.GetValue(JsonOption)
                         );
                 }));
@@ -139,7 +151,7 @@ internal static class ClientCommands
             key,
             value
         );
-        foreach (var option in new Option[] { expected, version, absent, delete })
+        foreach (var option in new Option[] { expected, version, absent, delete, TimeToLiveOption })
             command.Options.Add(option);
         KeyValueArguments.AddValueOptions(command, value, delete);
         command.Validators.Add(result =>
@@ -152,6 +164,8 @@ internal static class ClientCommands
             };
             if (conditions.Count(c => c) != 1)
                 result.AddError("Specify exactly one of --expected VALUE, --version-is VERSION and --absent.");
+            if (result.GetValue(delete) && result.GetResult(TimeToLiveOption) is not null)
+                result.AddError("--delete stores no value, so it cannot be combined with --ttl.");
             if (result.GetValue(version) is { } text && !EntryVersion.TryParse(text, out _))
                 result.AddError($"'{text}' is not a valid version. Use the version that 'firecloud get --json' prints.");
         });
@@ -162,12 +176,13 @@ internal static class ClientCommands
                         await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken)
                     );
                     var expectedVersion = EntryVersion.Parse(parseResult.GetValue(version) ?? $"{EntryVersion.None}");
+                    var expiry = parseResult.GetValue(TimeToLiveOption);
                     var swapResult = await (
                         (parseResult.GetValue(expected), newValue) switch
                         {
-                            ({ } text, { } set) => client.CompareAndSetAsync(name, text, set, default, cancellationToken),
+                            ({ } text, { } set) => client.CompareAndSetAsync(name, text, set, expiry, cancellationToken),
                             ({ } text, null) => client.CompareAndDeleteAsync(name, text, cancellationToken),
-                            (null, { } set) => client.CompareAndSetAsync(name, expectedVersion, set, default, cancellationToken),
+                            (null, { } set) => client.CompareAndSetAsync(name, expectedVersion, set, expiry, cancellationToken),
                             (null, null) => client.CompareAndDeleteAsync(name, expectedVersion, cancellationToken),
                         }
                     );
@@ -304,6 +319,19 @@ internal static class ClientCommands
         }
     }
 
+    private static Expiry ParseTimeToLive(ArgumentResult result)
+    {
+        const int MaxSeconds = 1_000_000_000;
+        var text = result.Tokens[0].Value;
+        if (
+            decimal.TryParse(text, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out var seconds)
+            && seconds is >= 0.001m and <= MaxSeconds
+        )
+            return Expiry.After(TimeSpan.FromMilliseconds((long)(seconds * 1000)));
+        result.AddError($"--ttl {text} is not valid. Specify a number of seconds from 0.001 to {MaxSeconds}.");
+        return default;
+    }
+
     private static void ValidateTimeout(OptionResult result)
     {
         // Skip values that are not integers, because the parser already reports them.
@@ -315,10 +343,4 @@ internal static class ClientCommands
             return;
         result.AddError($"--timeout {timeoutMs} is out of range. Specify 10 to 600000 milliseconds.");
     }
-
-    private static string[] GetDefaultNodes() =>
-        (
-            Environment.GetEnvironmentVariable($"{Launcher.ScriptPrefix}NODES")
-            ?? Environment.GetEnvironmentVariable("FIRECLOUD_NODES")
-        )?.Split([' ', ','], StringSplitOptions.RemoveEmptyEntries) ?? DefaultNodes;
 }

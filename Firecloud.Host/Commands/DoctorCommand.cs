@@ -26,6 +26,7 @@ internal static class DoctorCommand
             new Command(Name, "Diagnose cluster problems and suggest remedies. Exits with code 1 if a problem is found.")
         );
         command.Options.Add(json);
+        command.Options.Remove(ConnectionDefaults.ConfigOption);
         command.Options.Add(config);
         StorageOptions.AddTo(command);
         command.SetAction(
@@ -35,6 +36,7 @@ internal static class DoctorCommand
                     : ClientCommands.RunAsync(parseResult, async (client, timeout) =>
                     {
                         var survey = await StatusCommand.SurveyAsync(
+                            parseResult,
                             client,
                             parseResult.GetValue(nodes)!,
                             timeout,

@@ -5,7 +5,6 @@ using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Host.Shared;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Common;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands;
@@ -15,7 +14,7 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static class InitCommand
 {
-    private const int DefaultPort = 8808;
+    private const int FirstHttpPort = 9808;
 
     private static readonly Argument<string> OutputDirectoryArgument = new("DIR")
     {
@@ -25,15 +24,15 @@ internal static class InitCommand
     private static readonly Argument<string[]> MachinesArgument = new("MACHINE …")
     {
         Description =
-            $"The address (host or host:port) of each machine, as reachable from the other machines. The default port is {DefaultPort}. The first machine is the master, which breaks ties if the number of machines is even.",
+            $"The address (host or host:port) of each machine, as reachable from the other machines. The default port is {MachineAddresses.DefaultPort}. The first machine is the master, which breaks ties if the number of machines is even.",
         Arity = ArgumentArity.OneOrMore,
     };
 
-    private static readonly Option<string> DataDirectoryOption = new("--data")
+    private static readonly Option<string?> DataDirectoryOption = new("--data")
     {
-        Description = "The data directory on each machine.",
+        Description =
+            "The data directory on each machine. The default is /var/lib/firecloud/node-{node}, or a directory next to the configuration for loopback addresses.",
         HelpName = "DIR",
-        DefaultValueFactory = _ => "/var/lib/firecloud/node-{node}",
     };
 
     private static readonly Option<string?> SecretFileOption = new("--secret-file")
@@ -59,8 +58,11 @@ internal static class InitCommand
             {
                 var outputDirectory = parseResult.GetValue(OutputDirectoryArgument)!;
                 var machines = parseResult.GetValue(MachinesArgument)!;
-                var (members, secret) = (ParseMembers(machines), LoadOrGenerateSecret(parseResult.GetValue(SecretFileOption)));
-                WriteFiles(outputDirectory, machines, members, parseResult.GetValue(DataDirectoryOption)!, secret, directories);
+                var (members, secret) = (
+                    MachineAddresses.Parse(machines),
+                    LoadOrGenerateSecret(parseResult.GetValue(SecretFileOption))
+                );
+                WriteFiles(outputDirectory, machines, members, parseResult.GetValue(DataDirectoryOption), secret, directories);
             }
             catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)
             {
@@ -90,30 +92,6 @@ internal static class InitCommand
         }
     }
 
-    private static List<Member> ParseMembers(string[] machines)
-    {
-        if (machines.Length > Votes.MaxMembers)
-            throw new ConfigurationException(
-                $"Too many machines ({machines.Length}). A cluster can have 1 to {Votes.MaxMembers} members."
-            );
-        var members = new List<Member>();
-        foreach (var machine in machines)
-        {
-            var address = machine.LastIndexOf(':') > machine.LastIndexOf(']') ? machine : $"{machine}:{DefaultPort}";
-            if (HostPort.ParseOrGetError(address, out var host, out var port) is { } error)
-                throw new ConfigurationException(error);
-            if (!HostPort.IsHost(host))
-                throw new ConfigurationException($"'{host}' is not a valid host name or IP address.");
-            var member = new Member(host, port);
-            if (members.Contains(member))
-                throw new ConfigurationException(
-                    $"The address {member} is specified more than once. Each machine must have a unique address."
-                );
-            members.Add(member);
-        }
-        return members;
-    }
-
     private static string LoadOrGenerateSecret(string? file)
     {
         if (file is null)
@@ -123,11 +101,19 @@ internal static class InitCommand
         return File.ReadAllText(file);
     }
 
+    private static string GetDataDirectory(string path, bool isShared)
+    {
+        if (string.IsNullOrWhiteSpace(path))
+            throw new ConfigurationException("--data must not be blank. Specify a directory.");
+        var isUnique = path.Contains("{node}", StringComparison.Ordinal) || path.Contains("{address}", StringComparison.Ordinal);
+        return isShared && !isUnique ? Path.Combine(path, "node-{node}") : path;
+    }
+
     private static void WriteFiles(
         string outputDirectory,
         string[] machines,
         List<Member> members,
-        string dataDirectory,
+        string? dataDirectory,
         string secret,
         List<string> directories
     )
@@ -148,6 +134,13 @@ internal static class InitCommand
                 outputDirectory,
                 areHostsUnique && !machines[i].StartsWith('[') ? machines[i].Split(':')[0] : members[i].ToFileName()
             );
+            // Nodes with loopback addresses run on this machine, so their files work where they are written.
+            var (secretFile, defaultData) = MachineAddresses.IsLoopback(members[i])
+                ? (Path.GetFullPath($"{machineDirectory}/secret"), Path.GetFullPath($"{machineDirectory}/data"))
+                : ("/etc/firecloud/secret", "/var/lib/firecloud/node-{node}");
+            var colocated = members.FindAll(other => MachineAddresses.AreOnSameMachine(other, members[i]));
+            var data = dataDirectory is null ? defaultData : GetDataDirectory(dataDirectory, isShared: colocated.Count > 1);
+            var httpPort = FirstHttpPort + colocated.IndexOf(members[i]);
             Directory.CreateDirectory(machineDirectory);
             directories.Add(machineDirectory);
             File.WriteAllText(Path.Combine(machineDirectory, "secret"), secret);
@@ -156,20 +149,20 @@ internal static class InitCommand
                 Path.Combine(machineDirectory, "firecloud.conf"),
                 $$"""
                 # To print all settings, including defaults, run: firecloud config --config firecloud.conf
-                akka.remote.firecloud-udp.secrets = ["file:/etc/firecloud/secret"]
+                akka.remote.firecloud-udp.secrets = [{{ClientSystem.Quote($"file:{secretFile}")}}]
                 # Applications use the secret that `firecloud client-secret` prints. To give each application its own
                 # secret, replace the next line with client-secrets, and add a user with the name of each secret.
                 akka.remote.firecloud-udp.derived-client-secret = on
                 firecloud {
-                  # The zero-based index of this machine in the members list. All other lines are identical on every machine.
+                  # The zero-based index of this node in the members list.
                   node = {{i}}
                   members = [{{string.Join(", ", members.Select(m => $"\"{m}\""))}}]
                   votes = [{{string.Join(", ", votes)}}]
-                  storage.data-dir = {{ClientSystem.Quote(dataDirectory)}}
+                  storage.data-dir = {{ClientSystem.Quote(data)}}
                   # The users for HTTP and the Redis protocol. The password of admin is in the file admin-password, which the node does not read.
                   security.users = ["admin {{hash}} admin"]
-                  # The listen address for the web UI, metrics and health probes. To allow remote access, use *:9808 and configure security.tls.
-                  http.listen = "127.0.0.1:9808"
+                  # The listen address for the web UI, metrics and health probes. To allow remote access, use *:{{httpPort}} and configure security.tls.
+                  http.listen = "127.0.0.1:{{httpPort}}"
                 }
 
                 """

@@ -98,7 +98,8 @@ internal static class NodeOptions
         return [.. SecretOptions.Read(parseResult, SettingsLayer.Merge(layers)), .. layers];
     }
 
-    private static IReadOnlyList<SettingsLayer> ReadEnvironment() =>
+    /// <summary>Reads the settings from the environment variables of this process.</summary>
+    public static IReadOnlyList<SettingsLayer> ReadEnvironment() =>
         EnvironmentSettings.Read(
             Environment
                 .GetEnvironmentVariables()

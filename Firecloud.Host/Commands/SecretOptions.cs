@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.CommandLine.Parsing;
 using Akka.Configuration;
 using Firecloud.Client;
 using Firecloud.Host.Settings;
@@ -19,7 +20,7 @@ internal static class SecretOptions
     private static readonly Option<string?> SecretFileOption = new("--secret-file")
     {
         Description =
-            "The file that contains the secrets, one per line, newest first. Defaults to FIRECLOUD_SECRET_FILE. If neither is set, no secret is used.",
+            "The file that contains the secrets, one per line, newest first. Defaults to FIRECLOUD_SECRET_FILE, or to the secrets in the node's configuration.",
         HelpName = "FILE",
     };
 
@@ -39,12 +40,18 @@ internal static class SecretOptions
         command.Options.Add(AllowInsecure);
         if (isNodeCommand)
             return;
+        command.Options.Add(ConnectionDefaults.ConfigOption);
         command.Validators.Add(result =>
         {
+            if (ConnectionDefaults.For(result).Error is { } error)
+            {
+                result.AddError(error);
+                return;
+            }
             try
             {
-                if (GetFileOrDefault(result.GetValue(SecretFileOption)) is { } file)
-                    _ = Secrets.DeriveClientSecret($"file:{file}");
+                foreach (var secret in GetClientSecrets(result))
+                    _ = Secrets.DeriveClientSecret(secret);
             }
             catch (ConfigurationException e)
             {
@@ -53,12 +60,17 @@ internal static class SecretOptions
         });
     }
 
-    public static FirecloudClientOptions ApplyTo(ParseResult parseResult, FirecloudClientOptions options) =>
-        options with
+    public static FirecloudClientOptions ApplyTo(ParseResult parseResult, FirecloudClientOptions options)
+    {
+        var secrets = GetClientSecrets(parseResult.CommandResult);
+        return options with
         {
-            Secret = GetSecretFile(parseResult) is { } file ? $"file:{file}" : null,
-            AllowInsecure = parseResult.GetValue(AllowInsecure),
+            Secret = secrets.FirstOrDefault(),
+            OlderSecrets = [.. secrets.Skip(1)],
+            AllowInsecure =
+                parseResult.GetValue(AllowInsecure) || ConnectionDefaults.For(parseResult.CommandResult).AllowsInsecure,
         };
+    }
 
     /// <summary>
     /// Converts the secret options into node settings. The FIRECLOUD_SECRET_FILE variable applies only if no other source
@@ -103,13 +115,17 @@ internal static class SecretOptions
             "Print the client secret that is derived from the cluster secret. Nodes accept this secret only if derived-client-secret = on."
         );
         command.Options.Add(SecretFileOption);
+        command.Options.Add(ConnectionDefaults.ConfigOption);
         command.SetAction(parseResult =>
         {
             try
             {
-                var file = GetSecretFile(parseResult)
-                    ?? throw new ConfigurationException("Specify the cluster secret file with --secret-file FILE.");
-                Console.WriteLine(Secrets.DeriveClientSecret($"file:{file}"));
+                var secret = GetClientSecrets(parseResult.CommandResult).FirstOrDefault()
+                    ?? throw new ConfigurationException(
+                        ConnectionDefaults.For(parseResult.CommandResult).Error
+                            ?? "Specify the cluster secret file with --secret-file FILE."
+                    );
+                Console.WriteLine(Secrets.DeriveClientSecret(secret));
                 return ExitCodes.Success;
             }
             catch (ConfigurationException e)
@@ -134,6 +150,15 @@ internal static class SecretOptions
             return ExitCodes.Success;
         });
         return command;
+    }
+
+    // The precedence is --secret-file, --config, FIRECLOUD_SECRET_FILE, and then the installed configuration.
+    private static string[] GetClientSecrets(CommandResult command)
+    {
+        var (file, defaults) = (command.GetValue(SecretFileOption), ConnectionDefaults.For(command));
+        if (command.GetValue(ConnectionDefaults.ConfigOption) is null || defaults is { Secrets: [], Error: null })
+            file = GetFileOrDefault(file);
+        return file is null ? defaults.Secrets : [$"file:{file}"];
     }
 
     private static string? GetSecretFile(ParseResult parseResult) => GetFileOrDefault(parseResult.GetValue(SecretFileOption));

@@ -33,6 +33,7 @@ internal static class StatusCommand
                 );
                 return parseResult.GetValue(Watch)
                     ? WatchAsync(
+                        parseResult,
                         parseResult.GetValue(nodes)!,
                         parseResult.GetValue(json),
                         requestTimeout,
@@ -40,6 +41,7 @@ internal static class StatusCommand
                         cancellationToken
                     )
                     : RunAsync(
+                        parseResult,
                         parseResult.GetValue(nodes)!,
                         parseResult.GetValue(json),
                         requestTimeout,
@@ -52,6 +54,7 @@ internal static class StatusCommand
     }
 
     private static async Task<int> RunAsync(
+        ParseResult parseResult,
         string[] nodes,
         bool json,
         TimeSpan requestTimeout,
@@ -62,7 +65,7 @@ internal static class StatusCommand
         try
         {
             await using var client = await FirecloudClient.ConnectAsync(nodes, options, cancellationToken);
-            var survey = await SurveyAsync(client, nodes, requestTimeout, cancellationToken);
+            var survey = await SurveyAsync(parseResult, client, nodes, requestTimeout, cancellationToken);
             var faults = ClusterChecks.FindFaults(survey.Nodes, survey.Cells);
             if (json)
                 Console.WriteLine(ToJson(survey, faults).ToJsonString(new() { WriteIndented = true }));
@@ -77,6 +80,7 @@ internal static class StatusCommand
     }
 
     private static async Task<int> WatchAsync(
+        ParseResult parseResult,
         string[] nodes,
         bool json,
         TimeSpan requestTimeout,
@@ -90,7 +94,7 @@ internal static class StatusCommand
         {
             while (true)
             {
-                var survey = await SurveyAsync(client, seeds, requestTimeout, cancellationToken);
+                var survey = await SurveyAsync(parseResult, client, seeds, requestTimeout, cancellationToken);
                 // Also query the discovered members in the next poll, so that polling continues if the nodes on the command line
                 // go down.
                 if (survey.Members.Count > 0)
@@ -116,25 +120,30 @@ internal static class StatusCommand
     }
 
     /// <summary>Collects the status of all members.</summary>
+    /// <param name="parseResult">The parsed command line.</param>
     /// <param name="client">The client that sends the status requests.</param>
     /// <param name="nodes">
     /// The addresses of the nodes to query first. The other members are discovered from their responses.
     /// </param>
     /// <param name="requestTimeout">The value of --timeout, which can shorten the wait for an unresponsive node.</param>
     /// <param name="cancellationToken">A token that cancels the status requests.</param>
-    public static Task<ClusterSurvey> SurveyAsync(
+    public static async Task<ClusterSurvey> SurveyAsync(
+        ParseResult parseResult,
         FirecloudClient client,
         IReadOnlyList<string> nodes,
         TimeSpan requestTimeout,
         CancellationToken cancellationToken
-    ) =>
-        ClusterSurvey.RunAsync(
+    )
+    {
+        var survey = await ClusterSurvey.RunAsync(
             client,
             nodes,
             requestTimeout < ClusterSurvey.DefaultTimeout ? requestTimeout : ClusterSurvey.DefaultTimeout,
             null,
             cancellationToken
         );
+        return ConnectionDefaults.For(parseResult.CommandResult).UsesConfiguredNodes ? survey.WithoutFormerMembers() : survey;
+    }
 
     private static JsonArray ToJson(ClusterSurvey survey, IReadOnlyList<Finding> faults) =>
         new([.. survey.Nodes.Select(n => ToJson(n, faults))]);

@@ -118,6 +118,19 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
         };
     }
 
+    /// <summary>Omits the nodes that do not respond and that are known not to be members.</summary>
+    public ClusterSurvey WithoutFormerMembers()
+    {
+        var listed = Cells?.Cells.SelectMany(cell => cell.Status.Members) ?? [];
+        var members = listed.Concat(Members.Select(m => m.Address)).ToHashSet(AddressComparer);
+        return members.Count == 0
+            ? this
+            : this with
+            {
+                Nodes = [.. Nodes.Where(n => n.Status is not null || members.Contains(n.Node))],
+            };
+    }
+
     private static async Task<NodeProbeResult> ProbeAsync(FirecloudClient client, string node, TimeSpan timeout)
     {
         var sentMs = client.Time.UnixMs();

@@ -11,7 +11,7 @@ namespace Firecloud.IntegrationTests.Docs;
 /// </summary>
 public sealed partial class MembershipDocsTests(ITestOutputHelper output)
 {
-    private const string Program = "/opt/firecloud/Firecloud.Host";
+    private const string Program = "firecloud ";
 
     // Maps the last octet of the IP address of each node that deployment.md adds to that node's index in the member list.
     private static readonly Dictionary<int, int> SlotsByLastOctet = new()

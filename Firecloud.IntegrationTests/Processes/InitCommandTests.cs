@@ -1,6 +1,7 @@
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
+using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport.Settings;
@@ -38,6 +39,29 @@ public sealed class InitCommandTests : IDisposable
             secrets.Add((await File.ReadAllTextAsync(Path.Combine(directory, host, "secret"))).Trim());
         }
         Assert.Null(Secrets.FindWeakness(Assert.Single(secrets)));
+    }
+
+    [Fact]
+    public async Task Init_gives_the_nodes_of_one_machine_their_own_ports_and_directories()
+    {
+        var run = await Command.RunAsync(
+            Command.Host("init", _directory, "127.0.0.1", "127.0.0.2", "localhost:8809", "--data", "/data")
+        );
+        Assert.True(run.ExitCode == 0, $"{run}");
+        var configs = Directory.GetDirectories(_directory).Select(d => ConfigFiles.Read($"{d}/firecloud.conf")).ToList();
+        Assert.Equal(3, configs.DistinctBy(c => c.GetString("firecloud.http.listen")).Count());
+        Assert.Equal(3, configs.DistinctBy(c => NodeSettings.From(c).Storage.DataDirectory).Count());
+        Assert.All(configs, c => Assert.NotNull(Secrets.Read(c.GetConfig(UdpSettings.Section), acceptsDerived: true, null)));
+    }
+
+    [Fact]
+    public async Task Status_ignores_a_former_member_that_the_configuration_still_lists()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        var file = Path.Combine(_directory, "firecloud.conf");
+        await File.WriteAllTextAsync(file, $"firecloud.members = [\"127.0.0.1:1\", \"{cluster.GetEndpoint(0)}\"]");
+        var run = await Command.RunAsync(Command.Host("status", "--config", file));
+        Assert.True(run.ExitCode == 0, $"{run}");
     }
 
     [Theory]

@@ -38,10 +38,13 @@ public sealed class LockCommandTests
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var redis = await cluster.ConnectAsync();
-        await redis.ExecuteAsync("SET", "job", "data");
+        Assert.Equal(0, (await RunAsync(cluster, "put", "job", "data", "--ttl", "900")).ExitCode);
+        Assert.Matches(@"\b[6-9]\d\d$", await redis.ExecuteAsync("TTL", "job"));
         await redis.ExecuteAsync("FIRECLOUD.LOCK", "job", "me", "600000");
+        await redis.ExecuteAsync("FIRECLOUD.LOCK", "other", "me", "600000");
         (string Command, int ExitCode, string Output)[] steps =
         [
+            ("locks", 0, "job\tme\n"),
             ("holder", 0, "me\n"),
             ("unlock", 0, "me\n"),
             ("holder", 1, "(absent)\n"),

@@ -20,10 +20,10 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     public bool WithStatistics { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether the commit slots are read instead of the keys of users. A client needs admin rights for
-    /// this.
+    /// Gets a value indicating whether locks and commit slots are read instead of the keys of users. A client needs admin
+    /// rights for this.
     /// </summary>
-    public bool ReadsCommitSlots { get; init; }
+    public bool ReadsReservedKeys { get; init; }
 
     /// <summary>Creates a request that returns only statistics. Its interval contains only the empty key.</summary>
     public static RangeRequest ForStatistics(int timeoutMs) => new(new([], [0]), 1, timeoutMs) { WithStatistics = true };

@@ -261,7 +261,7 @@ internal sealed class RangeReader(
     {
         // A bound that continues a read after the longest possible key is one byte longer than that key. The limit does not apply
         // to commit slots.
-        var length = request.ReadsCommitSlots ? 0 : Math.Max(request.Interval.Start.Length, request.Interval.End?.Length ?? 0);
+        var length = request.ReadsReservedKeys ? 0 : Math.Max(request.Interval.Start.Length, request.Interval.End?.Length ?? 0);
         var error =
             request.Limit < 1 ? $"The limit is {request.Limit}, but it must be at least 1."
             : length > maxKeyBytes + 1

@@ -12,8 +12,8 @@ internal sealed class RangeScope
     /// <summary>The scope of a client that may read every key.</summary>
     public static readonly RangeScope Unrestricted = new([]);
 
-    /// <summary>The scope of the slot cleaner and of backups. It requires admin rights, because slot names are secret.</summary>
-    public static readonly RangeScope CommitSlots = FromIntervals([TransactionKeys.Slots]);
+    /// <summary>The locks and the commit slots. The scope requires admin rights, because slot names are secret.</summary>
+    public static readonly RangeScope Reserved = FromIntervals([LockNames.GetInterval([]), TransactionKeys.Slots]);
 
     private readonly IReadOnlyList<byte[]> _prefixes;
     private readonly KeyInterval[] _intervals; // The intervals are disjoint and sorted in ascending order.

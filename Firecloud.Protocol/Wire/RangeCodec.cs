@@ -10,7 +10,7 @@ internal static class RangeCodec
     private const byte IsReverse = 1;
     private const byte WithValues = 2;
     private const byte WithStatistics = 4;
-    private const byte ReadsCommitSlots = 8;
+    private const byte ReadsReservedKeys = 8;
 
     // The flags of a response.
     private const byte HasRemaining = 1;
@@ -26,20 +26,20 @@ internal static class RangeCodec
             (request.IsReverse ? IsReverse : 0)
             | (request.WithValues ? WithValues : 0)
             | (request.WithStatistics ? WithStatistics : 0)
-            | (request.ReadsCommitSlots ? ReadsCommitSlots : 0);
+            | (request.ReadsReservedKeys ? ReadsReservedKeys : 0);
         writer.WriteByte((byte)flags);
     }
 
     public static RangeRequest ReadRequest(ref ByteReader reader)
     {
         var request = new RangeRequest(ReadInterval(ref reader), reader.ReadInt32(), reader.ReadInt32());
-        var flags = reader.ReadFlags(IsReverse | WithValues | WithStatistics | ReadsCommitSlots);
+        var flags = reader.ReadFlags(IsReverse | WithValues | WithStatistics | ReadsReservedKeys);
         return request with
         {
             IsReverse = (flags & IsReverse) != 0,
             WithValues = (flags & WithValues) != 0,
             WithStatistics = (flags & WithStatistics) != 0,
-            ReadsCommitSlots = (flags & ReadsCommitSlots) != 0,
+            ReadsReservedKeys = (flags & ReadsReservedKeys) != 0,
         };
     }
 

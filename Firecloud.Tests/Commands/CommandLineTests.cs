@@ -5,6 +5,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Commands;
 
+[Collection(nameof(CommandTree))] // All command trees share their options, which are not thread-safe.
 public sealed class CommandLineTests
 {
     [Theory]
@@ -56,6 +57,10 @@ public sealed class CommandLineTests
     [InlineData("must follow --", "lock", "key", "git", "log", "--", "file")]
     [InlineData("Unknown option '--value'", "scan", "--value")]
     [InlineData("Specify at least 1", "scan", "--limit", "0")]
+    [InlineData("seconds from 0.001", "put", "k", "v", "--ttl", "0")]
+    [InlineData("seconds from 0.001", "put", "k", "v", "--ttl", "NaN")]
+    [InlineData("seconds from 0.001", "put", "k", "v", "--ttl", "99999999999999999")]
+    [InlineData("cannot be combined", "cas", "k", "--absent", "--delete", "--ttl", "1")]
     [InlineData("many", "scan", "--limit", "many")]
     [InlineData("either PREFIX or the bounds", "scan", "a", "--to", "b")]
     [InlineData("cannot be combined", "scan", "--count", "--values")]

@@ -197,7 +197,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     [Fact]
     public async Task Range_read_of_commit_slots_or_statistics_is_denied_without_admin_rights()
     {
-        var slots = new RangeRequest(KeyInterval.All, 1, 30_000) { ReadsCommitSlots = true };
+        var slots = new RangeRequest(KeyInterval.All, 1, 30_000) { ReadsReservedKeys = true };
         foreach (var request in new[] { slots, RangeRequest.ForStatistics(30_000) })
             Assert.Equal(RefusalCode.PermissionDenied, (await App.Ranges.ReadAsync(request, default)).Refusal?.Reason);
     }

@@ -41,7 +41,7 @@ internal static class GoldenRangeMessages
                 "cell range request: commit slots, with statistics",
                 new CellRangeRequest(
                     7,
-                    new(KeyInterval.All, 5, 300) { WithStatistics = true, ReadsCommitSlots = true },
+                    new(KeyInterval.All, 5, 300) { WithStatistics = true, ReadsReservedKeys = true },
                     [new([0x61], [0x62])],
                     "u",
                     9

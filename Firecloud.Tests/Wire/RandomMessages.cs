@@ -110,7 +110,7 @@ internal sealed class RandomMessages(Random random)
                 IsReverse = NextBool(),
                 WithValues = NextBool(),
                 WithStatistics = NextBool(),
-                ReadsCommitSlots = NextBool(),
+                ReadsReservedKeys = NextBool(),
             },
             MessageKind.CellRangeRequest => new CellRangeRequest(
                 NextUInt64(),
