@@ -83,6 +83,13 @@ groups:
         annotations:
           summary: "security.tls.client-crl of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           description: "Replace the file with a renewed one. The node loads the new file without a restart."
+      - alert: FirecloudBackupTooOld
+        expr: time() - max by (job) (firecloud_backup_last_success_seconds) > 26 * 3600
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster has no backup from the last 26 hours."
+          description: "Check the log of the firecloud-backup service or CronJob. To schedule backups, see docs/operations/deployment.md."
       - alert: FirecloudDiskFull
         expr: firecloud_store_full == 1
         labels: { severity: critical }

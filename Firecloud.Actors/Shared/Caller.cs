@@ -81,7 +81,7 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     /// </summary>
     public string? GetDenial(Request request) =>
         GetDenial(
-            request.Operation.Kind == OperationKind.Pull ? AccessLevel.Admin
+            request.Operation.Kind == OperationKind.Pull || request.Key == LastBackup.Key ? AccessLevel.Admin
                 : request.Operation.IsRead && !TransactionKeys.IsSlot(request.Key.Span) ? AccessLevel.Read
                 : request.Key == TransactionKeys.RunningBackups ? AccessLevel.Admin
                 : AccessLevel.Write,

@@ -18,6 +18,8 @@ internal sealed class BackupReader : IDisposable
     public BackupReader(string file)
     {
         _file = file;
+        if (Directory.Exists(file))
+            throw new BackupFileException($"{file} cannot be read, because it is a directory. Specify a backup file in it.");
         try
         {
             _stream = new FileStream(file, FileMode.Open, FileAccess.Read, FileShare.Read, 1 << 16);

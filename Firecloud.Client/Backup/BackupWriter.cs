@@ -1,4 +1,3 @@
-using System.Globalization;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
@@ -59,7 +58,7 @@ internal sealed class BackupWriter : IDisposable
     /// </exception>
     public BackupSummary Complete(DateTimeOffset completedAt, Firecloud.Protocol.Model.Ballot highestBallot)
     {
-        var path = _isDirectory ? Path.Combine(_target, GetFileName(_header!)) : _target;
+        var path = _isDirectory ? BackupNames.CreatePath(_target, _header!) : _target;
         var summary = WriteEnd(path, completedAt, highestBallot);
         _file.Complete(path);
         return summary;
@@ -94,12 +93,6 @@ internal sealed class BackupWriter : IDisposable
         WriteBlock(BlockKind.End, BackupFormat.Write(summary));
         return summary;
     }
-
-    private static string GetFileName(BackupHeader header) =>
-        string.Create(
-            CultureInfo.InvariantCulture,
-            $"firecloud-{header.ClusterId:x16}-{header.Begun.UtcDateTime:yyyyMMdd'T'HHmmss'Z'}.backup"
-        );
 
     private void WriteRecords()
     {

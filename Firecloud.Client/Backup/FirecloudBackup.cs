@@ -1,4 +1,5 @@
 // For the guarantees of backup and restore, see "Backup and restore" in docs/operations/runbook.md.
+using Firecloud.Protocol.Model;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Backup;
@@ -10,11 +11,13 @@ namespace Firecloud.Client.Backup;
 /// </remarks>
 public static class FirecloudBackup
 {
+    private static readonly TimeSpan RecordTimeout = TimeSpan.FromSeconds(10);
+
     /// <summary>
     /// Saves all keys to a backup file. For each key, the file contains the value that a read would have returned at some point
     /// during the call. The backup therefore reflects every write and delete that completed before the call, but it is not a
     /// point-in-time snapshot across keys. It never contains a part of a transaction, and it does not pause transactions. A
-    /// backup does not contain locks.
+    /// backup does not contain locks. The time of the backup is stored in the cluster, whose nodes export it as a metric.
     /// </summary>
     /// <param name="client">A client that is connected to the cluster to back up.</param>
     /// <param name="target">
@@ -34,6 +37,27 @@ public static class FirecloudBackup
         string target,
         IProgress<BackupProgress>? progress = null,
         CancellationToken cancellationToken = default
+    )
+    {
+        var summary = await WriteAsync(client, target, progress, cancellationToken).ConfigureAwait(false);
+        // The file is complete, so a failure to record it must not fail the call.
+        _ = await RecordAsync(client, summary).ConfigureAwait(false);
+        return summary;
+    }
+
+    /// <summary>Stores the time of a backup in <see cref="LastBackup.Key"/>.</summary>
+    internal static async Task<OperationResult> RecordAsync(FirecloudClient client, BackupSummary summary)
+    {
+        var write = LastBackup.CreateWrite(summary.Header.Begun.ToUnixTimeMilliseconds());
+        return await client.RunAsync(LastBackup.Key.Bytes, write, RecordTimeout, CancellationToken.None).ConfigureAwait(false);
+    }
+
+    /// <summary>Writes a backup like <see cref="BackupAsync"/>, but does not store its time in the cluster.</summary>
+    internal static async Task<BackupSummary> WriteAsync(
+        FirecloudClient client,
+        string target,
+        IProgress<BackupProgress>? progress,
+        CancellationToken cancellationToken
     )
     {
         using var writer = new BackupWriter(target);

@@ -3,6 +3,7 @@ using System.Globalization;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Host.Shared;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Commands;
 
@@ -12,8 +13,6 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static class BackupCommands
 {
-    private const string StandardStreamName = "-"; // This file name selects standard input or standard output.
-
     public static IEnumerable<Command> CreateAll(Option<string[]> nodes, Option<bool> json) =>
         [
             CreateBackupCommand(nodes, json),
@@ -27,33 +26,111 @@ internal static class BackupCommands
         var target = new Argument<string>("DIR|FILE")
         {
             Description =
-                "The backup file to create, or an existing directory. In a directory, the file is named after the cluster ID and the current time.",
+                "A directory, a new file, or - for standard output. A new path without an extension is created as a directory. In a directory, the file is named after the cluster ID and the time.",
+            // A required argument would also be required by the verify subcommand.
+            Arity = ArgumentArity.ZeroOrOne,
+        };
+        var keep = new Option<int?>("--keep")
+        {
+            Description = "Keep this many intact backups of the cluster in the directory, and delete the older ones.",
+            HelpName = "COUNT",
         };
         var command = CreateCommand("backup", "Back up all keys of a running cluster to a file.", nodes, json, target);
+        command.Options.Add(keep);
+        command.Subcommands.Add(CreateVerifyCommand(json));
+        command.Validators.Add(result =>
+        {
+            var error = (result.GetValue(target), result.GetValue(keep)) switch
+            {
+                (null, _) => "Specify a directory, a file, or - for standard output.",
+                (_, < 1 and var count) => $"--keep {count} is out of range. Specify at least 1.",
+                (BackupStreams.Name, not null) => "--keep does not apply to standard output. Specify a directory.",
+                (BackupStreams.Name, _) when result.GetValue(json) => "Standard output carries the backup. Omit --json.",
+                (BackupStreams.Name, _) when !Console.IsOutputRedirected =>
+                    "A backup is binary. Redirect standard output to a file or a pipe.",
+                _ => null,
+            };
+            if (error is not null)
+                result.AddError(error);
+        });
         command.SetAction(
             (parseResult, cancellationToken) =>
                 RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
                 {
-                    var summary = await FirecloudBackup.BackupAsync(
-                        client,
-                        parseResult.GetValue(target)!,
-                        progress,
-                        cancellationToken
-                    );
+                    var name = parseResult.GetValue(target)!;
+                    var summary = await BackUpAsync(client, name, parseResult.GetValue(keep), progress, cancellationToken);
                     return () =>
-                        PrintSummary(
-                            parseResult.GetValue(json),
-                            $"Saved {Printer.FormatCount(summary.Records, "key")} ({Printer.FormatCount(summary.Bytes, "byte")}) to {summary.File}",
-                            summary
-                        );
+                        name == BackupStreams.Name
+                            ? ExitCodes.Success
+                            : PrintSummary(parseResult.GetValue(json), $"Saved {FormatSize(summary)} to {summary.File}", summary);
                 })
+        );
+        return command;
+    }
+
+    private static async Task<BackupSummary> BackUpAsync(
+        FirecloudClient client,
+        string target,
+        int? keep,
+        IProgress<BackupProgress>? progress,
+        CancellationToken cancellationToken
+    )
+    {
+        if (target != BackupStreams.Name)
+            BackupDirectory.Prepare(target, isRequired: keep is not null);
+        var summary = await (
+            target == BackupStreams.Name ? BackupStreams.WriteAsync(WriteAsync, cancellationToken) : WriteAsync(target)
+        );
+        if (keep is { } count)
+            BackupDirectory.Prune(summary, count, Printer.PrintError, cancellationToken);
+        // The time is stored last, so that a backup that is damaged or was not delivered does not silence the alert.
+        if (await FirecloudBackup.RecordAsync(client, summary) is { Kind: not ResultKind.Done } failure)
+            Printer.PrintError($"The backup is complete, but the metrics may not show it. {failure.Message}");
+        return summary;
+
+        Task<BackupSummary> WriteAsync(string path) => FirecloudBackup.WriteAsync(client, path, progress, cancellationToken);
+    }
+
+    private static Command CreateVerifyCommand(Option<bool> json)
+    {
+        var file = new Argument<string>("FILE") { Description = "The backup file to verify, or - for standard input." };
+        var command = new Command("verify", "Check that a backup is complete and intact. No cluster is needed.") { file, json };
+        command.SetAction(
+            async (parseResult, cancellationToken) =>
+            {
+                var isJson = parseResult.GetValue(json);
+                BackupSummary summary;
+                try
+                {
+                    summary = await ProgressBar.RunAsync(isJson, progress =>
+                        BackupStreams.ReadAsync(
+                            parseResult.GetValue(file)!,
+                            path => Task.Run(() => FirecloudBackup.Verify(path, progress, cancellationToken)),
+                            cancellationToken
+                        )
+                    );
+                }
+                catch (Exception e) when (e is BackupFileException or IOException)
+                {
+                    return Printer.PrintFailure("refused", e.Message, isJson, ExitCodes.BadInput);
+                }
+                catch (OperationCanceledException)
+                {
+                    return Printer.PrintFailure("refused", "The command was canceled.", isJson, ExitCodes.Refused);
+                }
+                return PrintSummary(
+                    isJson,
+                    $"Verified {FormatSize(summary)} of cluster {summary.Header.ClusterId:x16}, saved at {FormatTime(summary.Header.Begun)}",
+                    summary
+                );
+            }
         );
         return command;
     }
 
     private static Command CreateRestoreCommand(Option<string[]> nodes, Option<bool> json)
     {
-        var file = new Argument<string>("FILE") { Description = "The backup file to restore." };
+        var file = new Argument<string>("FILE") { Description = "The backup file to restore, or - for standard input." };
         var force = new Option<bool>("--force")
         {
             Description =
@@ -72,20 +149,21 @@ internal static class BackupCommands
             (parseResult, cancellationToken) =>
                 RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
                 {
-                    var summary = await FirecloudBackup.RestoreAsync(
-                        client,
+                    var summary = await BackupStreams.ReadAsync(
                         parseResult.GetValue(file)!,
-                        parseResult.GetValue(force),
-                        parseResult.GetValue(ignoreVersions),
-                        progress,
+                        path =>
+                            FirecloudBackup.RestoreAsync(
+                                client,
+                                path,
+                                parseResult.GetValue(force),
+                                parseResult.GetValue(ignoreVersions),
+                                progress,
+                                cancellationToken
+                            ),
                         cancellationToken
                     );
                     return () =>
-                        PrintSummary(
-                            parseResult.GetValue(json),
-                            $"Restored {Printer.FormatCount(summary.Records, "key")} ({Printer.FormatCount(summary.Bytes, "byte")}) from {summary.File}",
-                            summary
-                        );
+                        PrintSummary(parseResult.GetValue(json), $"Restored {FormatSize(summary)} from {summary.File}", summary);
                 })
         );
         return command;
@@ -106,7 +184,7 @@ internal static class BackupCommands
                     // Print no summary when exporting to standard output, because the summary would be mixed with the exported
                     // data.
                     return () =>
-                        name == StandardStreamName
+                        name == BackupStreams.Name
                             ? ExitCodes.Success
                             : Printer.PrintResult(
                                 parseResult.GetValue(json),
@@ -127,7 +205,7 @@ internal static class BackupCommands
         CancellationToken cancellationToken
     )
     {
-        if (name == StandardStreamName)
+        if (name == BackupStreams.Name)
         {
             try
             {
@@ -172,7 +250,7 @@ internal static class BackupCommands
                 RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
                 {
                     var name = parseResult.GetValue(file)!;
-                    await using var input = name == StandardStreamName ? Console.OpenStandardInput() : OpenForReading(name);
+                    await using var input = name == BackupStreams.Name ? Console.OpenStandardInput() : OpenForReading(name);
                     try
                     {
                         // A read from standard input ignores the cancellation token, so WaitAsync is used to stop waiting on
@@ -297,6 +375,9 @@ internal static class BackupCommands
             ("keys", summary.Records),
             ("bytes", summary.Bytes)
         );
+
+    private static string FormatSize(BackupSummary summary) =>
+        $"{Printer.FormatCount(summary.Records, "key")} ({Printer.FormatCount(summary.Bytes, "byte")})";
 
     private static string FormatTime(DateTimeOffset time) =>
         time.UtcDateTime.ToString("yyyy-MM-dd'T'HH:mm:ss.fff'Z'", CultureInfo.InvariantCulture);

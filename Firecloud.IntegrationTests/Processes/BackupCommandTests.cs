@@ -60,7 +60,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
     {
         var client = node.Client;
         await client.PutAsync("stays", "as it is");
-        var file = Path.Combine(_directory, "b");
+        var file = Path.Combine(_directory, "b.backup");
         await RunAsync(0, "backup", file);
         Assert.Contains("already exists", (await RunAsync(2, "backup", file)).Errors, StringComparison.Ordinal);
         Assert.Contains(

@@ -31,12 +31,19 @@ public sealed class SystemdServiceTests : IDisposable
     }
 
     [ConditionalFact(Needs.Systemd)]
-    public async Task Service_file_passes_systemd_analyze_verify()
+    public async Task Unit_files_pass_systemd_analyze_verify()
     {
-        var text = await File.ReadAllTextAsync(Path.Combine(Command.Root, "deploy", "firecloud.service"));
-        var file = Path.Combine(_directory, "firecloud.service");
-        await File.WriteAllTextAsync(file, text.Replace("/opt/firecloud/Firecloud.Host", "/bin/true", StringComparison.Ordinal));
-        var run = await Command.RunAsync(Command.Program("systemd-analyze", "verify", "--man=no", file));
+        foreach (var unit in Directory.GetFiles(Path.Combine(Command.Root, "deploy"), "firecloud*"))
+        {
+            var text = await File.ReadAllTextAsync(unit);
+            await File.WriteAllTextAsync(
+                Path.Combine(_directory, Path.GetFileName(unit)),
+                text.Replace("/opt/firecloud/Firecloud.Host", "/bin/true", StringComparison.Ordinal)
+            );
+        }
+        var run = await Command.RunAsync(
+            Command.Program("systemd-analyze", ["verify", "--man=no", .. Directory.GetFiles(_directory)])
+        );
         Assert.True(run is { ExitCode: 0, Errors: "" }, $"{run}");
     }
 

@@ -183,6 +183,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
             var text = (await GetAsync("/metrics")).Text;
             if (
                 text.Contains("\nfirecloud_cell_local{", StringComparison.Ordinal)
+                && text.Contains("\nfirecloud_backup_last_success_seconds{", StringComparison.Ordinal)
                 && text.Contains("\nfirecloud_spares{", StringComparison.Ordinal)
             )
                 return text;

@@ -41,10 +41,11 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     }
 
     /// <summary>
-    /// Validates a request like <see cref="ValidateKeyOrLock"/>, but also accepts the keys that transactions use.
+    /// Validates a request like <see cref="ValidateKeyOrLock"/>, but also accepts the keys that transactions and backups use.
     /// </summary>
     internal string? ValidateRequest(Key key, Operation operation, bool allowReservedKeys = false) =>
-        !TransactionKeys.Contains(key) ? ValidateKeyOrLock(key.Span, operation.Value?.Length ?? 0, allowReservedKeys)
+        LastBackup.IsAccess(key, operation) ? null
+        : !TransactionKeys.Contains(key) ? ValidateKeyOrLock(key.Span, operation.Value?.Length ?? 0, allowReservedKeys)
         : operation is { Kind: OperationKind.Get or OperationKind.Put or OperationKind.CompareVersionAndSet, ReturnsOld: false }
         || operation.Kind == OperationKind.Pull
         || (key == TransactionKeys.RunningBackups && operation is { Update.Change: UpdateChange.Set, ReturnsOld: false })

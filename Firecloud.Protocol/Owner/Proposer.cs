@@ -385,6 +385,7 @@ internal sealed class Proposer
             ? CommitRecord.StoresValues(request.Operation.Value)
             : request.Operation.RequiresDiskSpace
                 && request.Key != TransactionKeys.RunningBackups
+                && request.Key != LastBackup.Key
                 && request.Key != ConfigurationRecord.Key;
 
     private void OnQuorumLost()

@@ -6,6 +6,8 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Web;
@@ -14,6 +16,7 @@ namespace Firecloud.Server.Web;
 internal sealed class NodeMetrics : IDisposable
 {
     private const int CacheDurationMs = 500;
+    private const int BackupReadTimeoutMs = 500;
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(1);
 
     private readonly FirecloudNode _node;
@@ -21,6 +24,7 @@ internal sealed class NodeMetrics : IDisposable
     private readonly Meter _meter;
     private readonly Lock _lock = new();
     private NodeStatus? _status;
+    private long _lastBackupUnixMs = -1; // The value is negative until the first successful read.
     private long _statusTimeMs = long.MinValue / 2;
 
     public NodeMetrics(FirecloudNode node, TimeProvider time)
@@ -267,6 +271,12 @@ internal sealed class NodeMetrics : IDisposable
             "The Unix time at which the first revocation list expires, or 0 if none is configured.",
             s => (s.Tls?.ClientCrlExpiryMs ?? 0) / 1000
         );
+        _meter.CreateObservableGauge(
+            "firecloud.backup.last_success",
+            () => Measure<long>(_ => Volatile.Read(ref _lastBackupUnixMs) is >= 0 and var ms ? [new(ms / 1000)] : []),
+            "s",
+            "The Unix time at which the last successful backup of the cluster started, or 0 if there has been none."
+        );
         AddScaleOutMetrics();
     }
 
@@ -355,11 +365,30 @@ internal sealed class NodeMetrics : IDisposable
     {
         try
         {
-            return await _node.StatusAsync(StatusTimeout);
+            var status = await _node.StatusAsync(StatusTimeout);
+            if (status.Serving)
+                await ReadLastBackupAsync();
+            return status;
         }
         catch (AskTimeoutException)
         {
             return null;
+        }
+    }
+
+    // A failed read keeps the previous time, so that an outage neither raises nor clears the alert.
+    private async Task ReadLastBackupAsync()
+    {
+        var read = new PendingCall(LastBackup.Key, Operation.Get, BackupReadTimeoutMs) { IsInternal = true };
+        _node.Submit(read);
+        try
+        {
+            if (await read.Task.WaitAsync(StatusTimeout, _time) is { Kind: ResultKind.Done } result)
+                Volatile.Write(ref _lastBackupUnixMs, LastBackup.DecodeUnixMs(result.Value));
+        }
+        catch (TimeoutException)
+        {
+            // A stalled coordinator must not block the other metrics.
         }
     }
 

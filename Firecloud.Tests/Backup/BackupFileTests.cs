@@ -236,7 +236,7 @@ public sealed class BackupFileTests : IDisposable
 
     [Fact]
     public void BackupWriter_names_the_file_after_the_cluster_ID_and_time_when_the_target_is_a_directory() =>
-        Assert.Equal("firecloud-00000000000000c1-20231114T221320Z.backup", Path.GetFileName(WriteBackup([], _directory)));
+        Assert.Equal("firecloud-00000000000000c1-20231114T221320.123Z.backup", Path.GetFileName(WriteBackup([], _directory)));
 
     private static BackupRecord[] GoldenRecords(long leaseMs) =>
         [

@@ -53,6 +53,13 @@ public sealed class TrustTests
                 client.Nodes.ExecuteCommandAsync(node, AdminCommand.Bootstrap, TimeSpan.FromSeconds(1))
             );
             Assert.Contains("Admin commands require the members' secret", refused.Message, StringComparison.Ordinal);
+            var forged = await client.RunAsync(
+                LastBackup.Key.Bytes,
+                LastBackup.CreateWrite(1),
+                TimeSpan.FromSeconds(30),
+                default
+            );
+            Assert.Equal(RefusalCode.PermissionDenied, forged.Reason);
             var scan = new ScanReader(client, await ClusterView.FetchAsync(client, default), withValues: true)
             {
                 QuorumTimeout = TimeSpan.FromSeconds(1),

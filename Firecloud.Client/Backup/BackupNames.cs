@@ -1,0 +1,25 @@
+using System.Globalization;
+
+namespace Firecloud.Client.Backup;
+
+/// <summary>Generates and recognizes the names of backups in a directory. The names of one cluster sort by time.</summary>
+internal static class BackupNames
+{
+    /// <summary>Returns an unused path for a backup. If a name is taken, the next millisecond is used.</summary>
+    public static string CreatePath(string directory, BackupHeader header)
+    {
+        for (var time = header.Begun.UtcDateTime; ; time = time.AddMilliseconds(1))
+        {
+            var path = Path.Combine(directory, time.ToString(GetFormat(header.ClusterId), CultureInfo.InvariantCulture));
+            if (!Path.Exists(path))
+                return path;
+        }
+    }
+
+    /// <summary>Returns true if a file name has the form that <see cref="CreatePath"/> generates for a cluster.</summary>
+    public static bool IsGenerated(string name, ulong clusterId) =>
+        DateTime.TryParseExact(name, GetFormat(clusterId), CultureInfo.InvariantCulture, DateTimeStyles.None, out _);
+
+    private static string GetFormat(ulong clusterId) =>
+        string.Create(CultureInfo.InvariantCulture, $"'firecloud-{clusterId:x16}-'yyyyMMdd'T'HHmmss.fff'Z.backup'");
+}

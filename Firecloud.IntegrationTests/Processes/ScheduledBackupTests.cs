@@ -1,0 +1,181 @@
+using System.Globalization;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Host.Commands;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Firecloud.TestSupport.Processes;
+using Xunit;
+using YamlDotNet.RepresentationModel;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>Tests unattended backups: the shipped schedules, retention, pipes and the metric.</summary>
+public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InProcessNode>, IDisposable
+{
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
+
+    public void Dispose() => Directory.Delete(_directory, recursive: true);
+
+    [Fact]
+    public async Task Systemd_unit_and_CronJob_back_up_repeatedly_and_keep_seven_files()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(
+            [1],
+            settings: $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]"
+        );
+        await RunAsync(0, $"umask 077; echo '{TestSecrets.Members}' > members");
+        await File.WriteAllTextAsync(
+            Path.Combine(_directory, "firecloud.conf"),
+            $"""
+            firecloud.node = 0
+            firecloud.members = ["{cluster.GetEndpoint(0)}"]
+            firecloud.votes = [1]
+            akka.remote.firecloud-udp.secrets = ["file:{_directory}/members"]
+            """
+        );
+        var unit = ReadDeployFile("firecloud-backup.service")
+            .Split('\n')
+            .Select(line => line.Split('=', 2))
+            .ToLookup(p => p[0], p => p[^1]);
+        var command = unit["ExecStart"]
+            .Single()
+            .Replace("/opt/firecloud/Firecloud.Host", "firecloud", StringComparison.Ordinal)
+            .Replace($"/var/lib/{unit["StateDirectory"].Single()} ", "backups ", StringComparison.Ordinal)
+            .Replace("/etc/firecloud/", "", StringComparison.Ordinal);
+        await RunAsync(0, $"unset FIRECLOUD_NODES; {command}; {command}");
+        var backups = Path.Combine(_directory, "backups");
+        var first = Directory.GetFiles(backups);
+        Assert.Equal(2, first.Length);
+        var clusterId = FirecloudBackup.Verify(first[0]).Header.ClusterId;
+        for (var day = 0; day < 7; day++)
+            WriteBackup(day, clusterId, backups);
+
+        var yaml = new YamlStream();
+        yaml.Load(new StringReader(ReadDeployFile("kubernetes-backup.yaml")));
+        var pod = yaml.Documents[1].RootNode["spec"]["jobTemplate"]["spec"]["template"];
+        Assert.Equal("firecloud-client", $"{Assert.Single((YamlMappingNode)pod["metadata"]["labels"]).Key}");
+        var container = pod["spec"]["containers"][0];
+        Assert.Contains($"value: {container["env"][0]["value"]}\n", ReadDeployFile("kubernetes.yaml"), StringComparison.Ordinal);
+        var arguments = string.Join(' ', ((YamlSequenceNode)container["args"]).Children)
+            .Replace($"{container["volumeMounts"][0]["mountPath"]}", "backups", StringComparison.Ordinal)
+            .Replace($"{container["volumeMounts"][1]["mountPath"]}", ".", StringComparison.Ordinal);
+        await RunAsync(0, $"{container["env"][0]["name"]}={cluster.GetEndpoint(0)} firecloud {arguments}");
+        Assert.Equal(7, Directory.GetFiles(backups).Length);
+        Assert.All(first, file => Assert.True(File.Exists(file)));
+    }
+
+    [Fact]
+    public async Task Backup_creates_a_missing_directory_and_can_run_again()
+    {
+        await RunAsync(0, "firecloud backup backups; firecloud backup backups");
+        Assert.Equal(2, Directory.GetFiles(Path.Combine(_directory, "backups")).Length);
+    }
+
+    [Fact]
+    public async Task Backup_verify_and_restore_use_standard_streams()
+    {
+        await node.Client.PutAsync("k", "saved");
+        await RunAsync(6, "firecloud backup - > /dev/full");
+        var verified = await RunAsync(0, "firecloud backup - | tee saved | firecloud backup verify -");
+        Assert.Contains("Verified 1 key", verified.Output, StringComparison.Ordinal);
+        var truncated = await RunAsync(2, "head -c -1 saved | firecloud backup verify -");
+        Assert.Contains("Standard input is corrupt", truncated.Errors, StringComparison.Ordinal);
+        await node.Client.DeleteAsync("k");
+        await RunAsync(0, "cat saved | firecloud restore -");
+        Assert.Equal("saved", (await node.Client.GetAsync("k"))!.Text);
+        Assert.Empty(Directory.GetDirectories(_directory, "firecloud-*"));
+    }
+
+    [Fact]
+    public void Prune_counts_only_intact_backups_and_spares_foreign_files()
+    {
+        var files = Enumerable.Range(0, 6).Select(day => WriteBackup(day).File).ToArray();
+        File.WriteAllText(files[0], "not a backup");
+        File.Copy(WriteBackup(day: 0, clusterId: 2).File, files[1], overwrite: true);
+        File.Delete(files[2]);
+        File.CreateSymbolicLink(files[2], files[4]);
+        File.Copy(files[3], $"{files[3]}.pinned");
+        Truncate(files[5]);
+        WriteBackup(day: 100);
+        var newest = WriteBackup(day: 6);
+        var before = Directory.GetFiles(_directory);
+        List<string> warnings = [];
+        BackupDirectory.Prune(newest, keep: 2, warnings.Add, default);
+        Assert.Equal(files[3], Assert.Single(before.Except(Directory.GetFiles(_directory))));
+        Assert.Equal(2, warnings.Count);
+
+        Truncate(newest.File);
+        Assert.Throws<BackupFileException>(() => BackupDirectory.Prune(newest, keep: 1, warnings.Add, default));
+        Assert.True(File.Exists(files[4]));
+
+        static void Truncate(string file) => File.WriteAllBytes(file, File.ReadAllBytes(file)[..^1]);
+    }
+
+    [Fact]
+    public void Backups_that_start_at_the_same_time_get_different_names() =>
+        Assert.NotEqual(WriteBackup(day: 0).File, WriteBackup(day: 0).File);
+
+    [Fact]
+    public async Task Every_node_reports_the_last_backup_after_a_restart_of_the_cluster()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(
+            [1, 1, 1],
+            settings: "firecloud.http.listen = \"127.0.0.1:0\"",
+            onDisk: true
+        );
+        Assert.Equal(0, await ReadMetricAsync(cluster, 0));
+        BackupSummary summary;
+        await using (var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0)))
+            summary = await FirecloudBackup.BackupAsync(client, _directory);
+        for (var i = 0; i < 3; i++)
+            await cluster.CrashAsync(i);
+        for (var i = 0; i < 3; i++)
+            cluster.StartNode(i);
+        for (var i = 0; i < 3; i++)
+            Assert.Equal(summary.Header.Begun.ToUnixTimeSeconds(), await ReadMetricAsync(cluster, i));
+    }
+
+    private static async Task<long> ReadMetricAsync(InProcessCluster cluster, int index)
+    {
+        await cluster.UntilAsync(index, status => status.Serving);
+        using var http = new HttpClient { BaseAddress = new Uri($"http://{(await cluster.StartWebServerAsync(index)).Address}") };
+        using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(30));
+        for (; ; await Task.Delay(50, timeout.Token))
+        {
+            var lines = (await http.GetStringAsync("/metrics", timeout.Token)).Split('\n');
+            if (
+                Array.Find(lines, l => l.StartsWith("firecloud_backup_last_success_seconds{", StringComparison.Ordinal)) is
+                { } line
+            )
+                return long.Parse(line.Split(' ')[1], CultureInfo.InvariantCulture);
+        }
+    }
+
+    private static string ReadDeployFile(string name) => File.ReadAllText(Path.Combine(Command.Root, "deploy", name));
+
+    private BackupSummary WriteBackup(int day, ulong clusterId = 1, string? directory = null)
+    {
+        var time = DateTimeOffset.UnixEpoch.AddDays(day);
+        using var writer = new BackupWriter(directory ?? _directory);
+        writer.WriteHeader(new BackupHeader(clusterId, time, Epoch: 1, Shards: 256, [("a:1", 1)]));
+        return writer.Complete(time, default);
+    }
+
+    private async Task<ProcessResult> RunAsync(int exitCode, string script)
+    {
+        var info = Command.Program(
+            "bash",
+            "-eo",
+            "pipefail",
+            "-c",
+            $"firecloud() {{ dotnet \"$0\" \"$@\"; }}; {script}",
+            Command.HostDll
+        );
+        info.Environment["TMPDIR"] = info.WorkingDirectory = _directory;
+        info.Environment["FIRECLOUD_NODES"] = node.Address;
+        var result = await Command.RunAsync(info);
+        Assert.True(result.ExitCode == exitCode, $"{script}: {result}");
+        return result;
+    }
+}
