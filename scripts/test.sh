@@ -35,7 +35,7 @@ done
 passed=0 failed=0 skipped=0
 results="$(mktemp -d)"
 # Background jobs ignore Ctrl-C, so the script stops their commands when it exits.
-trap 'for job in $(jobs -p); do pkill -P "$job" || true; done; rm -rf "$results"' EXIT
+trap 'for job in $(jobs -pr); do kill $(cat /proc/$job/task/*/children) 2> /dev/null || true; done; rm -rf "$results"' EXIT
 
 step() { printf -- '--- [%d:%02d] %s\n' $((SECONDS / 60)) $((SECONDS % 60)) "$*"; }
 

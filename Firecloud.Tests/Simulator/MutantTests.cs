@@ -18,10 +18,11 @@ public sealed class MutantTests(ITestOutputHelper output)
     private static readonly Dictionary<string, ulong> FirstSeeds = new()
     {
         ["EvictKeyWithWriteInFlight"] = 1622,
-        ["ReconfigureWithoutQuorumOverlap"] = 1224,
+        ["ReconfigureWithoutQuorumOverlap"] = 1655,
         ["SettleLogEntryAfterAnyRead"] = 301,
         ["StateTransferAcrossEpochs"] = 118,
-        ["ResumeInDifferentChangeLog"] = 699,
+        ["ResumeInDifferentChangeLog"] = 5242,
+        ["ResumeTokenSkipsUnsettledEntries"] = 287,
         ["RejoinWithOldStore"] = 258,
         ["RangeBeyondShortestPage"] = 4672,
         ["EarlyCheck"] = 32,
@@ -30,7 +31,7 @@ public sealed class MutantTests(ITestOutputHelper output)
         ["UncheckedReadOnly"] = 75,
         ["AbsentIsAbsent"] = 253,
         ["CheckIgnoresPurgeWatermark"] = 31,
-        ["CheckModified"] = 246,
+        ["CheckModified"] = 1489,
         ["LateReadVersion"] = 25,
         ["ReadLocked"] = 108,
         ["LockTwice"] = 21,

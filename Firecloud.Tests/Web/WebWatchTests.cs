@@ -1,7 +1,6 @@
 using System.Net;
 using System.Net.Http.Headers;
 using System.Net.Sockets;
-using System.Runtime.InteropServices;
 using System.Text;
 using System.Text.Json.Nodes;
 using Firecloud.Actors.Settings;
@@ -9,6 +8,7 @@ using Firecloud.Client;
 using Firecloud.Server.Web;
 using Firecloud.Tests.Resp;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Network;
 using Xunit;
 
 namespace Firecloud.Tests.Web;
@@ -149,11 +149,9 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         Assert.Equal(HttpStatusCode.OK, (await WatchAsync("ann")).StatusCode);
     }
 
-    [Fact]
+    [LinuxFact]
     public async Task Watch_ends_when_its_client_vanishes_but_not_when_it_only_receives()
     {
-        if (!OperatingSystem.IsLinux())
-            return;
         using var events = new StreamReader(await (await WatchAsync("ann", "?changes")).Content.ReadAsStreamAsync());
         Assert.Contains("event: caughtup", await ReadEventAsync(events), StringComparison.Ordinal);
         using var vanishing = new Socket(SocketType.Stream, ProtocolType.Tcp);
@@ -165,11 +163,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         Assert.NotEqual(0, await vanishing.ReceiveAsync(new byte[1024]));
         Assert.Equal(2, _server.Connections.Count);
 
-        // The socket filter (SO_ATTACH_FILTER) consists of the instruction "return 0", which drops every incoming packet.
-        var filter = GC.AllocateArray<long>(1, pinned: true);
-        filter[0] = 6;
-        vanishing.SetRawSocketOption(1, 26, MemoryMarshal.AsBytes<nint>([1, Marshal.UnsafeAddrOfPinnedArrayElement(filter, 0)]));
-        GC.KeepAlive(filter);
+        SocketFaults.DropIncomingPackets(vanishing);
         await PutAsync("a", "1"); // The event remains unacknowledged, which suppresses the keep-alive probes.
         await WebAbuseTests.WaitUntilAsync(() => _server.Connections.Count == 2);
 

@@ -1,8 +1,8 @@
 using System.Net;
 using System.Net.Sockets;
-using System.Runtime.InteropServices;
 using System.Text;
 using Firecloud.Bench.Load;
+using Firecloud.TestSupport.Network;
 
 namespace Firecloud.Bench.Fairness;
 
@@ -65,21 +65,8 @@ internal sealed class HttpConnection : IDisposable
         };
     }
 
-    /// <summary>
-    /// Makes the kernel drop every packet that arrives for this connection. The server then receives neither acknowledgements nor
-    /// a reset, as if the client's machine had lost power. This method requires 64-bit Linux.
-    /// </summary>
-    public void Vanish()
-    {
-        const int socketLevel = 1;
-        const int attachFilter = 26;
-        const long dropPacket = 0x06; // The classic BPF instruction "ret #0".
-        var program = GC.AllocateArray<long>(1, pinned: true);
-        program[0] = dropPacket;
-        long[] lengthAndAddress = [program.Length, Marshal.UnsafeAddrOfPinnedArrayElement(program, 0)];
-        _socket.SetRawSocketOption(socketLevel, attachFilter, MemoryMarshal.AsBytes(lengthAndAddress.AsSpan()));
-        GC.KeepAlive(program);
-    }
+    /// <inheritdoc cref="SocketFaults.DropIncomingPackets"/>
+    public void Vanish() => SocketFaults.DropIncomingPackets(_socket);
 
     public void Dispose() => _socket.Dispose();
 }
