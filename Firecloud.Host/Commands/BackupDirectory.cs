@@ -30,6 +30,10 @@ internal static class BackupDirectory
         }
     }
 
+    /// <summary>Returns the backup in a directory that contains exactly one. Any other path is returned unchanged.</summary>
+    public static string ResolveFile(string path) =>
+        Directory.Exists(path) && Directory.GetFiles(path, "*.backup", new EnumerationOptions()) is [var only] ? only : path;
+
     /// <summary>Deletes the backups of a cluster that precede a number of intact ones.</summary>
     /// <param name="newest">The backup that was just written.</param>
     /// <param name="keep">The number of intact backups to keep, including <paramref name="newest"/>.</param>

@@ -35,7 +35,7 @@ internal static class BackupStreams
         CancellationToken cancellationToken
     ) =>
         name != Name
-            ? read(name)
+            ? read(BackupDirectory.ResolveFile(name))
             : WithTemporaryFileAsync(async path =>
             {
                 await using (var file = File.Create(path))

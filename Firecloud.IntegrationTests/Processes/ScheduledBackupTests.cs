@@ -68,7 +68,8 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
     [Fact]
     public async Task Backup_creates_a_missing_directory_and_can_run_again()
     {
-        await RunAsync(0, "firecloud backup backups; firecloud backup backups");
+        await RunAsync(0, "firecloud backup backups && firecloud backup verify backups && firecloud backup backups");
+        await RunAsync(2, "firecloud restore backups");
         Assert.Equal(2, Directory.GetFiles(Path.Combine(_directory, "backups")).Length);
     }
 
