@@ -1,8 +1,11 @@
 # A four-node cluster for Kubernetes 1.28 or later, with one persistent volume per node. Create the secret, and then apply this file:
-#   kubectl create secret generic firecloud --from-literal=members="$(firecloud new-secret)" \
-#     --from-literal=users="admin $(firecloud hash-password) admin"     # type a password of at least 8 characters
+#   umask 077
+#   echo "firecloud.security.users = [\"admin $(firecloud hash-password) admin\"]" > users.conf   # type at least 8 characters
+#   kubectl create secret generic firecloud --from-literal=members="$(firecloud new-secret)" --from-file=users.conf
 #   kubectl apply -f kubernetes.yaml
-# Redis and HTTP clients log in as one of these users; separate several users with commas. The health probes need no login.
+# Redis and HTTP clients log in as one of these users. The health probes need no login.
+# To change the users, edit users.conf and update the secret. Each node reloads the file when the kubelet has refreshed it:
+#   kubectl patch secret firecloud -p "{\"data\":{\"users.conf\":\"$(base64 < users.conf | tr -d '\n')\"}}"
 # Library clients use the secret that `firecloud client-secret` derives from the cluster secret.
 # For TLS, mount a kubernetes.io/tls secret with defaultMode 0440 and without subPath, and set FIRECLOUD__SECURITY__TLS__CERTIFICATE
 # and FIRECLOUD__SECURITY__TLS__KEY to the paths of its files. The health probes need no change.
@@ -115,7 +118,7 @@ spec:
       containers:
         - name: node
           image: firecloud:latest
-          args: [serve]
+          args: [serve, --config, /run/firecloud/users.conf]
           workingDir: /home/app
           ports:
             - { name: nodes, containerPort: 8808, protocol: UDP }
@@ -131,8 +134,6 @@ spec:
             - name: AKKA__REMOTE__FIRECLOUD_UDP__SECRETS
               valueFrom: { secretKeyRef: { name: firecloud, key: members } }
             - { name: AKKA__REMOTE__FIRECLOUD_UDP__DERIVED_CLIENT_SECRET, value: "on" }
-            - name: FIRECLOUD__SECURITY__USERS
-              valueFrom: { secretKeyRef: { name: firecloud, key: users, optional: true } }
           # A node without a quorum still passes the liveness probe, because a restart would not restore the quorum.
           livenessProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }
           readinessProbe: { httpGet: { path: /readyz, port: http }, periodSeconds: 2, timeoutSeconds: 2 }
@@ -147,7 +148,11 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /home/app }
             - { name: tmp, mountPath: /tmp }
+            # Kubernetes would not update a mount with subPath.
+            - { name: users, mountPath: /run/firecloud, readOnly: true }
       volumes:
+        - name: users
+          secret: { secretName: firecloud, defaultMode: 0440, items: [{ key: users.conf, path: users.conf }] }
         - { name: tmp, emptyDir: {} }
   volumeClaimTemplates:
     - metadata:

@@ -89,7 +89,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 QueryTransportStatistics(remote: null);
                 break;
             case TransportStatisticsReceived { Remote: { } caller } received:
-                var visible = caller.Restrict(BuildStatus(received.Transport));
+                var visible = StatusFilter.Restrict(BuildStatus(received.Transport), caller.Principal);
                 received.ReplyTo.Tell(_node.Encode(new StatusReply(visible.ToJson())), Self);
                 break;
             case TransportStatisticsReceived received:

@@ -65,7 +65,7 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
         // The member returns the status that this node may see, which can be more than the caller may see.
         Frame Restrict(Frame response) =>
             node.TryDecode(response, out var reply) && reply is StatusReply full && NodeStatus.FromJson(full.Json) is { } parsed
-                ? node.Encode(new StatusReply(caller.Restrict(parsed).ToJson()))
+                ? node.Encode(new StatusReply(StatusFilter.Restrict(parsed, caller.Principal).ToJson()))
                 : node.Encode(new AdminReply(false, "The member returned no valid status."));
     }
 

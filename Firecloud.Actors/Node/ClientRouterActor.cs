@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Wire;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Node;
@@ -17,9 +18,15 @@ internal sealed class ClientRouterActor(
     IActorRef master,
     IActorRef ranges,
     IActorRef watch,
-    NodeCounters counters
+    NodeContext node
 ) : UntypedActor
 {
+    private readonly DenialAudit _denials = new(Context.System);
+    private readonly PeerDirectory _peers = PeerDirectory.For(Context.System);
+
+    // The callback bypasses the mailbox, which a flood of dropped messages could otherwise fill.
+    protected override void PreStart() => _peers.OnClientDenied = client => _denials.LogDropped(node, client);
+
     protected override void OnReceive(object message)
     {
         var frame = message as Frame;
@@ -39,7 +46,10 @@ internal sealed class ClientRouterActor(
                 watch.Forward(message);
                 break;
             default:
-                counters.CountBadFrame();
+                node.Counters.CountBadFrame();
+                var peer = _peers.Find(Sender.Path.Address);
+                if (node.Settings.Access.HasSecret && peer is not { Client: null })
+                    _denials.LogDropped(node, peer);
                 break;
         }
     }

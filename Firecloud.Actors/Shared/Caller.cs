@@ -1,6 +1,5 @@
 using Akka.Actor;
 using Firecloud.Actors.Settings;
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -115,16 +114,6 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
         request = request with { Filter = filter };
         return null;
     }
-
-    /// <summary>Removes the list of clients from a status, unless the caller has admin rights.</summary>
-    public NodeStatus Restrict(NodeStatus status) =>
-        Principal.Level == AccessLevel.Admin
-            ? status
-            : status with
-            {
-                Clients = [],
-                ReloadError = status.ReloadError is null ? null : "See F341 in the log of the node.",
-            };
 
     private static byte[] GetKeyOrLockName(byte[] key) => LockNames.IsLockKey(key) ? LockNames.TrimPrefix(key).ToArray() : key;
 

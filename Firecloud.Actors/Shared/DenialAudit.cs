@@ -2,13 +2,16 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Shared;
 
-/// <summary>Audits the requests that a .NET client has sent without the necessary rights.</summary>
+/// <summary>Audits the requests that a .NET client has sent without the necessary rights. This class is thread-safe.</summary>
 internal sealed class DenialAudit
 {
+    private const string Unknown = "(unknown)";
+
     private readonly ActorSystem _system;
     private readonly AuditWriter _writer;
     private readonly RefusalLimiter _limiter;
@@ -20,9 +23,20 @@ internal sealed class DenialAudit
     }
 
     /// <summary>Logs a denial with its key or prefix. The name of a commit slot is omitted, because it is secret.</summary>
-    public void Log(NodeContext node, Caller caller, string operation, ReadOnlySpan<byte> key = default)
+    public void Log(NodeContext node, Caller caller, string operation, ReadOnlySpan<byte> key = default) =>
+        Log(node, caller.Principal.Name, Caller.DescribeAddress(_system, caller.Requester), operation, key);
+
+    /// <summary>Logs a message that was dropped without being decoded, because clients may not send it.</summary>
+    /// <param name="node">The local node.</param>
+    /// <param name="client">The sender, or null if it cannot be identified.</param>
+    public void LogDropped(NodeContext node, PeerIdentity? client)
     {
-        var (user, address) = (caller.Principal.Name, Caller.DescribeAddress(_system, caller.Requester));
+        var address = client is null ? Unknown : $"{client.SourceAddress}:{client.Address.Port}";
+        Log(node, client?.Client ?? Unknown, address, "RestrictedMessage", key: default);
+    }
+
+    private void Log(NodeContext node, string user, string address, string operation, ReadOnlySpan<byte> key)
+    {
         if (node.Settings.Security.Audit == AuditKind.Off || !_limiter.Admit(user, address))
             return;
         var isSlot = TransactionKeys.IsSlot(key);

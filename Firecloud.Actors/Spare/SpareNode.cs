@@ -35,7 +35,7 @@ internal sealed class SpareNode : IAsyncDisposable
     private readonly Config _config;
     private readonly NodeSettings _settings;
     private readonly Func<ActorSystem, FirecloudNode, Task<IAsyncDisposable?>> _startServers;
-    private readonly Func<Task<IAsyncDisposable?>>? _startProbes;
+    private readonly Func<SettingsReloader, Task<IAsyncDisposable?>>? _startProbes;
     private readonly SpareDirectory _directory;
     private readonly ActorSystem _system;
     private readonly ILoggingAdapter _log;
@@ -57,7 +57,7 @@ internal sealed class SpareNode : IAsyncDisposable
     public SpareNode(
         Config config,
         Func<ActorSystem, FirecloudNode, Task<IAsyncDisposable?>> startServers,
-        Func<Task<IAsyncDisposable?>>? startProbes = null
+        Func<SettingsReloader, Task<IAsyncDisposable?>>? startProbes = null
     )
     {
         _startProbes = startProbes;
@@ -125,7 +125,7 @@ internal sealed class SpareNode : IAsyncDisposable
         );
         ControlPlane? control = null;
         (ulong ClusterId, long? FreeBytes) advertised = default;
-        var probes = _startProbes is null ? null : await _startProbes().ConfigureAwait(false);
+        var probes = _startProbes is null ? null : await _startProbes(Reloader).ConfigureAwait(false);
         try
         {
             for (; ; await Task.Delay(_settings.Control.Interval, cancellationToken).ConfigureAwait(false))

@@ -71,7 +71,7 @@ internal static class StatusTable
             ? $"[green]{status.State.EscapeMarkup()}, serving[/]"
             : $"[red]{status.State.EscapeMarkup()}, not serving[/]";
         yield return $"{status.VotesReachable} (quorum: {status.VotesNeeded})";
-        yield return $"{status.Counters["keys"]}";
+        yield return status.Counters.TryGetValue("keys", out var keys) ? $"{keys}" : "";
         var ownCell = status.ScaleOut?.Cells.FirstOrDefault(cell => cell.Id == status.ScaleOut.Cell);
         yield return $"{status.Counters["shardsOwned"]} of {ownCell?.Shards ?? status.Shards}";
         foreach (var member in members)

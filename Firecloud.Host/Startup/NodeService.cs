@@ -44,7 +44,7 @@ internal sealed class NodeService(
         cancellationToken.ThrowIfCancellationRequested();
         if (settings.Join is not null)
         {
-            _spare = new SpareNode(config, StartServersAsync, () => SpareProbeServer.StartAsync(settings));
+            _spare = new SpareNode(config, StartServersAsync, reloader => SpareProbeServer.StartAsync(settings, reloader));
             if (source is not null)
                 _spare.Reloader.Reload(source);
             // Stopping during the startup would look like a termination signal, and hide the spare's error.

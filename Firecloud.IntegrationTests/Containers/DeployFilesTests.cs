@@ -1,3 +1,4 @@
+using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
@@ -22,11 +23,13 @@ public sealed class DeployFilesTests
     [Fact]
     public void Kubernetes_environment_variables_produce_valid_settings_for_four_nodes()
     {
+        var hash = PasswordHash.Create("a password"u8.ToArray(), 1000);
+        var usersFile = ConfigurationFactory.ParseString($"firecloud.security.users = [\"app {hash} write\"]");
         for (var node = 0; node < Items(Container["env"]).Count() && node < 4; node++)
         {
             var variables = Items(Container["env"]).ToDictionary(v => Text(v["name"]), v => GetVariableValue(v, node));
             var settings = NodeSettings.From(
-                FirecloudNode.SystemConfig(SettingsLayer.Merge(EnvironmentSettings.Read(variables)))
+                FirecloudNode.SystemConfig(SettingsLayer.Merge(EnvironmentSettings.Read(variables)).WithFallback(usersFile))
             );
             Assert.Equal($"firecloud-{node}.firecloud:8808", $"{settings.Address}");
             Assert.Equal(int.Parse(Text(StatefulSetSpec["replicas"]), null), settings.Configuration.Members.Count);
@@ -36,6 +39,20 @@ public sealed class DeployFilesTests
                 [settings.Resp.Listen!.Port, settings.Http!.Port]
             );
         }
+    }
+
+    [Fact]
+    public void Kubernetes_users_come_from_a_file_that_follows_the_secret()
+    {
+        var secret = Items(StatefulSetSpec["template"]["spec"]["volumes"]).Single(v => Text(v["name"]) == "users")["secret"];
+        var mount = (YamlMappingNode)Items(Container["volumeMounts"]).Single(v => Text(v["name"]) == "users");
+        Assert.Equal(
+            ["serve", "--config", $"{mount["mountPath"]}/{secret["items"][0]["path"]}"],
+            Items(Container["args"]).Select(Text)
+        );
+        Assert.DoesNotContain("subPath", mount.Children.Keys.Select(Text));
+        // The variable would override the file.
+        Assert.DoesNotContain("FIRECLOUD__SECURITY__USERS", Items(Container["env"]).Select(v => Text(v["name"])));
     }
 
     [Fact]
@@ -86,7 +103,6 @@ public sealed class DeployFilesTests
             {
                 "FIRECLOUD__NODE" => $"{node}",
                 "AKKA__REMOTE__FIRECLOUD_UDP__SECRETS" => TestSecrets.Members,
-                "FIRECLOUD__SECURITY__USERS" => $"[\"app {PasswordHash.Create("a password"u8.ToArray(), 1000)} write\"]",
                 var name => throw new InvalidOperationException($"The test has no value for {name}."),
             };
 

@@ -45,12 +45,17 @@ internal sealed class ServerTls : IDisposable
 
     /// <summary>Loads the files of a node, and follows the node's reloads until the result is disposed.</summary>
     /// <inheritdoc cref="Load"/>
-    public static ServerTls? LoadAndFollow(FirecloudNode node)
+    public static ServerTls? LoadAndFollow(FirecloudNode node) =>
+        LoadAndFollow(node.Reloader, status => node.Counters.Tls = status);
+
+    /// <summary>Follows a reloader until the result is disposed, and reports the expiry times after each load.</summary>
+    /// <inheritdoc cref="Load"/>
+    public static ServerTls? LoadAndFollow(SettingsReloader reloader, Action<TlsStatus> onLoaded)
     {
-        if (Load(node.Reloader.Security) is not { } tls)
+        if (Load(reloader.Security) is not { } tls)
             return null;
-        node.Counters.Tls = tls.Status;
-        tls._registration = node.Reloader.Register((settings, _) => tls.PrepareReload(settings, node));
+        onLoaded(tls.Status);
+        tls._registration = reloader.Register((settings, _) => tls.PrepareReload(settings, onLoaded));
         return tls;
     }
 
@@ -68,7 +73,7 @@ internal sealed class ServerTls : IDisposable
 
     public void Dispose() => _registration?.Dispose();
 
-    private Action PrepareReload(SecuritySettings settings, FirecloudNode node)
+    private Action PrepareReload(SecuritySettings settings, Action<TlsStatus> onLoaded)
     {
         using var next = new ServerTls(settings);
         var (certificate, clients, status) = (next.Certificate, next.Clients, next.Status);
@@ -79,7 +84,11 @@ internal sealed class ServerTls : IDisposable
                 $"firecloud.security.tls.certificate = {settings.Certificate} expired at {GetExpiry(certificate):u}. Renew the certificate."
             );
         }
-        return () => (_certificate, _clients, node.Counters.Tls) = (certificate, clients, status);
+        return () =>
+        {
+            (_certificate, _clients) = (certificate, clients);
+            onLoaded(status);
+        };
     }
 
     private static DateTimeOffset GetExpiry(SslStreamCertificateContext certificate) =>

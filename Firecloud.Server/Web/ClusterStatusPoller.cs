@@ -1,6 +1,8 @@
 using System.Text.Json;
 using Akka.Actor;
 using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Transport.Timing;
@@ -34,6 +36,7 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
     private readonly LinkedList<ClusterEvent> _events = new(); // Ordered from newest to oldest.
     private readonly Task _localPolling;
     private byte[] _snapshot = [];
+    private byte[] _healthSnapshot = []; // The snapshot for users with key prefixes.
     private long _snapshotTimeMs = long.MinValue / 2;
 
     public ClusterStatusPoller(FirecloudNode node, FirecloudClient client)
@@ -46,13 +49,13 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
     public CancellationToken Stopping => _stopping.Token;
 
     /// <summary>Returns the statuses of all members and the recent events as a single line of JSON.</summary>
-    public async Task<byte[]> GetSnapshotAsync()
+    public async Task<byte[]> GetSnapshotAsync(Principal user)
     {
         await _gate.WaitAsync(_stopping.Token);
         try
         {
             if (_client.Time.MonotonicMs() - _snapshotTimeMs < CacheDurationMs)
-                return _snapshot;
+                return user.Prefixes.Count > 0 ? _healthSnapshot : _snapshot;
             var members = _node
                 .Configuration.Members.Where(m => m != Firecloud.Protocol.Model.Member.Vacant)
                 .Select(m => $"{m}")
@@ -62,11 +65,13 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
                 RecordChanges(members[i], statuses[i]);
             foreach (var formerMember in _lastStatuses.Keys.Except(members).ToArray())
                 _lastStatuses.Remove(formerMember);
+            var health = Array.ConvertAll(statuses, status => status is null ? null : StatusFilter.RestrictToHealth(status));
+            _healthSnapshot = JsonResponses.Serialize(json => Write(json, members, health));
             (_snapshot, _snapshotTimeMs) = (
                 JsonResponses.Serialize(json => Write(json, members, statuses)),
                 _client.Time.MonotonicMs()
             );
-            return _snapshot;
+            return user.Prefixes.Count > 0 ? _healthSnapshot : _snapshot;
         }
         finally
         {

@@ -13,22 +13,23 @@ namespace Firecloud.Server.Web;
 internal sealed class SpareProbeServer : IAsyncDisposable
 {
     private readonly WebApplication _app;
+    private readonly ServerTls? _tls;
 
-    private SpareProbeServer(WebApplication app) => _app = app;
+    private SpareProbeServer(WebApplication app, ServerTls? tls) => (_app, _tls) = (app, tls);
 
     /// <summary>Starts the server, or returns null if <c>firecloud.http.listen</c> is not set.</summary>
     /// <exception cref="ConfigurationException">
     /// The server cannot listen on the address, or the TLS certificates cannot be loaded.
     /// </exception>
-    public static async Task<IAsyncDisposable?> StartAsync(NodeSettings settings)
+    public static async Task<IAsyncDisposable?> StartAsync(NodeSettings settings, SettingsReloader reloader)
     {
         if (settings.Http is not { } listen)
             return null;
-        var (address, tls) = (await listen.ResolveAsync(), ServerTls.Load(settings.Security));
+        var (address, tls) = (await listen.ResolveAsync(), ServerTls.LoadAndFollow(reloader, onLoaded: _ => { }));
         var connections = new HttpConnections(WebServer.MaxConnections, settings.HttpPeerTimeoutMs);
         var app = WebListener.CreateBuilder(settings, address, connections, tls, onCertificateRejected: _ => { }).Build();
         app.Run(RespondAsync);
-        var server = new SpareProbeServer(app);
+        var server = new SpareProbeServer(app, tls);
         try
         {
             await WebListener.StartAsync(app, listen);
@@ -41,7 +42,11 @@ internal sealed class SpareProbeServer : IAsyncDisposable
         }
     }
 
-    public async ValueTask DisposeAsync() => await WebListener.StopAsync(_app);
+    public async ValueTask DisposeAsync()
+    {
+        _tls?.Dispose();
+        await WebListener.StopAsync(_app);
+    }
 
     private static Task RespondAsync(HttpContext context)
     {

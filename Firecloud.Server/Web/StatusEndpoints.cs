@@ -18,7 +18,10 @@ internal static class StatusEndpoints
                 async context =>
                 {
                     context.Response.ContentType = "application/json";
-                    await context.Response.BodyWriter.WriteAsync(await poller.GetSnapshotAsync(), context.RequestAborted);
+                    await context.Response.BodyWriter.WriteAsync(
+                        await poller.GetSnapshotAsync(WebAccess.GetUser(context)),
+                        context.RequestAborted
+                    );
                 }
             )
         );
@@ -35,7 +38,7 @@ internal static class StatusEndpoints
         {
             while (true)
             {
-                var cluster = await poller.GetSnapshotAsync();
+                var cluster = await poller.GetSnapshotAsync(WebAccess.GetUser(context));
                 byte[] message = [.. "event: cluster\ndata: "u8, .. cluster, .. "\n\n"u8];
                 await context.Response.BodyWriter.WriteAsync(message, cancellation.Token);
                 await Task.Delay(Interval, cancellation.Token);

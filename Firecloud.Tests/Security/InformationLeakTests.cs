@@ -4,6 +4,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
+using Firecloud.Protocol.Messages;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -48,6 +49,8 @@ public sealed class InformationLeakTests : IAsyncLifetime
         await other.PipelineAsync([.. Enumerable.Range(0, 500).Select(i => new[] { "SET", $"{(char)('a' + i % 2)}{i}", "v" })]);
         await other.ExecuteAsync("SCRIPT", "LOAD", "return 1");
         await other.ExecuteAsync("PSUBSCRIBE", "b*");
+        await using var subscriber = await LogInAsync("other");
+        await subscriber.ExecuteAsync("SUBSCRIBE", "b");
         Assert.Equal(before, await ObserveAsync());
 
         async Task<List<string>> ObserveAsync()
@@ -57,7 +60,7 @@ public sealed class InformationLeakTests : IAsyncLifetime
                 responses.Add(await app.ExecuteAsync("SCAN", cursor, "COUNT", "1"));
             Assert.Equal(40, responses.Sum(response => response.AsSpan().Count("app:")));
             const string Probes =
-                "DBSIZE;INFO keyspace;PUBSUB NUMPAT;SCAN 0;FIRECLOUD.RANGE LIMIT 40;FIRECLOUD.RANGE REV LIMIT 40;"
+                "DBSIZE;INFO keyspace clients stats;PUBSUB NUMPAT;SCAN 0;FIRECLOUD.RANGE LIMIT 40;FIRECLOUD.RANGE REV LIMIT 40;"
                 + "SCRIPT EXISTS e0e1f9fabfc9d4800c877a703b823ac0578ff8db;MULTI;DBSIZE;EXEC";
             return [.. responses, .. await RunAsync(app, Probes)];
         }
@@ -91,6 +94,52 @@ public sealed class InformationLeakTests : IAsyncLifetime
         outputs.AddRange(ReadLog(inbox));
         foreach (var secret in new[] { Marker, Hash, TestSecrets.Members, TestSecrets.Clients, "\"heldBytes\"" })
             Assert.All(outputs, output => Assert.DoesNotContain(secret, output, StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public async Task Status_has_counts_of_keys_and_requests_only_for_users_without_prefixes()
+    {
+        using var http = await CreateHttpClientAsync();
+        await using var app = await LogInAsync("clients");
+        await using var other = await LogInAsync("other");
+        await using var udp = await ConnectUdpAsync();
+        await other.ExecuteAsync("SET", "a", "v");
+        await _cluster.UntilAsync(0, status => status.Operations.Count > 0);
+        var unrestricted = await other.ExecuteAsync("FIRECLOUD.STATUS");
+        string[] restricted =
+        [
+            await app.ExecuteAsync("FIRECLOUD.STATUS"),
+            await http.GetStringAsync("/api/v1/status"),
+            Encoding.UTF8.GetString((await udp.StatusAsync(_cluster.GetEndpoint(0), Timeout)).ToJson()),
+        ];
+        foreach (var field in new[] { "\"keys", "clientRequests", "p50Micros" })
+        {
+            Assert.Contains(field, unrestricted, StringComparison.Ordinal);
+            Assert.All(restricted, status => Assert.DoesNotContain(field, status, StringComparison.Ordinal));
+        }
+    }
+
+    [Theory]
+    [InlineData("master")] // The transport drops the message.
+    [InlineData("clients")] // ClientRouterActor drops the message.
+    public async Task Audit_log_records_an_admin_command_that_is_sent_with_a_client_secret(string actor)
+    {
+        using var inbox = SubscribeToLog();
+        using var stop = new CancellationTokenSource();
+        await using var udp = await ConnectUdpAsync();
+        var request = udp.Nodes.RequestAsync(
+            _cluster.GetEndpoint(0),
+            actor,
+            new AdminRequest(AdminCommand.Bootstrap),
+            Timeout,
+            stop.Token
+        );
+        var line = "";
+        while (!line.Contains("Audit:", StringComparison.Ordinal))
+            line = $"{((LogEvent)await inbox.ReceiveAsync(Timeout)).Message}";
+        Assert.Matches(@"Audit: clients at 127\.0\.0\.1:\d+ was refused RestrictedMessage$", line);
+        await stop.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => request);
     }
 
     [Fact]

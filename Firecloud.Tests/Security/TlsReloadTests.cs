@@ -1,7 +1,11 @@
 using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Cryptography.X509Certificates;
+using Akka.Configuration;
+using Akka.Event;
+using Firecloud.Actors.Settings;
 using Firecloud.Host.Doctor;
+using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -61,6 +65,23 @@ public sealed class TlsReloadTests : IAsyncLifetime, IDisposable
             await http.GetStringAsync($"https://{web.Address}/metrics")
         );
         Assert.Equal("+PONG", await established.ExecuteAsync("PING"));
+    }
+
+    [Fact]
+    public async Task Waiting_spare_serves_a_renewed_certificate()
+    {
+        var port = FreePorts.Tcp(1)[0];
+        var config = ConfigurationFactory
+            .ParseString($"firecloud.http.listen = \"127.0.0.1:{port}\"")
+            .WithFallback(_cluster.System(0).Settings.Config);
+        var settings = NodeSettings.From(config);
+        using var reloader = new SettingsReloader(config, settings, NoLogger.Instance, TimeProvider.System);
+        await using var probes = await SpareProbeServer.StartAsync(settings, reloader);
+        await AssertServesAsync(port, _server.Certificate);
+
+        var renewed = _pki.IssueServer().Certificate;
+        Assert.Null(reloader.Reload());
+        await AssertServesAsync(port, renewed);
     }
 
     [Fact]

@@ -21,8 +21,7 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
     private readonly List<UdpAssociationHandle> _unclaimed = [];
 
     /// <summary>Gets the channel that all handles of the link share.</summary>
-    public AssociationChannel Channel { get; } =
-        new(budget, pump, error => node.Rejections.CountMessage($"{peer.Name} {MessageGuard.Describe(error, peer.IsClient)}"));
+    public AssociationChannel Channel { get; } = new(budget, pump, peer.OnMessageRejected);
 
     /// <summary>Creates the handle for a new association.</summary>
     public UdpAssociationHandle Create(Association association, Address remote, long nowUs)

@@ -139,6 +139,14 @@ internal sealed class KnownPeer(UdpNode node, PeerKey key, IPEndPoint remote)
             node.Peers.Remove(previous);
     }
 
+    /// <summary>Counts and reports a message that the peer was not allowed to send.</summary>
+    public void OnMessageRejected(MessageError error)
+    {
+        node.Rejections.CountMessage($"{Name} {MessageGuard.Describe(error, IsClient)}");
+        if (_identity is { Client: not null } client)
+            node.Peers.OnClientDenied?.Invoke(client);
+    }
+
     /// <summary>Clears the session secret and removes the peer from the node's directory of connected peers.</summary>
     public void OnSessionEnded()
     {

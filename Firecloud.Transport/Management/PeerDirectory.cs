@@ -55,6 +55,12 @@ internal sealed class PeerDirectory
     /// </summary>
     public bool HasForwardedPeers { get; set; }
 
+    /// <summary>
+    /// Gets or sets a callback for each message that the transport drops because a client may not send it. The callback runs on
+    /// the receiving thread, so it must not block or throw.
+    /// </summary>
+    public Action<PeerIdentity>? OnClientDenied { get; set; }
+
     /// <inheritdoc cref="Timing.LocalHealth.IsOverloaded"/>
     public bool IsOverloaded { get; set; }
 

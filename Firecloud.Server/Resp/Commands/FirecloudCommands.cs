@@ -1,6 +1,6 @@
 using System.Text;
 using Akka.Actor;
-using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
@@ -96,7 +96,7 @@ internal static class FirecloudCommands
         try
         {
             var status = await call.Server.Node.StatusAsync(StatusTimeout).WaitAsync(call.Server.Stopping);
-            var visible = call.Session.User!.Level == AccessLevel.Admin ? status : status with { Clients = [] };
+            var visible = StatusFilter.Restrict(status, call.Session.User!);
             return writer => write(writer, visible);
         }
         catch (AskTimeoutException)

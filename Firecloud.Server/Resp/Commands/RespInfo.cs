@@ -37,6 +37,7 @@ internal static class RespInfo
     {
         var requestedSections = call.Arguments.Skip(1).Select(a => Encoding.UTF8.GetString(a).ToLowerInvariant()).ToHashSet();
         var includeAll = requestedSections.Count == 0 || requestedSections.Overlaps(["all", "default", "everything"]);
+        var hasPrefixes = call.Session.User!.Prefixes.Count > 0;
         var text = new StringBuilder();
         foreach (var section in Sections.Where(s => includeAll || requestedSections.Contains(s)))
         {
@@ -44,10 +45,26 @@ internal static class RespInfo
                 text.Append("\r\n");
             text.Append(CultureInfo.InvariantCulture, $"# {char.ToUpperInvariant(section[0])}{section[1..]}\r\n");
             foreach (var (name, value) in await GetSectionFieldsAsync(section, call, call.Server))
-                text.Append(CultureInfo.InvariantCulture, $"{name}:{value}\r\n");
+                text.Append(CultureInfo.InvariantCulture, $"{name}:{(hasPrefixes ? HideTotal(name, value) : value)}\r\n");
         }
         return writer => writer.Verbatim(text.ToString());
     }
+
+    // Totals over all users become constants instead of being omitted, because clients expect the fields.
+    private static object HideTotal(string name, object value) =>
+        name switch
+        {
+            "connected_clients" or "total_connections_received" => 1,
+            "mem_clients_normal"
+            or "total_commands_processed"
+            or "total_net_output_bytes"
+            or "rejected_connections"
+            or "evicted_clients"
+            or "pubsub_channels"
+            or "protocol_errors"
+            or "requests_accepted" => 0,
+            _ => value,
+        };
 
     private static async Task<IReadOnlyList<(string Name, object Value)>> GetSectionFieldsAsync(
         string section,

@@ -30,7 +30,10 @@ internal sealed class TestSpares(InProcessCluster cluster) : IAsyncDisposable
     public void Start(int node, string overrides = "")
     {
         var config = CreateConfig(node, overrides);
-        _spares.Add(node, new SpareNode(config, StartServersAsync, () => SpareProbeServer.StartAsync(NodeSettings.From(config))));
+        _spares.Add(
+            node,
+            new SpareNode(config, StartServersAsync, reloader => SpareProbeServer.StartAsync(NodeSettings.From(config), reloader))
+        );
 
         static async Task<IAsyncDisposable?> StartServersAsync(ActorSystem system, FirecloudNode started) =>
             await FirecloudServers.StartAsync(system, started);
