@@ -11,12 +11,12 @@ internal static class JsonValues
 {
     public const string UsesReflection = "This overload uses reflection. Use the overload that takes a JsonTypeInfo instead.";
 
-    private static readonly ConditionalWeakTable<JsonSerializerOptions, JsonSerializerOptions> WebOptions = [];
+    private static readonly ConditionalWeakTable<JsonSerializerOptions, JsonSerializerOptions> AdaptedOptions = [];
 
     public static byte[] Serialize<T>(T value, JsonTypeInfo<T> type) =>
         FindMistake(value) is { } mistake
             ? throw new ArgumentException($"{mistake} Nothing was written.", nameof(value))
-            : JsonSerializer.SerializeToUtf8Bytes(value, WithWebDefaults(type));
+            : JsonSerializer.SerializeToUtf8Bytes(value, Adapt(type));
 
     public static JsonEntry<T>? Deserialize<T>(Entry? entry, JsonTypeInfo<T> type) =>
         entry is null ? null
@@ -25,7 +25,7 @@ internal static class JsonValues
                 RefusalReason.WrongType,
                 $"The key has the type {entry.Type} instead of a JSON string. Read it with GetAsync."
             )
-        : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, WithWebDefaults(type))!, entry.Version)
+        : new JsonEntry<T>(JsonSerializer.Deserialize(entry.Value.Span, Adapt(type))!, entry.Version)
         {
             ExpiresAt = entry.ExpiresAt,
         };
@@ -35,15 +35,7 @@ internal static class JsonValues
     {
         options ??= JsonSerializerOptions.Web;
         options.MakeReadOnly(populateMissingResolver: true);
-        var type = (JsonTypeInfo<T>)options.GetTypeInfo(typeof(T));
-        return
-            type is { Kind: JsonTypeInfoKind.Object, Properties.Count: 0, PolymorphismOptions: null }
-            && typeof(T).GetFields().Any(member => !member.IsStatic)
-            ? throw new NotSupportedException(
-                $"{typeof(T)} has only fields, which JSON ignores, so its data would be lost. Use a type with properties, "
-                    + "such as a record, or pass options that set IncludeFields."
-            )
-            : type;
+        return (JsonTypeInfo<T>)options.GetTypeInfo(typeof(T));
     }
 
     // These wrappers serialize without an error, but the stored JSON would be read back as an object with default values.
@@ -56,31 +48,56 @@ internal static class JsonValues
             : null;
     }
 
-    // A generated context that does not configure names would ignore every property that the reflection overloads have written.
-    private static JsonTypeInfo<T> WithWebDefaults<T>(JsonTypeInfo<T> type)
+    // Metadata that the application has built by hand cannot be resolved again, so it is used as it is.
+    private static JsonTypeInfo<T> Adapt<T>(JsonTypeInfo<T> type)
     {
         ArgumentNullException.ThrowIfNull(type);
-        return
-            type.Options
+        return type.Options.IsReadOnly && type.Options.TryGetTypeInfo(typeof(T), out var resolved) && resolved == type
+            ? (JsonTypeInfo<T>)AdaptedOptions.GetValue(type.Options, AdaptOptions).GetTypeInfo(typeof(T))
+            : type;
+    }
+
+    private static JsonSerializerOptions AdaptOptions(JsonSerializerOptions options)
+    {
+        var adapted = new JsonSerializerOptions(options)
+        {
+            TypeInfoResolver = options.TypeInfoResolver!.WithAddedModifier(RejectIfOnlyFields),
+        };
+        // A generated context that does not configure names would ignore every property that the reflection overloads have written.
+        if (
+            options
                 is {
                     PropertyNamingPolicy: null,
                     PropertyNameCaseInsensitive: false,
                     TypeInfoResolver: JsonSerializerContext context
                 }
-            && context.Options == type.Options
-            ? (JsonTypeInfo<T>)WebOptions.GetValue(type.Options, CreateWebOptions).GetTypeInfo(typeof(T))
-            : type;
+            && context.Options == options
+        )
+        {
+            adapted.PropertyNamingPolicy = JsonNamingPolicy.CamelCase;
+            adapted.PropertyNameCaseInsensitive = true;
+            adapted.NumberHandling |= JsonNumberHandling.AllowReadingFromString;
+        }
+        adapted.MakeReadOnly(); // Only read-only options cache their metadata.
+        return adapted;
     }
 
-    private static JsonSerializerOptions CreateWebOptions(JsonSerializerOptions options)
+    // The callbacks run for a value at any depth, but not for a property that is ignored or has its own converter.
+    [UnconditionalSuppressMessage("Trimming", "IL2075", Justification = "Trimmed field metadata only disables this check.")]
+    private static void RejectIfOnlyFields(JsonTypeInfo type)
     {
-        var web = new JsonSerializerOptions(options)
+        if (
+            type.Kind == JsonTypeInfoKind.Object
+            && !type.Options.IncludeFields
+            && type.Type.GetFields().Any(member => !member.IsStatic && !member.IsDefined(typeof(JsonIgnoreAttribute), false))
+            && type.Properties.All(property => property.Get is null && property.Set is null)
+        )
         {
-            PropertyNamingPolicy = JsonNamingPolicy.CamelCase,
-            PropertyNameCaseInsensitive = true,
-            NumberHandling = options.NumberHandling | JsonNumberHandling.AllowReadingFromString,
-        };
-        web.MakeReadOnly(); // Only read-only options cache their metadata.
-        return web;
+            type.OnSerializing = type.OnDeserializing = _ =>
+                throw new NotSupportedException(
+                    $"{type.Type} has only fields, which JSON ignores, so its data would be lost. Use a type with properties, "
+                        + "such as a record, or set IncludeFields in the serializer options."
+                );
+        }
     }
 }

@@ -1,4 +1,3 @@
-using System.Diagnostics.Contracts;
 using System.Runtime.CompilerServices;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
@@ -8,10 +7,9 @@ namespace Firecloud.Client;
 /// <summary>A range of keys and the direction in which a scan reads it. Instances are immutable.</summary>
 /// <remarks>Keys are ordered by their unsigned bytes, so "B" precedes "a" and "10" precedes "9". Strings are UTF-8.</remarks>
 /// <example><code>var newestFirst = KeyRange.Prefix("event:").Reversed;</code></example>
-public sealed class KeyRange
+public sealed record KeyRange
 {
-    private KeyRange(KeyInterval bounds, bool isReverse = false, KeyInterval? remaining = null) =>
-        (Bounds, IsReverse, Remaining) = (bounds, isReverse, remaining ?? bounds);
+    private KeyRange(KeyInterval bounds, bool isReverse = false) => (Bounds, IsReverse, Remaining) = (bounds, isReverse, bounds);
 
     /// <summary>Gets the range that contains every key.</summary>
     public static KeyRange All { get; } = new(KeyInterval.All);
@@ -23,7 +21,7 @@ public sealed class KeyRange
     internal KeyInterval Bounds { get; }
 
     /// <summary>Gets the part of <see cref="Bounds"/> that follows the cursor.</summary>
-    internal KeyInterval Remaining { get; }
+    internal KeyInterval Remaining { get; private init; }
 
     /// <summary>Returns the range of the keys that start with a prefix.</summary>
     /// <param name="prefix">The prefix. An empty prefix selects all keys.</param>
@@ -53,16 +51,22 @@ public sealed class KeyRange
     /// <summary>Gets a range with the same keys and the opposite direction.</summary>
     /// <exception cref="InvalidOperationException">The range already continues after a cursor.</exception>
     public KeyRange Reversed =>
-        ReferenceEquals(Remaining, Bounds)
+        After is null
             ? new(Bounds, !IsReverse)
             : throw new InvalidOperationException("A cursor belongs to one direction. Use Reversed before After.");
 
-    /// <summary>Returns the part of this range that follows a page.</summary>
-    /// <param name="cursor">The <see cref="EntryPage.Cursor"/> of the previous page, or null to start at the beginning.</param>
+    /// <summary>Gets the <see cref="EntryPage.Cursor"/> after which the range continues, or null for the whole range.</summary>
     /// <exception cref="ArgumentException">The cursor is corrupt, or belongs to another range or direction.</exception>
-    [Pure]
-    public KeyRange After(string? cursor) =>
-        new(Bounds, IsReverse, RangeCursor.Parse(Bounds, IsReverse, cursor) ?? throw new ArgumentException(RangeCursor.Error));
+    /// <example><code>var rest = range with { After = page.Cursor };</code></example>
+    public string? After
+    {
+        get;
+        init
+        {
+            Remaining = RangeCursor.Parse(Bounds, IsReverse, value) ?? throw new ArgumentException(RangeCursor.Error);
+            field = value;
+        }
+    }
 
     /// <summary>Returns true if a scan of this range includes a key, provided that the key exists.</summary>
     /// <param name="key">The key to test.</param>
@@ -81,7 +85,7 @@ public sealed class KeyRange
 /// <summary>One page of a scan, as returned by <see cref="IFirecloudClient.GetPageAsync"/>.</summary>
 /// <param name="Entries">The keys and their entries, in the direction of the range.</param>
 /// <param name="Cursor">
-/// The text to pass to <see cref="KeyRange.After"/> to read the next page, or null if the scan is complete. A cursor is safe to
+/// The text to assign to <see cref="KeyRange.After"/> to read the next page, or null if the scan is complete. A cursor is safe to
 /// use in a URL, never expires, and is valid for every client and node. It is not encrypted and reveals a key of the range.
 /// </param>
 public sealed record EntryPage(IReadOnlyList<KeyValuePair<StoreKey, Entry>> Entries, string? Cursor);

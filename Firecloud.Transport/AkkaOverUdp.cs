@@ -2,6 +2,8 @@ using Akka.Actor;
 using Akka.Actor.Setup;
 using Akka.Configuration;
 using Akka.Event;
+using Akka.Remote;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Transport;
 
@@ -23,9 +25,17 @@ public static class AkkaOverUdp
     /// </summary>
     /// <param name="name">The name of the actor system.</param>
     /// <param name="config">The complete configuration of the actor system.</param>
+    /// <exception cref="RemoteTransportException">The transport cannot start, for example because its port is in use.</exception>
     public static ActorSystem CreateSystem(string name, Config config)
     {
         var filter = new LogFilterBuilder().ExcludeMessageContaining("Disassociated").Build();
-        return ActorSystem.Create(name, ActorSystemSetup.Create(BootstrapSetup.Create().WithConfig(config), filter));
+        try
+        {
+            return ActorSystem.Create(name, ActorSystemSetup.Create(BootstrapSetup.Create().WithConfig(config), filter));
+        }
+        catch (AggregateException e) when (StartFailure.GetCause(e) is RemoteTransportException cause)
+        {
+            throw new RemoteTransportException(cause.Message, cause.InnerException);
+        }
     }
 }

@@ -5,6 +5,7 @@ using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Actors.Control;
 
@@ -77,7 +78,7 @@ internal sealed class ControlPlane
             }
             catch (Exception e)
             {
-                var error = e.GetBaseException().Message;
+                var error = StartFailure.GetCause(e).Message;
                 if (!_stop.Task.IsCompleted && error != lastError)
                     _log.Warning(
                         "F262 The control plane (firecloud.control.port = {Port}) has failed and will restart. "

@@ -328,7 +328,9 @@ internal static class ClientCommands
             && seconds is >= 0.001m and <= MaxSeconds
         )
             return Expiry.After(TimeSpan.FromMilliseconds((long)(seconds * 1000)));
-        result.AddError($"--ttl {text} is not valid. Specify a number of seconds from 0.001 to {MaxSeconds}.");
+        result.AddError(
+            $"--ttl {text} is not valid. Specify a number of seconds from 0.001 to {MaxSeconds} without a unit, such as --ttl 30."
+        );
         return default;
     }
 

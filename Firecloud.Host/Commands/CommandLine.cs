@@ -1,5 +1,7 @@
 using System.CommandLine;
 using System.CommandLine.Help;
+using System.Globalization;
+using System.Numerics;
 
 namespace Firecloud.Host.Commands;
 
@@ -103,7 +105,12 @@ internal static class CommandLine
             );
         operands.AddRange(args.Skip(i + 1));
         for (var n = 0; n < operands.Count && command.Arguments.Count > 0; n++)
-            CheckNotEmpty(command.Arguments[Math.Min(n, command.Arguments.Count - 1)].Name, operands[n]);
+        {
+            var operand = command.Arguments[Math.Min(n, command.Arguments.Count - 1)];
+            CheckNotEmpty(operand.Name, operands[n]);
+            if (n < command.Arguments.Count && operand.Validators.Count == 0)
+                CheckInteger(operand.Name, operand.ValueType, operands[n]);
+        }
         return operands.Count == 0 ? [.. path, .. options] : [.. path, .. options, EndOfOptions, .. operands];
     }
 
@@ -122,10 +129,26 @@ internal static class CommandLine
             throw new BadInputException($"{option.Name} requires a value.");
         var value = parts.Length == 1 ? args[index] : parts[1];
         CheckNotEmpty(option.Name, value);
+        CheckInteger(option.Name, option.ValueType, value);
         return value.Length == 0 ? [option.Name, value] : [$"{option.Name}={value}"];
     }
 
     private static bool HasName(Option option, string name) => option.Name == name || option.Aliases.Contains(name);
+
+    // The parser's own message names a .NET type and no remedy.
+    private static void CheckInteger(string name, Type type, string value)
+    {
+        type = Nullable.GetUnderlyingType(type) ?? type;
+        if (type != typeof(int) && type != typeof(long))
+            return;
+        if (!BigInteger.TryParse(value, CultureInfo.InvariantCulture, out var number))
+            throw new BadInputException($"'{value}' is not valid for {name}. Specify a whole number without a unit.");
+        var bits = type == typeof(int) ? 32 : 64;
+        if (number.GetBitLength() >= bits)
+            throw new BadInputException(
+                $"{name} {value} is out of range. Specify a number that fits in a signed {bits}-bit integer."
+            );
+    }
 
     private static void CheckNotEmpty(string name, string value)
     {

@@ -59,7 +59,10 @@ internal static class DoctorCommand
         {
             return Printer.PrintFailure("refused", e.Message, json, ExitCodes.BadInput);
         }
-        return Print(await MachineChecks.FindAsync(config), json);
+        var (findings, isRunning) = await MachineChecks.FindAsync(config);
+        if (isRunning && !json)
+            Console.WriteLine("The node is running, so its ports and its data directory were not checked.");
+        return Print(findings, json);
     }
 
     private static int Print(IReadOnlyList<Finding> findings, bool json)

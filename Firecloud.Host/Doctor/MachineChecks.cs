@@ -25,20 +25,31 @@ internal static class MachineChecks
     private const int SyncCount = 20;
     private const double SlowSyncMs = 20;
 
-    public static async Task<IReadOnlyList<Finding>> FindAsync(Config config)
+    public static async Task<(IReadOnlyList<Finding> Findings, bool IsRunning)> FindAsync(Config config)
     {
         var settings = NodeSettings.From(config);
         var address = $"{settings.Address}";
-        return
+        var (udpFindings, isRunning) = await CheckUdpPortAsync(
+            new UdpSettings(config.GetConfig(UdpSettings.Section)),
+            settings,
+            address
+        );
+        List<Finding> findings =
         [
-            .. await CheckUdpPortAsync(new UdpSettings(config.GetConfig(UdpSettings.Section)), address),
-            .. await StartupChecks.FindAsync(config, settings),
+            .. udpFindings,
+            .. await StartupChecks.FindAsync(config, settings, isRunning),
             .. await CheckRoutesAsync(settings, address),
-            .. settings.Storage.IsOnDisk ? CheckDataDirectory(config, settings, address) : [],
+            .. settings.Storage.IsOnDisk && !isRunning ? CheckDataDirectory(config, settings, address) : [],
         ];
+        return (findings, isRunning);
     }
 
-    private static async Task<List<Finding>> CheckUdpPortAsync(UdpSettings transport, string address)
+    // The node counts as running if both its UDP port and its data directory are in use.
+    private static async Task<(List<Finding> Findings, bool IsRunning)> CheckUdpPortAsync(
+        UdpSettings transport,
+        NodeSettings settings,
+        string address
+    )
     {
         var findings = new List<Finding>();
         try
@@ -60,6 +71,12 @@ internal static class MachineChecks
         }
         catch (SocketException e)
         {
+            if (
+                e.SocketErrorCode == SocketError.AddressAlreadyInUse
+                && settings.Storage.IsOnDisk
+                && StoreDirectory.IsLocked(settings.Storage.DataDirectory)
+            )
+                return (findings, true);
             var remedy = e.SocketErrorCode switch
             {
                 SocketError.AddressAlreadyInUse => "Stop the process that is using the port. Run 'ss -lunp' to identify it.",
@@ -73,7 +90,7 @@ internal static class MachineChecks
         {
             findings.Add(new Finding(address, e.Message, "Fix this problem before you start the node."));
         }
-        return findings;
+        return (findings, false);
     }
 
     // Returns the address family of the node's socket. If the node's own name does not resolve, the port check reports that.

@@ -28,7 +28,7 @@ internal static class StartupChecks
     );
 
     /// <summary>Checks the memory limit, Akka's settings, the TLS files and the TCP listeners.</summary>
-    public static async Task<List<Finding>> FindAsync(Config config, NodeSettings settings)
+    public static async Task<List<Finding>> FindAsync(Config config, NodeSettings settings, bool isRunning)
     {
         var findings = new List<Finding>();
         var sockets = new List<Socket>();
@@ -69,6 +69,10 @@ internal static class StartupChecks
             try
             {
                 await step();
+            }
+            catch (SocketException e) when (isRunning && e.SocketErrorCode == SocketError.AddressAlreadyInUse)
+            {
+                // A running node holds its own ports.
             }
             catch (Exception e)
             {

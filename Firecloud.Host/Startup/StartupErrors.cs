@@ -1,4 +1,5 @@
 using Akka.Configuration;
+using Akka.Remote;
 using Firecloud.Storage;
 
 namespace Firecloud.Host.Startup;
@@ -8,5 +9,5 @@ internal static class StartupErrors
 {
     /// <summary>Returns the exception whose message best explains a startup failure to an operator.</summary>
     public static Exception GetRootCause(Exception e) =>
-        e is StoreRefusedException or ConfigurationException ? e : e.GetBaseException();
+        e is StoreRefusedException or ConfigurationException or RemoteTransportException ? e : e.GetBaseException();
 }

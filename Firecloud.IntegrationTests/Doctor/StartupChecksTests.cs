@@ -69,6 +69,11 @@ public sealed class StartupChecksTests : IDisposable
         await using var cluster = await InProcessCluster.StartAsync([1], onDisk: true);
         var data = cluster.GetDataDirectory(0);
         Assert.Contains($"{data} is in use", (await DoctorAsync(data, "")).Output, StringComparison.Ordinal);
+        using var listener = new TcpListener(IPAddress.Loopback, 0);
+        listener.Start();
+        var running = await DoctorAsync(data, $"firecloud.resp.listen = \"{listener.LocalEndpoint}\"", cluster.GetEndpoint(0));
+        Assert.True(running.ExitCode == 0, $"{running}");
+        Assert.StartsWith("The node is running", running.Output, StringComparison.Ordinal);
         Assert.Equal(Firecloud.Protocol.Model.ResultKind.Done, (await cluster.PutAsync(0, "key", "value")).Kind);
         await cluster.CrashAsync(0);
 
@@ -90,13 +95,14 @@ public sealed class StartupChecksTests : IDisposable
             ];
     }
 
-    private async Task<ProcessResult> DoctorAsync(string data, string settings)
+    private async Task<ProcessResult> DoctorAsync(string data, string settings, string? address = null)
     {
+        address ??= $"127.0.0.1:{FreePorts.Udp(1)[0]}";
         var file = Path.Combine(_work.CreateUniqueSubdirectory("config"), "node.conf");
         await File.WriteAllTextAsync(
             file,
             $$"""
-            firecloud { node = 0, members = ["127.0.0.1:{{FreePorts.Udp(1)[0]}}"], votes = [1], storage.data-dir = "{{data}}" }
+            firecloud { node = 0, members = ["{{address}}"], votes = [1], storage.data-dir = "{{data}}" }
             {{settings}}
             """
         );

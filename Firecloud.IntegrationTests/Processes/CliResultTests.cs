@@ -12,6 +12,27 @@ namespace Firecloud.IntegrationTests.Processes;
 public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcessNode>
 {
     [Fact]
+    public async Task Locks_lists_every_lock_when_there_are_several_pages()
+    {
+        // A page has at most 1,024 entries.
+        var names = Enumerable.Range(1000, 1100).Select(number => $"paged:{number}").ToList();
+        foreach (var batch in names.Chunk(100))
+            await Task.WhenAll(batch.Select(name => node.Client.PutAsync(StoreKey.ForLock(name), "me", TimeSpan.FromHours(1))));
+        var run = await node.RunAsync("locks", "paged:");
+        Assert.Equal((0, string.Concat(names.Select(name => $"{name}\tme\n"))), (run.ExitCode, run.Output));
+    }
+
+    [Fact]
+    public async Task Cas_with_ttl_stores_the_value_and_its_expiration()
+    {
+        var run = await node.RunAsync("cas", "expiring", "value", "--absent", "--ttl", "3600");
+        Assert.True(run.ExitCode == 0, $"{run}");
+        var entry = (await node.Client.GetAsync("expiring"))!;
+        Assert.Equal("value", entry.Text);
+        Assert.InRange((entry.ExpiresAt!.Value - DateTimeOffset.UtcNow).TotalMinutes, 55, 61);
+    }
+
+    [Fact]
     public async Task Command_exits_with_code_6_when_its_result_cannot_be_written_to_standard_output()
     {
         await node.Client.PutAsync("there", new string('x', 200_000));

@@ -1,11 +1,16 @@
+using System.Net;
+using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Hosting;
+using Akka.Remote;
+using Firecloud.Actors.Node;
 using Firecloud.Extensions;
 using Firecloud.Hosting;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
+using Firecloud.Transport;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
@@ -17,6 +22,28 @@ namespace Firecloud.IntegrationTests.Processes;
 /// <summary>Checks that the node process and the client integrations do not start with unusable settings.</summary>
 public sealed class StartFailsClosedTests : IDisposable
 {
+    [Fact]
+    public void Embedded_node_names_the_cause_and_the_remedy_of_a_port_conflict()
+    {
+        using var occupied = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
+        var settings = $"""
+            akka.loglevel = OFF
+            akka.stdout-loglevel = OFF
+            firecloud.members = ["{occupied.Client.LocalEndPoint}"]
+            firecloud.votes = [1]
+            firecloud.node = 0
+            firecloud.storage.kind = memory
+            """;
+        var builder = new AkkaConfigurationBuilder(new ServiceCollection(), "app");
+        Exception[] errors =
+        [
+            Assert.Throws<ConfigurationException>(() => builder.WithFirecloudNode(settings)),
+            Assert.Throws<RemoteTransportException>(() => AkkaOverUdp.CreateSystem("app", FirecloudNode.SystemConfig(settings))),
+        ];
+        var expected = $"UDP address {occupied.Client.LocalEndPoint} is already in use. Stop the process";
+        Assert.All(errors, error => Assert.StartsWith(expected, error.Message, StringComparison.Ordinal));
+    }
+
     private readonly string _file = Path.GetTempFileName();
 
     public void Dispose() => File.Delete(_file);

@@ -66,8 +66,37 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
         Assert.Equal("not JSON", (await _client.GetAsync(_key))!.Text);
     }
 
+    [Fact]
+    public async Task Json_operations_reject_a_type_with_only_fields_at_any_depth_unless_fields_are_included()
+    {
+        List<(int, int)> pairs = [(1, 2)];
+        Func<Task>[] writes =
+        [
+            () => _client.PutJsonAsync(_key, pairs),
+            () => _client.PutJsonAsync(_key, pairs, OrderContext.Default.Pairs),
+            () => _client.PutJsonAsync(_key, pairs, options: JsonSerializerOptions.Default),
+            () => _client.PutJsonAsync<(int, int)?>(_key, (1, 2)),
+            () => _client.PutJsonAsync(_key, new { Position = System.Numerics.Vector2.One }),
+            () => _client.PutJsonAsync(_key, new Dictionary<string, object> { ["pair"] = (1, 2) }),
+            () => _client.UpdateJsonAsync<List<(int, int)>>(_key, _ => pairs),
+        ];
+        foreach (var write in writes)
+            Assert.Contains(
+                "IncludeFields",
+                (await Assert.ThrowsAsync<NotSupportedException>(write)).Message,
+                StringComparison.Ordinal
+            );
+        Assert.Null(await _client.GetAsync(_key));
+
+        var options = new JsonSerializerOptions { IncludeFields = true };
+        await _client.PutJsonAsync(_key, pairs, options: options);
+        Assert.Equal(pairs, (await _client.GetJsonAsync<List<(int, int)>>(_key, options))!.Value);
+        await Assert.ThrowsAsync<NotSupportedException>(() => _client.GetJsonAsync<List<(int, int)>>(_key));
+    }
+
     internal sealed record Order(string Product, int Count);
 
+    [JsonSerializable(typeof(List<(int, int)>), TypeInfoPropertyName = "Pairs")]
     [JsonSerializable(typeof(Order))]
     internal sealed partial class OrderContext : JsonSerializerContext;
 }

@@ -55,10 +55,10 @@ public sealed class KeyRangeTests(SingleNodeFixture fixture)
         var keys = await PutAsync("1", "2", "3", "4", "5");
         var range = reverse ? KeyRange.Prefix(_prefix).Reversed : KeyRange.Prefix(_prefix);
         var first = await fixture.Remote.GetPageAsync(range, 2);
-        var second = await fixture.Local.GetPageAsync(range.After(first.Cursor), 4);
+        var second = await fixture.Local.GetPageAsync(range with { After = first.Cursor }, 4);
         Assert.Equal((2, null), (first.Entries.Count, second.Cursor));
         Assert.Equal(reverse ? Enumerable.Reverse(keys) : keys, first.Entries.Concat(second.Entries).Select(e => e.Key));
-        Assert.Equal(3, await _client.CountAsync(range.After(first.Cursor)));
+        Assert.Equal(3, await _client.CountAsync(range with { After = first.Cursor }));
     }
 
     [Fact]
@@ -67,12 +67,12 @@ public sealed class KeyRangeTests(SingleNodeFixture fixture)
         await PutAsync("1", "2");
         var range = KeyRange.Prefix(_prefix);
         var cursor = (await _client.GetPageAsync(range, 1)).Cursor!;
-        Assert.Throws<ArgumentException>(() => range.Reversed.After(cursor));
-        Assert.Throws<ArgumentException>(() => KeyRange.All.After(cursor));
-        Assert.Throws<InvalidOperationException>(() => range.After(cursor).Reversed);
+        Assert.Throws<ArgumentException>(() => range.Reversed with { After = cursor });
+        Assert.Throws<ArgumentException>(() => KeyRange.All with { After = cursor });
+        Assert.Throws<InvalidOperationException>(() => (range with { After = cursor }).Reversed);
         var truncated = Enumerable.Range(0, cursor.Length).Select(length => cursor[..length]);
         foreach (var corrupt in truncated.Concat([cursor + "A", "!" + cursor, "é", cursor[1..]]))
-            Assert.Throws<ArgumentException>(() => range.After(corrupt));
+            Assert.Throws<ArgumentException>(() => range with { After = corrupt });
     }
 
     [Fact]

@@ -65,7 +65,7 @@ public sealed class RangeFailureTests
         Assert.Single((await node.Client.GetPageAsync(KeyRange.All, 1)).Entries);
         var page = await node.Client.WithTimeout(TimeSpan.FromMilliseconds(500)).GetPageAsync(KeyRange.All, 1);
         Assert.Empty(page.Entries);
-        Assert.Equal(OnlyTombstones.Remaining, KeyRange.All.After(page.Cursor).Remaining);
+        Assert.Equal(OnlyTombstones.Remaining, (KeyRange.All with { After = page.Cursor }).Remaining);
     }
 
     [Fact]

@@ -176,7 +176,8 @@ internal static class ClientGuide
     public static async Task<(int Count, string? Cursor)> ReadPageAsync(IFirecloudClient client, string? cursor)
     {
         // Start of the code sample in client.md.
-        var page = await client.GetPageAsync(KeyRange.Prefix("event:").After(cursor), limit: 2); // The first cursor is null.
+        var events = KeyRange.Prefix("event:");
+        var page = await client.GetPageAsync(events with { After = cursor }, limit: 2); // The first cursor is null.
         return (page.Entries.Count, page.Cursor); // The cursor of the last page is null.
         // End of the code sample in client.md.
     }

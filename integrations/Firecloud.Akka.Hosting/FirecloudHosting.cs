@@ -1,8 +1,11 @@
+using System.Net;
+using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Hosting;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
+using Firecloud.Transport.Common;
 using Firecloud.Transport.Settings;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
@@ -81,7 +84,7 @@ public static class FirecloudHosting
     /// </summary>
     /// <param name="builder">The builder of the actor system.</param>
     /// <param name="settings">The node's settings as HOCON, including its secrets. See docs/reference/configuration.md.</param>
-    /// <exception cref="ConfigurationException">A setting is invalid.</exception>
+    /// <exception cref="ConfigurationException">A setting is invalid, or the node's port is in use.</exception>
     public static AkkaConfigurationBuilder WithFirecloudNode(this AkkaConfigurationBuilder builder, string settings)
     {
         ArgumentNullException.ThrowIfNull(builder);
@@ -89,8 +92,10 @@ public static class FirecloudHosting
         HoconValidator.Check(nameof(settings), settings);
         var config = ConfigurationFactory.ParseString(settings);
         HoconValidator.CheckSubstitutions(nameof(settings), config);
+        var systemConfig = FirecloudNode.SystemConfig(config);
+        RejectPortInUse(systemConfig.GetConfig(UdpSettings.Section));
         return builder
-            .AddHocon(FirecloudNode.SystemConfig(config), HoconAddMode.Prepend)
+            .AddHocon(systemConfig, HoconAddMode.Prepend)
             .AddHocon(FirecloudLeaseOption.Default, HoconAddMode.Append)
             .AddSetup(new SystemClient.NodeSetup())
             .AddStartup((system, _) => StartNode(system));
@@ -133,6 +138,28 @@ public static class FirecloudHosting
     {
         RejectHiddenSecrets(system.Settings.Config);
         FirecloudNode.Start(system);
+    }
+
+    // Akka.Hosting creates the actor system, and would report the conflict inside several AggregateExceptions.
+    private static void RejectPortInUse(Config transport)
+    {
+        var (host, port) = (transport.GetString("hostname"), transport.GetInt("port"));
+        try
+        {
+            using var probe = new UdpClient(new IPEndPoint(HostNames.ResolveAsync(host).GetAwaiter().GetResult()[0], port));
+        }
+        catch (SocketException e) when (e.SocketErrorCode == SocketError.AddressAlreadyInUse)
+        {
+            throw new ConfigurationException(
+                $"UDP address {host}:{port} is already in use. Stop the process that uses it (see ss -lunp), or configure "
+                    + "another port in firecloud.members.",
+                e
+            );
+        }
+        catch (SocketException)
+        {
+            // The transport reports other failures when it starts.
+        }
     }
 
     // Throws if secrets are configured outside WithFirecloudNode. The node's settings override the application's other HOCON, so

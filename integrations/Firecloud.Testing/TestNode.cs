@@ -1,5 +1,6 @@
 using Akka.Actor;
 using Akka.Configuration;
+using Akka.Remote;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Transport;
@@ -47,7 +48,7 @@ internal sealed class TestNode(int index, IReadOnlyList<string> members, TimePro
         {
             _system = AkkaOverUdp.CreateSystem("firecloud", FirecloudNode.SystemConfig(settings));
         }
-        catch (AggregateException e)
+        catch (Exception e) when (e is AggregateException or RemoteTransportException)
         {
             throw new InvalidOperationException(
                 $"Test node {index} cannot start on {members[index]}: {StartFailure.GetCause(e).Message}",
