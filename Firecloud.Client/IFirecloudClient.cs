@@ -339,7 +339,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <exception cref="FirecloudRefusedException">A page could not be read, for example because the quorum is lost.</exception>
     /// <exception cref="OperationCanceledException">The scan was cancelled.</exception>
     /// <example>
-    /// <code>await foreach (var key in store.KeysAsync(KeyRange.Prefix("event:").Reversed, 10)) Console.WriteLine(key);</code>
+    /// <code>await foreach (var key in store.KeysAsync(range with { IsReverse = true }, 10)) Console.WriteLine(key);</code>
     /// </example>
     IAsyncEnumerable<StoreKey> KeysAsync(KeyRange range, int? limit = null, CancellationToken cancellationToken = default);
 

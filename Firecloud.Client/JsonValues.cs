@@ -63,7 +63,7 @@ internal static class JsonValues
         {
             TypeInfoResolver = options.TypeInfoResolver!.WithAddedModifier(RejectIfOnlyFields),
         };
-        // A generated context that does not configure names would ignore every property that the reflection overloads have written.
+        // A generated context that does not configure names would ignore every property that the reflection overloads write.
         if (
             options
                 is {

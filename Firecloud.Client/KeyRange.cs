@@ -6,16 +6,25 @@ namespace Firecloud.Client;
 
 /// <summary>A range of keys and the direction in which a scan reads it. Instances are immutable.</summary>
 /// <remarks>Keys are ordered by their unsigned bytes, so "B" precedes "a" and "10" precedes "9". Strings are UTF-8.</remarks>
-/// <example><code>var newestFirst = KeyRange.Prefix("event:").Reversed;</code></example>
+/// <example><code>var newestFirst = KeyRange.Prefix("event:") with { IsReverse = true };</code></example>
 public sealed record KeyRange
 {
-    private KeyRange(KeyInterval bounds, bool isReverse = false) => (Bounds, IsReverse, Remaining) = (bounds, isReverse, bounds);
+    private KeyRange(KeyInterval bounds) => (Bounds, Remaining) = (bounds, bounds);
 
     /// <summary>Gets the range that contains every key.</summary>
     public static KeyRange All { get; } = new(KeyInterval.All);
 
     /// <summary>Gets a value indicating whether a scan returns the keys in descending order.</summary>
-    public bool IsReverse { get; }
+    /// <exception cref="InvalidOperationException">The range already continues after a cursor.</exception>
+    public bool IsReverse
+    {
+        get;
+        init =>
+            field =
+                After is null || value == field
+                    ? value
+                    : throw new InvalidOperationException("A cursor belongs to one direction. Set IsReverse before After.");
+    }
 
     /// <summary>Gets the interval that the application specified, to which the cursors of the range belong.</summary>
     internal KeyInterval Bounds { get; }
@@ -47,13 +56,6 @@ public sealed record KeyRange
     /// <param name="end">The exclusive upper bound.</param>
     /// <exception cref="ArgumentNullException">The bound is null.</exception>
     public static KeyRange Before(StoreKey end) => new(new KeyInterval([], Copy(end)));
-
-    /// <summary>Gets a range with the same keys and the opposite direction.</summary>
-    /// <exception cref="InvalidOperationException">The range already continues after a cursor.</exception>
-    public KeyRange Reversed =>
-        After is null
-            ? new(Bounds, !IsReverse)
-            : throw new InvalidOperationException("A cursor belongs to one direction. Use Reversed before After.");
 
     /// <summary>Gets the <see cref="EntryPage.Cursor"/> after which the range continues, or null for the whole range.</summary>
     /// <exception cref="ArgumentException">The cursor is corrupt, or belongs to another range or direction.</exception>

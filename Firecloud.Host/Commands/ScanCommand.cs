@@ -86,6 +86,6 @@ internal static class ScanCommand
             ({ } start, null) => KeyRange.From(start),
             (var start, { } end) => KeyRange.Between(start ?? "", end),
         };
-        return (parseResult.GetValue(Reverse) ? range.Reversed : range) with { After = parseResult.GetValue(Cursor) };
+        return range with { IsReverse = parseResult.GetValue(Reverse), After = parseResult.GetValue(Cursor) };
     }
 }

@@ -19,13 +19,13 @@ public sealed class KeyRangeTests(SingleNodeFixture fixture)
         await PutAsync("b", "a", "B", "é", "9", "10", "ab");
         var all = KeyRange.Prefix(_prefix);
         Assert.Equal("10 9 B a ab b é", await ListAsync(all));
-        Assert.Equal("é b ab", await ListAsync(all.Reversed, 3));
-        Assert.Equal("10", await ListAsync(all.Reversed.Reversed, 1));
+        Assert.Equal("é b ab", await ListAsync(all with { IsReverse = true }, 3));
+        Assert.Equal("10", await ListAsync(all with { IsReverse = true } with { IsReverse = false }, 1));
         Assert.Equal("a ab", await ListAsync(KeyRange.Between(_prefix + "a", _prefix + "b")));
-        Assert.Equal("ab a", await ListAsync(KeyRange.Between(_prefix + "a", _prefix + "b").Reversed));
+        Assert.Equal("ab a", await ListAsync(KeyRange.Between(_prefix + "a", _prefix + "b") with { IsReverse = true }));
         Assert.Equal("", await ListAsync(KeyRange.Between(_prefix + "a", _prefix + "a")));
         Assert.Equal("ab b", await ListAsync(KeyRange.From(_prefix + "ab"), 2));
-        Assert.Equal("a B", await ListAsync(KeyRange.Before(_prefix + "ab").Reversed, 2));
+        Assert.Equal("a B", await ListAsync(KeyRange.Before(_prefix + "ab") with { IsReverse = true }, 2));
         Assert.Equal(7, await client.CountAsync(all));
         await foreach (var (key, entry) in client.EntriesAsync(all))
             Assert.Equal(await client.GetAsync(key), entry);
@@ -53,7 +53,7 @@ public sealed class KeyRangeTests(SingleNodeFixture fixture)
     public async Task GetPageAsync_continues_after_the_cursor_of_another_client(bool reverse)
     {
         var keys = await PutAsync("1", "2", "3", "4", "5");
-        var range = reverse ? KeyRange.Prefix(_prefix).Reversed : KeyRange.Prefix(_prefix);
+        var range = KeyRange.Prefix(_prefix) with { IsReverse = reverse };
         var first = await fixture.Remote.GetPageAsync(range, 2);
         var second = await fixture.Local.GetPageAsync(range with { After = first.Cursor }, 4);
         Assert.Equal((2, null), (first.Entries.Count, second.Cursor));
@@ -67,9 +67,9 @@ public sealed class KeyRangeTests(SingleNodeFixture fixture)
         await PutAsync("1", "2");
         var range = KeyRange.Prefix(_prefix);
         var cursor = (await _client.GetPageAsync(range, 1)).Cursor!;
-        Assert.Throws<ArgumentException>(() => range.Reversed with { After = cursor });
+        Assert.Throws<ArgumentException>(() => range with { IsReverse = true, After = cursor });
         Assert.Throws<ArgumentException>(() => KeyRange.All with { After = cursor });
-        Assert.Throws<InvalidOperationException>(() => (range with { After = cursor }).Reversed);
+        Assert.Throws<InvalidOperationException>(() => range with { After = cursor, IsReverse = true });
         var truncated = Enumerable.Range(0, cursor.Length).Select(length => cursor[..length]);
         foreach (var corrupt in truncated.Concat([cursor + "A", "!" + cursor, "é", cursor[1..]]))
             Assert.Throws<ArgumentException>(() => range with { After = corrupt });

@@ -165,7 +165,7 @@ internal static class ClientGuide
     public static async Task<long> ScanAsync(IFirecloudClient client)
     {
         // Start of the code sample in client.md.
-        await foreach (var (key, entry) in client.EntriesAsync(KeyRange.Prefix("event:").Reversed, limit: 10))
+        await foreach (var (key, entry) in client.EntriesAsync(KeyRange.Prefix("event:") with { IsReverse = true }, limit: 10))
             Console.WriteLine($"{key}: {entry.Text}"); // The ten highest keys, in descending order.
 
         var inMarch = await client.CountAsync(KeyRange.Between("event:2026-03", "event:2026-04"));
