@@ -85,8 +85,8 @@ internal static class LoadCommand
                     latencies.RecordValue(
                         Math.Clamp((long)Stopwatch.GetElapsedTime(startTimestamp).TotalMicroseconds, 1, MaxLatencyMicros)
                     );
-                else
-                    Interlocked.Increment(ref failureCount);
+                else if (Interlocked.Increment(ref failureCount) == 1)
+                    Printer.PrintError($"A {name} failed: {(result as Refused<T>)?.Message ?? ((Unknown<T>)result).Message}");
             }
         }
 
