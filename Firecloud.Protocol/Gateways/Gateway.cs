@@ -90,7 +90,7 @@ internal sealed class Gateway
         foreach (var member in route.Adopt(configuration, _nowMs))
         {
             foreach (var pending in _pending.Values.Where(p => p.Route == route && p.Target == member).ToArray())
-                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
+                StartNextAttempt(pending, excludedMembers: []);
         }
     }
 
@@ -199,7 +199,7 @@ internal sealed class Gateway
                 // version. Raise the request's lower bound (Floor), so that duplicate detection can ignore all older writes.
                 if (pending.Attempt == 1 && !reply.AssignedVersion.IsNone)
                     pending.Floor = RecordVersion.Max(pending.Floor, reply.AssignedVersion.Predecessor);
-                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
+                StartNextAttempt(pending, excludedMembers: []);
                 break;
             case ReplyStatus.NoQuorum:
                 OnNoQuorum(pending, from, reply.VotesReachable);
@@ -249,7 +249,7 @@ internal sealed class Gateway
         foreach (var pending in _pending.Values.ToArray())
         {
             if (pending.Route == route && pending.Target >= 0 && !route.Responsive.Contains(pending.Target))
-                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
+                StartNextAttempt(pending, excludedMembers: []);
         }
     }
 
@@ -272,7 +272,7 @@ internal sealed class Gateway
             else
             {
                 pending.TimedOutAttempts++;
-                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: [pending.Target]);
+                StartNextAttempt(pending, excludedMembers: [pending.Target]);
             }
         }
     }
@@ -385,10 +385,19 @@ internal sealed class Gateway
             );
     }
 
-    private void StartNextAttempt(PendingRequest pending, bool mayHaveRun, MemberSet excludedMembers)
+    private void StartNextAttempt(PendingRequest pending, MemberSet excludedMembers)
     {
-        pending.MayHaveRun |= mayHaveRun && !pending.Operation.IsRead;
-        pending.Attempt++;
+        if (!pending.Operation.IsRead && _rules.AtMostOnce.CannotExecute(pending.Attempt, pending.FirstAttemptBallot))
+        {
+            // A retry would keep an outdated floor. The new ID keeps late replies from being mistaken for current ones.
+            _pending.Remove(pending.Id);
+            _pending.Add(pending.Id = new RequestId(_gatewayId, ++_lastNumber), pending);
+        }
+        else
+        {
+            pending.MayHaveRun |= !pending.Operation.IsRead;
+            pending.Attempt++;
+        }
         pending.Hops = 0;
         pending.MembersWithoutQuorum = [];
         pending.Mode &= ~RequestMode.MustOwn;

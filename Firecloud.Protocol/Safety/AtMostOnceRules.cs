@@ -77,7 +77,14 @@ internal class AtMostOnceRules
     /// Returns true if an earlier attempt of the request may have been evicted from the record's deduplication list. Mutation
     /// tests cover this rule with the mutant RetryIgnoresDedupWatermark.
     /// </summary>
-    public virtual bool MayHaveBeenEvicted(Record latest, Request request) => latest.DedupWatermark > request.Floor;
+    public virtual bool MayHaveBeenEvicted(Record latest, Request request) =>
+        latest.DedupWatermark > request.Floor && latest.DedupWatermark.Ballot >= request.FirstAttemptBallot;
+
+    /// <summary>
+    /// Returns true if no coordinator can execute an attempt of a write, so that the gateway may start the write again as a new
+    /// request. This follows from <see cref="IsFirstAttempt"/>, because no coordinator holds the empty ballot.
+    /// </summary>
+    public virtual bool CannotExecute(int attempt, Ballot firstAttemptBallot) => attempt == 1 && firstAttemptBallot.IsNone;
 
     /// <summary>
     /// Returns true if the failure of a conditional write must be stored in the record. A retry must store its failure, to

@@ -40,6 +40,19 @@ public class GatewayAttemptTests
     }
 
     [Fact]
+    public void Gateway_restarts_a_write_under_a_new_ID_if_its_lost_attempt_had_no_ballot()
+    {
+        _bench.Submit(Make.Put("v"));
+        var lost = _bench.TakeSingleRequest();
+        _bench.Gateway.SetReachable([1, 2, 3]);
+        var restarted = _bench.TakeSingleRequest();
+        Assert.Equal(1, restarted.Request.Attempt);
+        Assert.NotEqual(lost.Request.Id, restarted.Request.Id);
+        _bench.Reply(lost, ReplyStatus.BallotMismatch, OwnerBallot, from: restarted.To);
+        Assert.Empty(_bench.TakeAllRequests());
+    }
+
+    [Fact]
     public void Gateway_learns_the_ballot_and_the_highest_chosen_version_from_announcements()
     {
         var chosen = new RecordVersion(OwnerBallot, 9);
@@ -78,6 +91,7 @@ public class GatewayAttemptTests
     [Fact]
     public void Gateway_retries_a_request_when_the_shard_owner_reports_that_it_lost_ownership()
     {
+        _bench.AnnounceBallot();
         _bench.Submit(Make.Put("v"));
         _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.Deposed, Make.Ballot(5, node: 1));
         Assert.Equal(2, _bench.TakeSingleRequest().Request.Attempt);
@@ -125,6 +139,7 @@ public class GatewayAttemptTests
     [Fact]
     public void Gateway_retries_on_another_member_immediately_when_the_target_becomes_unreachable()
     {
+        _bench.AnnounceBallot();
         _bench.Submit(Make.Put("v"));
         _bench.TakeSingleRequest();
         _bench.Gateway.SetReachable([1, 2, 3]);
@@ -136,6 +151,7 @@ public class GatewayAttemptTests
     [Fact]
     public void Gateway_avoids_a_suspected_member_until_the_suspicion_is_cleared()
     {
+        _bench.AnnounceBallot();
         _bench.Submit(Make.Put("v"));
         Assert.Equal(0, _bench.TakeSingleRequest().To);
         _bench.Gateway.SetReachable([0, 1, 2, 3], suspected: [0]);
@@ -175,6 +191,7 @@ public class GatewayAttemptTests
     [Fact]
     public void Gateway_keeps_the_minimum_write_version_of_the_first_attempt_across_retries()
     {
+        _bench.AnnounceBallot();
         _bench.Submit(Make.Put("v"));
         _bench.ReplyDeposed(_bench.TakeSingleRequest(), Make.Version(5, 7));
         var second = _bench.TakeSingleRequest();
@@ -187,6 +204,7 @@ public class GatewayAttemptTests
     [Fact]
     public void Gateway_doubles_the_attempt_timeout_after_an_attempt_times_out()
     {
+        _bench.AnnounceBallot();
         _bench.Submit(Make.Put("v"), timeoutMs: 60_000);
         Assert.Equal(1, _bench.TakeSingleRequest().Request.Attempt);
         _bench.AdvanceTime(1100);
@@ -201,6 +219,7 @@ public class GatewayAttemptTests
     public void Gateway_waits_twice_as_long_for_an_attempt_while_starved()
     {
         _bench.Gateway.TimeoutMultiplier = 16;
+        _bench.AnnounceBallot();
         _bench.Submit(Make.Put("v"), timeoutMs: 60_000);
         _bench.TakeSingleRequest();
         _bench.AdvanceTime(1900);

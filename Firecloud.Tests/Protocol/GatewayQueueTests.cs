@@ -79,6 +79,7 @@ public sealed class GatewayQueueTests
     [Fact]
     public void Busy_reply_does_not_refuse_a_request_when_an_earlier_attempt_may_have_been_applied()
     {
+        _harness.AnnounceBallot();
         var call = Submit(timeoutMs: 1000);
         _harness.Reply(_harness.TakeSingleRequest(), ReplyStatus.Deposed);
         _harness.AdvanceTime(600);

@@ -45,6 +45,7 @@ public class GatewayResultTests
     [Fact]
     public void Gateway_completes_a_retried_request_when_the_first_attempt_succeeds_late()
     {
+        _bench.AnnounceBallot();
         var call = _bench.Submit(Make.Put("v"));
         var first = _bench.TakeSingleRequest();
         _bench.AdvanceTime(1100);
@@ -70,6 +71,7 @@ public class GatewayResultTests
     [Fact]
     public void Gateway_reports_a_retried_compare_and_set_as_failed_only_once_the_failure_is_replicated()
     {
+        _bench.AnnounceBallot();
         var call = _bench.Submit(CompareAndSet);
         var first = _bench.TakeSingleRequest();
         _bench.AdvanceTime(1100);
@@ -87,6 +89,7 @@ public class GatewayResultTests
     public void Gateway_returns_Unknown_for_a_write_that_may_have_been_applied(object statusValue)
     {
         var status = (ReplyStatus)statusValue;
+        _bench.AnnounceBallot();
         var call = _bench.Submit(Make.Put("v"), timeoutMs: 300);
         _bench.Reply(_bench.TakeSingleRequest(), status);
         _bench.AdvanceTime(300);
@@ -272,6 +275,7 @@ public class GatewayResultTests
     public void Gateway_without_a_quorum_waits_until_the_deadline_if_the_write_may_have_been_applied()
     {
         var bench = new GatewayHarness(self: 0);
+        bench.AnnounceBallot();
         var call = bench.Submit(Make.Put("v"), timeoutMs: 2000);
         bench.Reply(bench.TakeSingleRequest(), ReplyStatus.Deposed);
         bench.Gateway.SetReachable([0]);

@@ -259,6 +259,16 @@ public class OwnerRetryTests
         Assert.Equal((ReplyStatus.Done, Outcome.Applied), (owner.ReplyTo(2)!.Status, owner.ReplyTo(2)!.Outcome));
     }
 
+    [Fact]
+    public void Retry_is_executed_if_the_deduplication_watermark_precedes_its_first_attempt_ballot()
+    {
+        var owner = new OwnerHarness(_replicas).BecomeOwner();
+        owner.Run(1, Make.Put("1"));
+        owner.Submit(Make.Request(2, Operation.Increment(1), Make.Ballot(9), 2, RecordVersion.None, RequestMode.MustOwn));
+        owner.DeliverAll();
+        Assert.Equal((ReplyStatus.Done, 2L), (owner.ReplyTo(2)!.Status, owner.ReplyTo(2)!.Number));
+    }
+
     // Another client's put replaced the record without reading it, which erased the deduplication list. The owner therefore
     // cannot tell whether the first attempt was applied. Mutation tests cover this rule with the mutant
     // RetryIgnoresDedupWatermark.

@@ -111,6 +111,7 @@ internal sealed class RequestExecutor(Step step, Messages messages)
                 !isFirstAttempt
                 && _rules.ChecksDedupWatermark
                 && PackedRecord.DedupWatermark(latest) > _after.Call(call, CallField.Floor)
+                && PackedRecord.DedupWatermark(latest) >> 3 >= _after.Call(call, CallField.FirstAttemptBallot)
             )
             {
                 ReturnUnknown(attemptIndex, call);

@@ -265,7 +265,7 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
             : HandOverHistory.Apply(GetKind(index), call, latest.Value);
         if (latest.Version >= attempt.Record.Version)
             Violation = "the versions of the key decrease";
-        if (index == Retry && !isDuplicate && latest.DedupWatermark > _after.Floor)
+        if (index == Retry && !isDuplicate && latest.DedupWatermark > _after.Floor && latest.DedupWatermark >= _after.FirstBallot)
         {
             _after.Calls[call].Status = CallStatus.Unknown;
             _after.ResetAttempt(index, AttemptPhase.Ended);
