@@ -84,6 +84,7 @@ internal sealed class NodeService(
     {
         if (source is not null)
             node.Reloader.Reload(source);
+        node.IsWarmingUp = true; // The node can vote before its listeners have started.
         var servers = await FirecloudServers.StartAsync(system, node);
         if (system.WhenTerminated.IsCompleted)
             return servers;

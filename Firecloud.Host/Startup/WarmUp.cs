@@ -1,3 +1,4 @@
+using Akka.Actor;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Gateways;
@@ -14,6 +15,7 @@ namespace Firecloud.Host.Startup;
 internal static class WarmUp
 {
     private const int TimeoutMs = 2000;
+    private const int PollIntervalMs = 100;
     private const long TimeToLiveMs = 1000;
 
     /// <summary>
@@ -22,7 +24,6 @@ internal static class WarmUp
     /// </summary>
     public static async Task RunAsync(FirecloudNode node)
     {
-        node.IsWarmingUp = true;
         var key = ReservedKeys.Create($"first {node.Settings.Self}");
         var value = "1"u8.ToArray();
         Operation[] operations =
@@ -41,11 +42,32 @@ internal static class WarmUp
                 await SubmitAsync(node, key, operation) is { Reason: RefusalCode.NoQuorum or RefusalCode.NotReady }
                 && IsInOwnCell(node.Configuration, key)
             )
-                await Task.Delay(100);
+                await Task.Delay(PollIntervalMs);
         }
         var range = new RangeRequest(KeyInterval.All, 1, TimeoutMs) { WithValues = true };
         await node.ReadRangeAsync(range, new Principal("warm-up", AccessLevel.Read, []), CancellationToken.None);
+        await WaitForMembersAsync(node);
         node.IsWarmingUp = false;
+    }
+
+    // The other members announce their ballots when they connect. Until then, this node would execute the writes of clients under
+    // outdated ballots, and their retries could have unknown outcomes.
+    private static async Task WaitForMembersAsync(FirecloudNode node)
+    {
+        try
+        {
+            for (var waitedMs = 0; waitedMs < TimeoutMs; waitedMs += PollIntervalMs)
+            {
+                var status = await node.StatusAsync(TimeSpan.FromMilliseconds(TimeoutMs));
+                if (status.Members.All(member => member.Reachable))
+                    return;
+                await Task.Delay(PollIntervalMs);
+            }
+        }
+        catch (AskTimeoutException)
+        {
+            // The time for the wait has passed.
+        }
     }
 
     private static bool IsInOwnCell(Configuration configuration, Key key) =>
