@@ -16,6 +16,9 @@ public sealed class CellRoutingTests
 {
     private static readonly Member OtherMaster = GetMembers(1)[0];
 
+    // The first attempt of a write can execute only if the gateway knows a ballot.
+    private static readonly Announcement KnownBallot = new(MovedShard, Make.Ballot(4), RecordVersion.None);
+
     private readonly LargeValueSizes _largeValues = new();
     private readonly Gateway _gateway;
     private readonly CellLinks _links;
@@ -89,6 +92,7 @@ public sealed class CellRoutingTests
     [InlineData(true, null)]
     public void Unavailable_source_refuses_a_write_only_if_no_attempt_may_have_run(bool mayHaveRun, object? expected)
     {
+        _gateway.OnAnnouncement(0, KnownBallot);
         var call = Submit(MovedKey);
         if (mayHaveRun)
             _gateway.OnReply(0, CreateReply(TakeHomeRequest(), ReplyStatus.Deposed));
@@ -188,6 +192,7 @@ public sealed class CellRoutingTests
     public void Write_is_unknown_and_not_refused_if_its_cell_fails_after_it_was_sent()
     {
         Confirm(CreateSealedMap());
+        Assert.True(_links.TryHandle(OtherMaster, new AnnouncementBatch(0, [KnownBallot])));
         var call = Submit(MovedKey);
         Assert.Single(TakeOtherRequests());
 
@@ -205,6 +210,7 @@ public sealed class CellRoutingTests
     {
         var there = CreateSealedMap().Release(source: 0);
         Confirm(there);
+        Assert.True(_links.TryHandle(OtherMaster, new AnnouncementBatch(0, [KnownBallot])));
         Submit(MovedKey);
 
         var back = there.Seal([MovedShard], target: 0, epoch: 6).Release(source: 1);
