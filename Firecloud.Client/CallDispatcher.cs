@@ -6,8 +6,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Client;
 
 /// <summary>
-/// Submits the calls of a client to its connection and tracks them until they complete, so that every call gets a result even if
-/// the call is cancelled or the client closes. This class is thread-safe.
+/// Submits calls to the store of a connection and tracks them until they complete, so that every call gets a result even if the
+/// call is cancelled or the client closes. This class is thread-safe.
 /// </summary>
 /// <remarks>A connection keeps the arrays of a call after it completes, so they must never change.</remarks>
 /// <param name="connection">The connection that executes the calls.</param>
@@ -55,9 +55,9 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         if (GetEarlyRefusal(cancellationToken) is { } refusal)
             Array.ForEach(sent, call => call.Complete(refusal));
         else
-            connection.Submit(sent);
+            connection.Store.Submit(sent);
         await using var registration = cancellationToken
-            .Register(() => Array.ForEach(sent, connection.Cancel))
+            .Register(() => Array.ForEach(sent, connection.Store.Cancel))
             .ConfigureAwait(false);
         var results = new OperationResult[calls.Length];
         for (var i = 0; i < calls.Length; i++)
@@ -106,14 +106,14 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         if (GetEarlyRefusal(cancellationToken) is { } refusal)
             call.Complete(refusal);
         else if (!call.IsCompleted)
-            connection.Submit(call);
+            connection.Store.Submit(call);
         var resultTask = cancellationToken.CanBeCanceled ? WaitWithCancellationAsync(call, cancellationToken) : call.Task;
         return isInstrumented ? ClientTelemetry.RecordAsync(call, resultTask, activity) : resultTask;
     }
 
     private async Task<T> WaitWithCancellationAsync<T>(ClientCall<T> call, CancellationToken cancellationToken)
     {
-        await using var registration = cancellationToken.Register(() => connection.Cancel(call)).ConfigureAwait(false);
+        await using var registration = cancellationToken.Register(() => connection.Store.Cancel(call)).ConfigureAwait(false);
         return await call.Task.ConfigureAwait(false);
     }
 
@@ -141,10 +141,16 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         Interlocked.Increment(ref _inFlightCount);
         call.IsTracked = true;
         _inFlightCalls.TryAdd(call, true);
-        if (key.ValidationError is { } error)
+        if ((key.ValidationError ?? ValidateReservedKey(call)) is { } error)
             call.Complete(OperationResult.Refused(RefusalCode.BadRequest, error));
         return call;
     }
+
+    // A local node checks the sizes, but it accepts all reserved keys from callers in its process.
+    private string? ValidateReservedKey(PendingRequest call) =>
+        connection is LocalConnection && ReservedKeys.Contains(call.Key)
+            ? connection.Store.Limits!.ValidateRequest(call.Key, call.Operation)
+            : null;
 
     private OperationResult? GetEarlyRefusal(CancellationToken cancellationToken) =>
         _closed ? ClientClosedResult

@@ -4,8 +4,8 @@ namespace Firecloud.Client;
 internal static class CellProbes
 {
     /// <summary>
-    /// Returns one key for each cell that serves shards, according to the client's map. The result is empty if the cluster has no
-    /// map.
+    /// Returns one key for each cell that serves shards, according to the client's map. The result is empty until a node has
+    /// responded.
     /// </summary>
     /// <param name="client">The client whose map is used.</param>
     /// <param name="prefix">The prefix of the keys.</param>
@@ -14,6 +14,9 @@ internal static class CellProbes
         var keys = new SortedDictionary<int, string>();
         var shards = client.Nodes.Membership.Cells?.Placement.Map.Shards ?? [];
         var cells = shards.DistinctBy(shard => shard.Cell).Count();
+        // A hash tag in the prefix puts all keys into one shard.
+        if (StoreKey.FromString($"{prefix}-0").CopyToKey().ShardHash == StoreKey.FromString($"{prefix}-1").CopyToKey().ShardHash)
+            cells = Math.Min(cells, 1);
         for (var i = 0; keys.Count < cells; i++)
         {
             var key = $"{prefix}-{i}";

@@ -11,7 +11,7 @@ namespace Firecloud.Client;
 /// </summary>
 internal sealed class CellWatch : IDisposable
 {
-    private readonly FirecloudClient _client;
+    private readonly StoreOperations _store;
     private readonly WatchOptions _options;
     private readonly WatchReader _reader;
     private readonly NodeFailover _nodes;
@@ -23,11 +23,11 @@ internal sealed class CellWatch : IDisposable
     private WatchEvent? _heldBack; // The last event carries the resume token, so it waits until no further event follows.
     private WatchToken? _token; // The token of the last response, until the response's events have been delivered.
 
-    public CellWatch(FirecloudClient client, int cell, WatchRequest request, WatchOptions options, CancellationToken stop)
+    public CellWatch(StoreOperations store, int cell, WatchRequest request, WatchOptions options, CancellationToken stop)
     {
-        (_client, Cell, _options, _reader) = (client, cell, options, new WatchReader(request));
-        _nodes = new NodeFailover(client, cell, WatchReads.AttemptTimeout);
-        _monitor = new StallMonitor(client, request, options.OnStall);
+        (_store, Cell, _options, _reader) = (store, cell, options, new WatchReader(request));
+        _nodes = new NodeFailover(store, cell, WatchReads.AttemptTimeout);
+        _monitor = new StallMonitor(store, request, options.OnStall);
         _stop = CancellationTokenSource.CreateLinkedTokenSource(stop);
     }
 
@@ -45,14 +45,14 @@ internal sealed class CellWatch : IDisposable
         if (Step is not null)
             return Step;
         return _batches.TryDequeue(out var batch)
-            ? _read = WatchReads.ReadAsync(_client, _monitor, batch, _stop.Token)
+            ? _read = WatchReads.ReadAsync(_store, _monitor, batch, _stop.Token)
             : _request = RequestAsync();
     }
 
     /// <summary>Ends the completed step, and returns the events to deliver. An error of the step is rethrown.</summary>
     public async ValueTask<List<WatchEvent>> EndStepAsync(WatchCoverage coverage)
     {
-        var (request, read, nowMs) = (_request, _read, _client.Time.MonotonicMs());
+        var (request, read, nowMs) = (_request, _read, _store.Time.MonotonicMs());
         (_request, _read) = (null, null);
         List<WatchEvent> events = _heldBack is { } first ? [first] : [];
         _heldBack = null;
@@ -87,7 +87,7 @@ internal sealed class CellWatch : IDisposable
     }
 
     /// <inheritdoc cref="WatchReader.OnListed"/>
-    public void OnListed() => _reader.OnListed(_client.Time.MonotonicMs());
+    public void OnListed() => _reader.OnListed(_store.Time.MonotonicMs());
 
     /// <summary>Cancels the running step.</summary>
     public void Dispose()
@@ -105,25 +105,21 @@ internal sealed class CellWatch : IDisposable
     private async Task<(WatchResponse, long)> RequestAsync()
     {
         var request = _nodes.RequestAsync(_reader.NextRequest, _stop.Token);
-        return (await _monitor.WaitAsync(request, () => _nodes.LastError).ConfigureAwait(false), _client.Time.MonotonicMs());
+        return (await _monitor.WaitAsync(request, () => _nodes.LastError).ConfigureAwait(false), _store.Time.MonotonicMs());
     }
 
     private void OnResponse(WatchResponse response, WatchCoverage coverage, List<WatchEvent> events, long arrivedMs)
     {
-        var hasGap = _reader.RequiresFullRead(response);
-        var (changes, keysToRead) = _reader.ProcessResponse(response, arrivedMs, _options.NeedsValue);
-        coverage.OnResponse(Cell, response.Fingerprint, hasGap);
-        // The listing may have to wait for another cell. The new channel must not report older states in the meantime.
-        if (hasGap && !_options.OnlyChanges)
-            OnListed();
+        var nowMs = _store.Time.MonotonicMs();
+        var (changes, keysToRead) = coverage.ProcessResponse(Cell, _reader, response, arrivedMs, nowMs, _options.NeedsValue);
         if (response.States.Count == 0 && !coverage.IsConfirmed(Cell))
             _nodes.RefreshMap();
-        events.AddRange(changes.Where(change => MayReport(change.Key)).Select(WatchReads.CreateEvent));
-        foreach (var batch in keysToRead.Where(key => coverage.MayRead(Cell) && MayReport(key)).Chunk(_options.ReadBatchSize))
+        events.AddRange(changes.Where(change => IsInScope(change.Key)).Select(WatchReads.CreateEvent));
+        foreach (var batch in keysToRead.Where(IsInScope).Chunk(_options.ReadBatchSize))
             _batches.Enqueue(batch);
         _token = response.Token;
 
-        bool MayReport(Key key) => coverage.MayReport(Cell, key) && _options.Scope?.Contains(key) != false;
+        bool IsInScope(Key key) => _options.Scope?.Contains(key) != false;
     }
 
     private void AttachToken(WatchCoverage coverage, List<WatchEvent> events)

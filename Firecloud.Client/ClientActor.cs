@@ -104,9 +104,6 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 _gateway?.Cancel(cancel.Pending);
                 _awaitingConnection.Cancel(cancel.Pending);
                 break;
-            case RaiseFloors raise:
-                _gateway?.RaiseFloors(raise.Floor);
-                break;
             case Frame frame:
                 OnFrame(frame);
                 frame.Release();
@@ -203,7 +200,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         {
             return; // Ignore frames that cannot be decoded.
         }
-        if (_otherCells is { Placement: not null } && _otherCells.TryHandle(ToMember(Sender.Path.Address), message))
+        if (_otherCells is { Placement.HasOtherCells: true } && _otherCells.TryHandle(ToMember(Sender.Path.Address), message))
             return;
         if (message is ConfigurationReply reply && IsFrom(reply))
         {
@@ -262,12 +259,12 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     {
         _rights = reply.Rights;
         // A recreated cluster cannot serve requests that are based on the map or on the higher epochs of its predecessor.
-        var mustReset = isRecreated && (reply.Epoch < _configuration?.Epoch || _otherCells?.Placement is not null);
+        var mustReset = isRecreated && (reply.Epoch < _configuration?.Epoch || _otherCells?.Placement.Map.ClusterId > 0);
         if ((mustReset || _configuration is null || reply.Epoch > _configuration.Epoch) && !TryInstall(reply, mustReset))
             return;
         if (!IsFrom(reply.From))
             return;
-        _otherCells!.OnHomePlacement(reply.Placement);
+        _otherCells!.OnHomePlacement(reply.Placement ?? _configuration!.Placement);
         if (!_reachability.OnResponseReceived(reply.From))
             return;
         _voting = reply.Ready ? _voting.With(reply.From) : _voting.Without(reply.From);
@@ -369,7 +366,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         {
             ClusterId = _seeds.ClusterId,
             Rights = _rights,
-            IsAnyNodeReachable = !reachable.IsEmpty || cells?.Responsive.Values.Any(cell => cell.Count > 0) == true,
+            IsAnyNodeReachable = !reachable.IsEmpty || cells.Responsive.Values.Any(cell => cell.Count > 0),
             Cells = cells,
             Unreachable = Membership.From(unreachable).Nodes,
             Unverified = Membership.From(members.Where((_, m) => !_usable.Contains(m))).Nodes,

@@ -1,6 +1,5 @@
 using Akka.Actor;
 using Firecloud.Protocol.Gateways;
-using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
@@ -10,8 +9,11 @@ internal static class ClientFactory
     public static FirecloudClient Create(IReadOnlyList<string> nodes, FirecloudClientOptions options)
     {
         ArgumentNullException.ThrowIfNull(nodes);
-        return new(new DeferredConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System), options);
+        return Create(new DeferredConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System), options);
     }
+
+    public static FirecloudClient Create(IClusterConnection connection, FirecloudClientOptions options) =>
+        new(new StoreOperations(connection, options), options);
 
     public static async Task<FirecloudClient> ConnectAsync(
         IReadOnlyList<string> nodes,
@@ -38,21 +40,13 @@ internal static class ClientFactory
         ArgumentNullException.ThrowIfNull(system);
         ArgumentNullException.ThrowIfNull(options);
         ArgumentNullException.ThrowIfNull(nodes);
-        FirecloudClient client;
-        if (nodes.Length == 0 && LocalGateways.Find(system) is { } node)
-        {
-            options = options with { NodeSystemName = system.Name };
-            client = new FirecloudClient(new LocalConnection(system, node), options);
-        }
-        else
-        {
-            var transports = system.Settings.Config.GetStringList("akka.remote.enabled-transports", []);
-            client = transports.Contains("akka.remote.firecloud-udp")
-                ? new FirecloudClient(new RemoteConnection(system, ClientSystem.ParseAddresses(nodes), options), options)
-                : Create(nodes, options);
-        }
-        client.Time = system.Time();
-        _ = system.WhenTerminated.ContinueWith(_ => client.OnSystemTerminatedAsync(), TaskScheduler.Default);
+        if (nodes.Length == 0 && LocalNode.Find(system) is not null)
+            return new FirecloudClient(StoreOperations.ForLocalNode(system, options), options);
+        var transports = system.Settings.Config.GetStringList("akka.remote.enabled-transports", []);
+        var client = transports.Contains("akka.remote.firecloud-udp")
+            ? Create(new RemoteConnection(system, ClientSystem.ParseAddresses(nodes), options), options)
+            : Create(nodes, options);
+        client.Operations.AttachTo(system);
         return client;
     }
 }

@@ -60,9 +60,9 @@ internal sealed partial class ClientLog(ILoggerFactory? factory)
     }
 
     /// <summary>Logs the cells whose reachability has changed. Only the client actor may call this method.</summary>
-    public void OnCells(CellView? cells)
+    public void OnCells(CellView cells)
     {
-        if (_logger is null || cells is null)
+        if (_logger is null)
             return;
         foreach (var (cell, responsive) in cells.Responsive)
         {

@@ -24,37 +24,39 @@ internal static class ClientOperations
         ReturnsExpiry = true,
     };
 
-    /// <summary>Creates an operation that sets the value and the expiration of a key.</summary>
-    public static Operation CreatePut(StoreValue value, Expiry expiry) =>
-        expiry == Expiry.Keep
-            ? CreateConditional(UpdateCondition.None, value, expiry)
-            : expiry.ApplyTo(Operation.Put(value.CopyBytes()));
+    /// <summary>Creates an operation that sets the expiration of a key and a copy of a value.</summary>
+    public static Operation CreatePut(StoreValue value, Expiry expiry) => CreatePutWithoutCopy(value.CopyBytes(), expiry);
+
+    /// <summary>Creates an operation that sets the value and the expiration of a key. The array must never change.</summary>
+    public static Operation CreatePutWithoutCopy(byte[] value, Expiry expiry) =>
+        expiry == Expiry.Keep ? CreateConditional(UpdateCondition.None, value, expiry) : expiry.ApplyTo(Operation.Put(value));
 
     public static Operation CreateCompareAndSet(EntryVersion expected, StoreValue value, Expiry expiry) =>
-        CreateConditional(UpdateCondition.VersionEquals, value, expiry) with
+        CreateConditional(UpdateCondition.VersionEquals, value.CopyBytes(), expiry) with
         {
             ExpectedVersion = expected.Value,
         };
 
     public static Operation CreateCompareAndSet(StoreValue expected, StoreValue value, Expiry expiry) =>
-        CreateConditional(UpdateCondition.ValueEquals, value, expiry) with
+        CreateConditional(UpdateCondition.ValueEquals, value.CopyBytes(), expiry) with
         {
             Expected = expected.CopyBytes(),
         };
 
     public static Operation CreateCompareAndDelete(EntryVersion expected) =>
-        CreateConditional(UpdateCondition.VersionEquals, default(StoreValue?), default) with
+        CreateConditional(UpdateCondition.VersionEquals, null, default) with
         {
             ExpectedVersion = expected.Value,
         };
 
     public static Operation CreateCompareAndDelete(StoreValue expected) =>
-        CreateConditional(UpdateCondition.ValueEquals, default(StoreValue?), default) with
+        CreateConditional(UpdateCondition.ValueEquals, null, default) with
         {
             Expected = expected.CopyBytes(),
         };
 
-    private static Operation CreateConditional(UpdateCondition condition, StoreValue? value, Expiry expiry)
+    /// <summary>Creates a conditional put, or a delete if the value is null. The array must never change.</summary>
+    public static Operation CreateConditional(UpdateCondition condition, byte[]? value, Expiry expiry)
     {
         var update = new Update
         {
@@ -62,6 +64,6 @@ internal static class ClientOperations
             Change = value is null ? UpdateChange.Delete : UpdateChange.Set,
             Expiry = expiry.Rule,
         };
-        return expiry.ApplyTo(Operation.FromUpdate(update, value?.CopyBytes()) with { ReturnsExpiry = true });
+        return expiry.ApplyTo(Operation.FromUpdate(update, value) with { ReturnsExpiry = true });
     }
 }

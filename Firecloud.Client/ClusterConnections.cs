@@ -8,56 +8,28 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Client;
 
 /// <summary>A connection to a node that runs in the same actor system as the client.</summary>
-internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : IClusterConnection
+internal sealed class LocalConnection(ActorSystem system, LocalNode node) : IClusterConnection
 {
     public Task<ActorSystem> SystemTask { get; } = Task.FromResult(system);
 
     public OutageTimer? Outage => null;
 
-    public void Submit(PendingRequest request)
-    {
-        if (ValidateOrRefuse(request))
-            node.Submit(request);
-    }
+    public IStore Store => node.Store;
 
-    public void Submit(IReadOnlyList<PendingRequest> requests) => node.Submit(requests.Where(ValidateOrRefuse).ToArray());
-
-    public void Cancel(PendingRequest request) => node.Cancel(request);
-
-    public Membership Membership =>
-        Membership.From([node.Address, .. node.Configuration.Members], node.Limits) with
-        {
-            Cells = node.Cells,
-        };
-
-    public CellView? Cells => node.Cells;
-
-    public SizeLimits? Limits => node.Limits;
+    public Membership Membership => Membership.From(node.GetMembers(), Store.Limits) with { Cells = Store.Cells };
 
     public ClientRights Rights => ClientRights.Unrestricted;
-
-    public void Report(CompletedRequest request) => node.Report(request);
-
-    public void RaiseFloors(RecordVersion floor) => node.RaiseFloors(floor);
 
     public Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken) => Task.CompletedTask;
 
     public ValueTask DisposeAsync() => ValueTask.CompletedTask;
-
-    private bool ValidateOrRefuse(PendingRequest request)
-    {
-        var error = node.Limits.ValidateRequest(request.Key, request.Operation);
-        if (error is not null)
-            request.Complete(OperationResult.Refused(RefusalCode.BadRequest, error));
-        return error is null;
-    }
 }
 
 /// <summary>Makes the <see cref="ClientActor"/> ask a node for its map.</summary>
 internal sealed record MapRefresh(Member Node);
 
 /// <summary>A connection to remote nodes, which sends all requests through a <see cref="ClientActor"/>.</summary>
-internal sealed class RemoteConnection : IClusterConnection
+internal sealed class RemoteConnection : IClusterConnection, IStore
 {
     private readonly IActorRef _actor;
     private readonly TaskCompletionSource _connected = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -89,6 +61,12 @@ internal sealed class RemoteConnection : IClusterConnection
 
     public IReadOnlyList<Member> Seeds => _nodes;
 
+    public IStore Store => this;
+
+    public SizeLimits? Limits => Membership.Limits;
+
+    public CellView? Cells => Membership.Cells;
+
     public void Submit(PendingRequest request) => _actor.Tell(request, ActorRefs.NoSender);
 
     public void Submit(IReadOnlyList<PendingRequest> requests) => _actor.Tell(requests, ActorRefs.NoSender);
@@ -100,8 +78,6 @@ internal sealed class RemoteConnection : IClusterConnection
     public void RefreshMap(Member node) => _actor.Tell(new MapRefresh(node), ActorRefs.NoSender);
 
     public void Report(CompletedRequest request) => _actor.Tell(request, ActorRefs.NoSender);
-
-    public void RaiseFloors(RecordVersion floor) => _actor.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
 
     public async Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken)
     {

@@ -15,34 +15,34 @@ internal sealed record TxnRestrictions(bool MayLock, ReadFilter Filter, Action<T
 internal static class ConditionalTransactions
 {
     public static async Task<IReadOnlyList<Entry?>> SnapshotAsync(
-        FirecloudClient client,
+        StoreOperations store,
         IEnumerable<StoreKey> keys,
         CancellationToken cancellationToken
     )
     {
         ArgumentNullException.ThrowIfNull(keys);
         return (
-            await ExecuteAsync(client, new Txn().Then(keys.Select(TxnOperation.Get)), cancellationToken).ConfigureAwait(false)
+            await ExecuteAsync(store, new Txn().Then(keys.Select(TxnOperation.Get)), cancellationToken).ConfigureAwait(false)
         ).Entries;
     }
 
-    public static Task<TxnResult> ExecuteAsync(FirecloudClient client, Txn txn, CancellationToken cancellationToken) =>
-        ExecuteAsync(client, txn, restrictions: null, cancellationToken);
+    public static Task<TxnResult> ExecuteAsync(StoreOperations store, Txn txn, CancellationToken cancellationToken) =>
+        ExecuteAsync(store, txn, restrictions: null, cancellationToken);
 
     /// <summary>Executes a transaction whose result a server must approve.</summary>
-    /// <param name="client">The client that executes the transaction.</param>
+    /// <param name="store">The operations that execute the transaction.</param>
     /// <param name="txn">The transaction.</param>
     /// <param name="restrictions">The restrictions of the server, or null.</param>
     /// <param name="cancellationToken">A token that cancels the transaction, unless its commit has been sent.</param>
     public static async Task<TxnResult> ExecuteAsync(
-        FirecloudClient client,
+        StoreOperations store,
         Txn txn,
         TxnRestrictions? restrictions,
         CancellationToken cancellationToken
     )
     {
         ArgumentNullException.ThrowIfNull(txn);
-        ObjectDisposedException.ThrowIf(!client.IsOpen, client);
+        store.ThrowIfClosed();
         txn = txn.Copy();
         var mayWrite = new Dictionary<Key, bool>();
         foreach (var condition in txn.Conditions)
@@ -51,7 +51,7 @@ internal static class ConditionalTransactions
             mayWrite[operation.Key] = mayWrite.GetValueOrDefault(operation.Key) || !operation.Operation.IsGet;
         var keys = mayWrite.ToDictionary(pair => pair.Key, pair => new TransactionKey(pair.Key, pair.Value));
         var (succeeded, entries) = (false, new List<Entry?>());
-        using var call = new TransactionCall(client, cancellationToken);
+        using var call = new TransactionCall(store, cancellationToken);
         await call.RunAsync([.. keys.Values], Evaluate, restrictions?.Filter, restrictions?.MayLock ?? true)
             .ConfigureAwait(false);
         return new TxnResult(succeeded, entries);
@@ -61,7 +61,7 @@ internal static class ConditionalTransactions
             (succeeded, entries) = (txn.Conditions.All(condition => condition.Holds(keys[condition.Key].Read)), []);
             foreach (var step in txn.GetBranch(succeeded))
             {
-                var (key, maxValueBytes) = (keys[step.Key], client.Transactions.Limits.MaxValueBytes);
+                var (key, maxValueBytes) = (keys[step.Key], store.Transactions.Limits.MaxValueBytes);
                 var before = GetEntry(key, maxValueBytes);
                 if (key.Run(step.Operation, maxValueBytes) is { Outcome: Outcome.NotANumber or Outcome.TooLarge } failed)
                 {

@@ -10,7 +10,7 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
-internal sealed class DeferredConnection : IClusterConnection
+internal sealed class DeferredConnection : IClusterConnection, IStore
 {
     private const int MaxWaiting = 16384;
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(100);
@@ -49,6 +49,12 @@ internal sealed class DeferredConnection : IClusterConnection
 
     public Membership Membership => _connection?.Membership ?? Membership.From(_nodes);
 
+    public IStore Store => this;
+
+    public SizeLimits? Limits => Membership.Limits;
+
+    public CellView? Cells => Membership.Cells;
+
     public void RefreshMap(Member node) => _connection?.RefreshMap(node);
 
     public void Report(CompletedRequest request) => _connection?.Report(request);
@@ -79,9 +85,6 @@ internal sealed class DeferredConnection : IClusterConnection
         }
         _connection?.Cancel(request);
     }
-
-    // The connection is not null here, because callers first wait until the client is connected.
-    public void RaiseFloors(RecordVersion floor) => _connection!.RaiseFloors(floor);
 
     public async Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken)
     {

@@ -3,7 +3,6 @@ using System.Runtime.CompilerServices;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 
@@ -23,56 +22,42 @@ namespace Firecloud.Client;
 /// </example>
 public sealed class FirecloudClient : IFirecloudClient
 {
-    private readonly IClusterConnection _connection;
     private readonly FirecloudClientOptions _options;
-    private readonly CallDispatcher _calls;
     private readonly bool _isView; // True if this instance shares the connection of another client and does not own it.
 
-    internal FirecloudClient(IClusterConnection connection, FirecloudClientOptions options)
-    {
-        (_connection, _options, OperationTimeout) = (connection, options, options.OperationTimeout);
-        Log = new ClientLog(options.LoggerFactory) { HasCells = () => connection.Cells is not null };
-        _calls = new CallDispatcher(connection, Log);
-        Nodes = new NodeCalls(connection, options);
-        (Watches, Ranges) = (new SharedWatches(Nodes), new RangeCalls(connection, options, Log));
-        Transactions = new TransactionRunner(_calls, connection, () => Time);
-    }
-
-    internal FirecloudClient(FirecloudClient owner, TimeSpan timeout, Flow? flow)
-    {
-        (_connection, _options, _calls, _isView) = (owner._connection, owner._options, owner._calls, true);
-        (Log, Nodes, Watches, Ranges, Transactions) = (owner.Log, owner.Nodes, owner.Watches, owner.Ranges, owner.Transactions);
-        (Time, OperationTimeout, Flow) = (owner.Time, timeout, flow);
-    }
+    internal FirecloudClient(StoreOperations operations, FirecloudClientOptions options, bool isView = false) =>
+        (Operations, _options, _isView) = (operations, options, isView);
 
     /// <summary>
     /// Gets the configuration that an application's actor system must include to communicate with Firecloud nodes directly.
     /// </summary>
     public static Config ActorSystemConfig => AkkaOverUdp.Config;
 
-    /// <summary>
-    /// Gets a value indicating whether the client is usable: it is not disposed and its actor system is running.
-    /// </summary>
-    internal bool IsOpen => _calls.IsOpen;
+    /// <summary>Gets the operations behind the public methods, which copy the caller's arrays first.</summary>
+    internal StoreOperations Operations { get; }
 
-    /// <summary>Gets the helper that sends status requests and admin commands to individual nodes.</summary>
-    internal NodeCalls Nodes { get; }
+    /// <inheritdoc cref="StoreOperations.IsOpen"/>
+    internal bool IsOpen => Operations.IsOpen;
 
-    /// <summary>Gets or sets the clock that locks, watches, backups and the cache use. Tests replace the clock.</summary>
-    internal TimeProvider Time { get; set; } = TimeProvider.System;
+    /// <inheritdoc cref="StoreOperations.Nodes"/>
+    internal NodeCalls Nodes => Operations.Nodes;
 
-    internal SharedWatches Watches { get; }
+    /// <inheritdoc cref="StoreOperations.Time"/>
+    internal TimeProvider Time
+    {
+        get => Operations.Time;
+        set => Operations.Time = value;
+    }
 
-    internal RangeCalls Ranges { get; }
+    internal SharedWatches Watches => Operations.Watches;
 
-    internal TransactionRunner Transactions { get; }
+    internal RangeCalls Ranges => Operations.Ranges;
 
-    /// <summary>Gets the flow to which an embedded node charges the operations on keys.</summary>
-    internal Flow? Flow { get; }
+    internal TransactionRunner Transactions => Operations.Transactions;
 
-    internal ClientLog Log { get; }
+    internal ClientLog Log => Operations.Log;
 
-    internal TimeSpan OperationTimeout { get; }
+    internal TimeSpan OperationTimeout => Operations.Timeout;
 
     /// <summary>
     /// Creates a client that connects in the background. The nodes do not need to be running yet, because operations wait
@@ -180,7 +165,7 @@ public sealed class FirecloudClient : IFirecloudClient
     /// <inheritdoc cref="IFirecloudClient.WithTimeout"/>
     [Pure]
     public FirecloudClient WithTimeout(TimeSpan timeout) =>
-        new(this, FirecloudClientOptions.ValidateTimeout(timeout, nameof(timeout)), Flow);
+        new(Operations.WithTimeout(FirecloudClientOptions.ValidateTimeout(timeout, nameof(timeout))), _options, isView: true);
 
     IFirecloudClient IFirecloudClient.WithTimeout(TimeSpan timeout) => WithTimeout(timeout);
 
@@ -285,15 +270,15 @@ public sealed class FirecloudClient : IFirecloudClient
 
     /// <inheritdoc/>
     public Task<TxnResult> ExecuteAsync(Txn txn, CancellationToken cancellationToken = default) =>
-        ConditionalTransactions.ExecuteAsync(this, txn, cancellationToken);
+        ConditionalTransactions.ExecuteAsync(Operations, txn, cancellationToken);
 
     /// <inheritdoc/>
     public Task<T> TransactAsync<T>(Func<ITransaction, Task<T>> body, CancellationToken cancellationToken = default) =>
-        FunctionTransaction.RunAsync(this, body, cancellationToken);
+        FunctionTransaction.RunAsync(Operations, body, cancellationToken);
 
     /// <inheritdoc/>
     public Task<IReadOnlyList<Entry?>> SnapshotAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default) =>
-        ConditionalTransactions.SnapshotAsync(this, keys, cancellationToken);
+        ConditionalTransactions.SnapshotAsync(Operations, keys, cancellationToken);
 
     /// <inheritdoc/>
     public Task<IReadOnlyList<Entry?>> GetManyAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default) =>
@@ -377,14 +362,14 @@ public sealed class FirecloudClient : IFirecloudClient
         string prefix = "",
         WatchOptions? options = null,
         CancellationToken cancellationToken = default
-    ) => FirecloudWatches.WatchPrefixAsync(this, prefix, options, cancellationToken);
+    ) => FirecloudWatches.WatchPrefixAsync(Operations, prefix, options, cancellationToken);
 
     /// <inheritdoc/>
     public IAsyncEnumerable<WatchEvent> WatchKeyAsync(
         StoreKey key,
         WatchOptions? options = null,
         CancellationToken cancellationToken = default
-    ) => FirecloudWatches.WatchKeyAsync(this, CheckCall(key), options, cancellationToken);
+    ) => FirecloudWatches.WatchKeyAsync(Operations, CheckCall(key), options, cancellationToken);
 
     /// <inheritdoc/>
     public Task<IFirecloudLock> LockAsync(
@@ -408,34 +393,12 @@ public sealed class FirecloudClient : IFirecloudClient
 
     /// <summary>Waits until a node has responded, and throws if none does within the connect timeout.</summary>
     internal Task WaitUntilConnectedAsync(CancellationToken cancellationToken) =>
-        _connection.WaitUntilConnectedAsync(_options.ConnectTimeout, cancellationToken);
-
-    /// <summary>Ensures that all subsequent writes of this client get versions higher than <paramref name="floor"/>.</summary>
-    internal async Task RaiseFloorsAsync(RecordVersion floor, CancellationToken cancellationToken)
-    {
-        await WaitUntilConnectedAsync(cancellationToken).ConfigureAwait(false);
-        _connection.RaiseFloors(floor);
-    }
+        Operations.Connection.WaitUntilConnectedAsync(_options.ConnectTimeout, cancellationToken);
 
     /// <summary>
     /// Closes the client. Pending operations are refused, or have an unknown outcome if a write was already sent.
     /// </summary>
-    public async ValueTask DisposeAsync()
-    {
-        if (_isView)
-            return;
-        _calls.Close();
-        Ranges.Close();
-        try
-        {
-            await _connection.DisposeAsync().ConfigureAwait(false);
-        }
-        finally
-        {
-            if (_connection is not LocalConnection)
-                _calls.AbortAll();
-        }
-    }
+    public ValueTask DisposeAsync() => _isView ? ValueTask.CompletedTask : Operations.CloseAsync();
 
     /// <summary>
     /// Starts closing the client and returns without waiting. Prefer <see cref="DisposeAsync"/>, which waits until the client is
@@ -449,7 +412,7 @@ public sealed class FirecloudClient : IFirecloudClient
         Operation operation,
         TimeSpan? timeout,
         CancellationToken cancellationToken
-    ) => _calls.RunAsync(key, operation, GetTimeout(timeout), Flow, cancellationToken);
+    ) => Operations.RunAsync(key, operation, GetTimeout(timeout), cancellationToken);
 
     /// <summary>
     /// Submits several independent operations as one batch, and returns their results in the order of the input.
@@ -459,7 +422,7 @@ public sealed class FirecloudClient : IFirecloudClient
         TimeSpan? timeout,
         CancellationToken cancellationToken,
         bool isInternal = false
-    ) => _calls.RunBatchAsync(operations, GetTimeout(timeout), Flow, isInternal, cancellationToken);
+    ) => Operations.RunBatchAsync(operations, GetTimeout(timeout), isInternal, cancellationToken);
 
     private TimeSpan GetTimeout(TimeSpan? timeout) =>
         timeout is { } value ? FirecloudClientOptions.ValidateTimeout(value, nameof(timeout)) : OperationTimeout;
@@ -469,24 +432,15 @@ public sealed class FirecloudClient : IFirecloudClient
         Operation operation,
         Func<OperationResult, T> convert,
         CancellationToken cancellationToken
-    ) => _calls.CallAsync(CheckCall(key), operation, convert, OperationTimeout, Flow, cancellationToken);
+    ) => Operations.CallAsync(CheckCall(key), operation, convert, cancellationToken);
 
     /// <summary>Throws if the client is closed or the key is empty, and otherwise returns a copy of the key.</summary>
     internal StoreKey CheckCall(StoreKey key)
     {
-        ObjectDisposedException.ThrowIf(!IsOpen, this);
+        Operations.ThrowIfClosed();
         return key with { Bytes = [.. key.RequireBytes()] };
     }
 
     private Task<CompareAndSetResult> CompareAsync(StoreKey key, Operation operation, CancellationToken cancellationToken) =>
         CallAsync(key, operation, ResultConverter.ToCompareAndSetResult, cancellationToken);
-
-    /// <summary>Closes the client after the application's actor system has terminated.</summary>
-    internal async Task OnSystemTerminatedAsync()
-    {
-        _calls.AbortAll();
-        Ranges.Close();
-        if (_connection is DeferredConnection)
-            await _connection.DisposeAsync().ConfigureAwait(false);
-    }
 }

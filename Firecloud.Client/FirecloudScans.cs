@@ -55,11 +55,13 @@ internal static class FirecloudScans
     /// <param name="range">The keys to read.</param>
     /// <param name="limit">The maximum number of keys in all responses together, or null to read the whole range.</param>
     /// <param name="withValues">True to include the values.</param>
+    /// <param name="returnsRefusal">True to return a refusal as the last response instead of throwing.</param>
     public static IAsyncEnumerable<RangeResponse> ReadPagesAsync(
         FirecloudClient client,
         KeyRange range,
         int? limit,
-        bool withValues
+        bool withValues,
+        bool returnsRefusal = false
     )
     {
         Validate(client, range, limit);
@@ -71,7 +73,10 @@ internal static class FirecloudScans
             for (var next = client.Ranges.ReadAsync(request, stop); next is not null; )
             {
                 var response = await next.ConfigureAwait(false);
-                ThrowIfFailed(client, range, response, stop);
+                if (returnsRefusal)
+                    ValidateBounds(client, range);
+                else
+                    ThrowIfFailed(client, range, response, stop);
                 wanted -= response.Entries.Count;
                 // The next page is read while the caller consumes this one. If the caller stops early, that read ends by itself.
                 next =

@@ -48,6 +48,12 @@ public readonly record struct WatchEvent(WatchEventKind Kind, StoreKey Key, Entr
     internal bool HasExpired { get; init; }
 
     /// <summary>
+    /// Gets the error message if a Gap event reports only that the changes of some cells are delayed, and otherwise null. No
+    /// listing follows such an event. See <see cref="WatchOptions.ReportsPartialStalls"/>.
+    /// </summary>
+    internal string? Stall { get; init; }
+
+    /// <summary>
     /// Gets a value indicating whether a Set event has no entry, because <see cref="WatchOptions.NeedsValue"/> returned false.
     /// </summary>
     internal bool IsValueOmitted => Kind == WatchEventKind.Set && Entry is null;
@@ -73,6 +79,12 @@ public sealed record WatchOptions
     /// ends.
     /// </summary>
     internal Action<string>? OnStall { get; init; }
+
+    /// <summary>
+    /// Gets a value indicating whether a stall causes an event with <see cref="WatchEvent.Stall"/> instead of a call of
+    /// <see cref="OnStall"/> while another cell serves the watch. With <see cref="OnlyChanges"/>, the watch then also starts.
+    /// </summary>
+    internal bool ReportsPartialStalls { get; init; }
 
     /// <summary>
     /// Gets a callback that is invoked after each response from a node. A response arrives at least every 3 s, even if no key has
@@ -109,29 +121,29 @@ internal static class FirecloudWatches
     private static readonly string GapToken = WatchTokens.Format([new CellToken(0, WatchedShards.Unmoved, new WatchToken([]))]);
 
     public static IAsyncEnumerable<WatchEvent> WatchPrefixAsync(
-        FirecloudClient client,
+        StoreOperations store,
         string prefix,
         WatchOptions? options,
         CancellationToken cancellationToken
     )
     {
         ArgumentNullException.ThrowIfNull(prefix);
-        ObjectDisposedException.ThrowIf(!client.IsOpen, client);
-        return RunAsync(client, new WatchRequest(StoreKey.FromString(prefix).Bytes, 0, 0, null), options, cancellationToken);
+        store.ThrowIfClosed();
+        return RunAsync(store, new WatchRequest(StoreKey.FromString(prefix).Bytes, 0, 0, null), options, cancellationToken);
     }
 
     public static IAsyncEnumerable<WatchEvent> WatchKeyAsync(
-        FirecloudClient client,
+        StoreOperations store,
         StoreKey key,
         WatchOptions? options,
         CancellationToken cancellationToken
     ) =>
         key.ValidationError is { } error
             ? throw new ArgumentException(error, nameof(key))
-            : RunAsync(client, new WatchRequest(key.Bytes, 0, 0, null) { IsExactKey = true }, options, cancellationToken);
+            : RunAsync(store, new WatchRequest(key.Bytes, 0, 0, null) { IsExactKey = true }, options, cancellationToken);
 
     public static async IAsyncEnumerable<WatchEvent> RunAsync(
-        FirecloudClient client,
+        StoreOperations store,
         WatchRequest watchRequest,
         WatchOptions? options,
         [EnumeratorCancellation] CancellationToken cancellationToken
@@ -143,7 +155,7 @@ internal static class FirecloudWatches
         var cells = new List<CellWatch>();
         try
         {
-            var events = ReadEventsAsync(client, watchRequest, options ?? new WatchOptions(), cells, stop.Token);
+            var events = ReadEventsAsync(store, watchRequest, options ?? new WatchOptions(), cells, stop.Token);
             await foreach (var next in events.ConfigureAwait(false))
                 yield return next;
         }
@@ -159,7 +171,7 @@ internal static class FirecloudWatches
         coverage.CreateResumeToken() is { } parts ? WatchTokens.Format(parts) : null;
 
     private static async IAsyncEnumerable<WatchEvent> ReadEventsAsync(
-        FirecloudClient client,
+        StoreOperations store,
         WatchRequest request,
         WatchOptions options,
         List<CellWatch> cells,
@@ -167,21 +179,23 @@ internal static class FirecloudWatches
     )
     {
         request = request with { Filter = options.Scope?.GetWatchFilter(request.Prefix) ?? [] };
-        var (resumeAfter, monitor) = (WatchTokens.Parse(options.ResumeAfter), new StallMonitor(client, request, options.OnStall));
-        var seeds = new NodeFailover(client, cell: 0, WatchReads.AttemptTimeout);
+        var (resumeAfter, monitor) = (WatchTokens.Parse(options.ResumeAfter), new StallMonitor(store, request, options.OnStall));
+        var seeds = new NodeFailover(store, cell: 0, WatchReads.AttemptTimeout);
         await monitor.WaitAsync(seeds.ConnectAsync(request, stop), () => seeds.LastError).ConfigureAwait(false);
-        var coverage = new WatchCoverage(WatchedShards.GetKey(request), client.Nodes.Map, resumeAfter);
+        var coverage = new WatchCoverage(WatchedShards.GetKey(request), store.Nodes.Map, resumeAfter)
+        {
+            OnlyChanges = options.OnlyChanges,
+        };
+        var stalls = new PartialStalls(options.OnStall);
+        options = options with { OnStall = stalls.OnStall };
         var isFirst = options.ResumeAfter is null;
         (TaskCompletionSource<bool> End, Task Monitor)? wait = null; // Reports a stall while a full read has to wait.
         var idleMapCheck = Task.CompletedTask;
         while (true)
         {
             FollowCells();
-            // A listing needs all cells, so it would stop the events of the available cells until the last one has returned.
-            if (
-                coverage is { NeedsFullRead: true, IsCovered: true }
-                && (options.OnlyChanges || !cells.Exists(cell => cell.IsFailing))
-            )
+            var partialStall = stalls.Take();
+            if (IsFullReadDue(isStalled: partialStall is not null))
             {
                 wait?.End.SetResult(true);
                 wait = null;
@@ -190,46 +204,58 @@ internal static class FirecloudWatches
                 isFirst = false;
                 await ReportProgressAsync().ConfigureAwait(false);
             }
+            if (partialStall is not null)
+                yield return new WatchEvent(WatchEventKind.Gap, default, null) { Stall = partialStall };
             await WaitForStepAsync().ConfigureAwait(false);
             foreach (var cell in cells.FindAll(cell => cell.Step!.IsCompleted))
             {
                 foreach (var next in await cell.EndStepAsync(coverage).ConfigureAwait(false))
                     yield return next;
+                if (
+                    options.ReportsPartialStalls
+                    && coverage.IsConfirmed(cell.Cell)
+                    && (options.OnlyChanges || coverage.HasStarted)
+                )
+                    stalls.OnServed();
                 if (!coverage.NeedsFullRead)
                     await ReportProgressAsync().ConfigureAwait(false);
             }
         }
 
+        // A listing needs all cells, so it would stop the events of the available cells until the last one has returned.
+        bool IsFullReadDue(bool isStalled) =>
+            coverage is { NeedsFullRead: true, IsCovered: true }
+                ? options.OnlyChanges || !cells.Exists(cell => cell.IsFailing)
+                : options.OnlyChanges && isStalled && coverage.HasUnreportedGap;
+
         void FollowCells()
         {
-            coverage.SetMap(client.Nodes.Map);
+            coverage.SetMap(store.Nodes.Map);
             foreach (var cell in cells.FindAll(cell => !coverage.Cells.Contains(cell.Cell)))
             {
                 cells.Remove(cell);
                 cell.Dispose();
             }
             foreach (var cell in coverage.Cells.Where(id => !cells.Exists(cell => cell.Cell == id)))
-                cells.Add(new CellWatch(client, cell, request with { Token = coverage.GetToken(cell) }, options, stop));
+                cells.Add(new CellWatch(store, cell, request with { Token = coverage.GetToken(cell) }, options, stop));
         }
 
         async IAsyncEnumerable<WatchEvent> ReadAllAsync()
         {
-            var hasMoved = coverage.HasMoved;
-            coverage.OnFullRead();
+            var maySeeOlderStates = coverage.OnFullRead();
             cells.ForEach(cell => cell.OnFullRead(coverage));
             if (!isFirst)
                 yield return new WatchEvent(WatchEventKind.Gap, default, null) { ResumeToken = GapToken };
             if (!options.OnlyChanges)
             {
-                var listing = WatchReads.ListAsync(client, monitor, request, options.Scope, stop);
+                var listing = WatchReads.ListAsync(store, monitor, request, options.Scope, stop);
                 await foreach (var (key, result) in listing.Where(read => read.Result.Value is not null).ConfigureAwait(false))
                     yield return WatchReads.CreateEvent(key, result) with
                     {
                         ResumeToken = GapToken,
                     };
             }
-            // After a move, the previous cell of a key may have reported a newer state than its next cell has buffered.
-            if (hasMoved || !options.OnlyChanges)
+            if (maySeeOlderStates)
                 cells.ForEach(cell => cell.OnListed());
             yield return new WatchEvent(WatchEventKind.CaughtUp, default, null) { ResumeToken = FormatToken(coverage) };
         }
@@ -237,13 +263,13 @@ internal static class FirecloudWatches
         async Task WaitForStepAsync()
         {
             var steps = cells.ConvertAll(cell => cell.StartStep());
-            // A watch in a cluster without a map needs no timer, because only a response can bring the first map.
-            if (coverage.NeedsFullRead && (client.Nodes.Map is not null || coverage.HasConflict))
+            // A watch of a single cell needs no timer, because only a response can reveal the first move.
+            if (coverage.NeedsFullRead && (store.Nodes.HasOtherCells || coverage.HasConflict))
             {
                 wait ??= StartWait();
                 steps.AddRange(wait.Value.Monitor, Task.Delay(MapCheckInterval, CancellationToken.None));
             }
-            else if (client.Nodes.Map is not null)
+            else if (store.Nodes.HasOtherCells)
             {
                 idleMapCheck = idleMapCheck.IsCompleted ? Task.Delay(IdleMapCheckInterval, CancellationToken.None) : idleMapCheck;
                 steps.Add(idleMapCheck);
@@ -255,7 +281,7 @@ internal static class FirecloudWatches
         (TaskCompletionSource<bool>, Task) StartWait()
         {
             var end = new TaskCompletionSource<bool>();
-            var stall = new StallMonitor(client, request, options.OnStall).WaitAsync(end.Task.WaitAsync(stop), () =>
+            var stall = new StallMonitor(store, request, options.OnStall).WaitAsync(end.Task.WaitAsync(stop), () =>
                 "A cell that serves watched keys is unavailable or has not received its shards. Run 'firecloud status'."
             );
             CellWatch.Abandon(stall);

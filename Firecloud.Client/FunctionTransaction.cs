@@ -20,15 +20,15 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
     private bool _hasEnded;
 
     public static async Task<T> RunAsync<T>(
-        FirecloudClient client,
+        StoreOperations store,
         Func<ITransaction, Task<T>> function,
         CancellationToken cancellationToken
     )
     {
         ArgumentNullException.ThrowIfNull(function);
-        ObjectDisposedException.ThrowIf(!client.IsOpen, client);
+        store.ThrowIfClosed();
         cancellationToken.ThrowIfCancellationRequested();
-        using var call = new TransactionCall(client, cancellationToken);
+        using var call = new TransactionCall(store, cancellationToken);
         var run = new FunctionTransaction(call, known: null);
         var task = run.InvokeAsync(function);
         while (true)
@@ -56,7 +56,7 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
             if (!task.IsCompleted || !run.UsesOnly(transaction.Keys))
                 transaction.Abort(NeedsOtherKeys);
             else if (task.IsCompletedSuccessfully)
-                run.Apply(transaction, client.Transactions.Limits.MaxValueBytes);
+                run.Apply(transaction, store.Transactions.Limits.MaxValueBytes);
         }
     }
 

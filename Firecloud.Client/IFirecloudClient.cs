@@ -209,7 +209,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     );
 
     /// <summary>Executes a conditional transaction. Its conditions and operations take effect at one instant.</summary>
-    /// <param name="txn">The transaction, with at most 1,024 keys. It may write twice the value size limit in total.</param>
+    /// <param name="txn">The transaction, with at most 8,192 keys. It may write twice the value size limit in total.</param>
     /// <param name="cancellationToken">A token that cancels the transaction, unless its commit has been sent.</param>
     /// <returns>The branch that ran, and the results of its operations.</returns>
     /// <exception cref="ArgumentNullException">The transaction is null.</exception>
@@ -227,13 +227,13 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// timeout covers all runs.
     /// </remarks>
     /// <typeparam name="T">The type of the function's result.</typeparam>
-    /// <param name="body">The function. It must access the store only through its argument, and use at most 1,024 keys.</param>
+    /// <param name="body">The function. It must access the store only through its argument, and use at most 8,192 keys.</param>
     /// <param name="cancellationToken">A token that cancels the transaction, unless its commit has been sent.</param>
     /// <returns>The result of the run that has committed.</returns>
     /// <inheritdoc cref="ExecuteAsync" path="/exception"/>
     Task<T> TransactAsync<T>(Func<ITransaction, Task<T>> body, CancellationToken cancellationToken = default);
 
-    /// <summary>Reads up to 1,024 keys at one instant, so that the results never show a part of a transaction.</summary>
+    /// <summary>Reads up to 8,192 keys at one instant, so that the results never show a part of a transaction.</summary>
     /// <inheritdoc cref="GetManyAsync" path="/param|/returns"/>
     /// <inheritdoc cref="GetAsync" path="/exception"/>
     Task<IReadOnlyList<Entry?>> SnapshotAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default);

@@ -61,7 +61,7 @@ internal static class JsonValues
     {
         var adapted = new JsonSerializerOptions(options)
         {
-            TypeInfoResolver = options.TypeInfoResolver!.WithAddedModifier(RejectIfOnlyFields),
+            TypeInfoResolver = options.TypeInfoResolver!.WithAddedModifier(JsonContracts.PreventDataLoss),
         };
         // A generated context that does not configure names would ignore every property that the reflection overloads write.
         if (
@@ -80,24 +80,5 @@ internal static class JsonValues
         }
         adapted.MakeReadOnly(); // Only read-only options cache their metadata.
         return adapted;
-    }
-
-    // The callbacks run for a value at any depth, but not for a property that is ignored or has its own converter.
-    [UnconditionalSuppressMessage("Trimming", "IL2075", Justification = "Trimmed field metadata only disables this check.")]
-    private static void RejectIfOnlyFields(JsonTypeInfo type)
-    {
-        if (
-            type.Kind == JsonTypeInfoKind.Object
-            && !type.Options.IncludeFields
-            && type.Type.GetFields().Any(member => !member.IsStatic && !member.IsDefined(typeof(JsonIgnoreAttribute), false))
-            && type.Properties.All(property => property.Get is null && property.Set is null)
-        )
-        {
-            type.OnSerializing = type.OnDeserializing = _ =>
-                throw new NotSupportedException(
-                    $"{type.Type} has only fields, which JSON ignores, so its data would be lost. Use a type with properties, "
-                        + "such as a record, or set IncludeFields in the serializer options."
-                );
-        }
     }
 }

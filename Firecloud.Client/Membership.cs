@@ -42,7 +42,7 @@ internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limit
     public ClientRights Rights { get; init; } = ClientRights.Unrestricted;
 
     /// <summary>
-    /// Gets the view of the cells, or null if the cluster has no map. <see cref="Nodes"/> belong to the cell of its placement.
+    /// Gets the view of the cells, or null until a node has responded. <see cref="Nodes"/> belong to the cell of its placement.
     /// </summary>
     public CellView? Cells { get; init; }
 

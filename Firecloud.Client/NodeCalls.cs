@@ -35,8 +35,11 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     /// <summary>Gets a value indicating whether the client refuses operations because no node is reachable.</summary>
     public bool IsOutage => connection.Outage?.Refusal is not null;
 
-    /// <summary>Gets the newest known map, or null if the client knows none.</summary>
-    public ClusterMap? Map => connection.Cells?.Placement.Map;
+    /// <inheritdoc cref="Placement.HasOtherCells"/>
+    public bool HasOtherCells => connection.Store.Cells is { Placement.HasOtherCells: true };
+
+    /// <summary>Gets the newest known map, or null until a node has responded.</summary>
+    public ClusterMap? Map => connection.Store.Cells?.Placement.Map;
 
     /// <summary>
     /// Returns the usable addresses (host:port) of a cell's members. Each client has its own stable order, so that its watches
@@ -186,10 +189,9 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         }
         catch (AskTimeoutException e)
         {
-            var needsSecret = options.Secret is not null && (actor == ActorNames.Master || message is ScanRequest);
-            var requestKind = message is ScanRequest ? "Backups" : "Admin commands";
+            var needsSecret = options.Secret is not null && actor == ActorNames.Master;
             throw new FirecloudRefusedException(
-                DescribeTimeout(node, timeout) + (needsSecret ? $" {requestKind} require the members' secret." : ""),
+                DescribeTimeout(node, timeout) + (needsSecret ? " Admin commands require the members' secret." : ""),
                 e
             );
         }
@@ -244,7 +246,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     }
 
     private static bool ShouldForward(object message, string node, Membership membership) =>
-        message is StatusRequest or ScanRequest && membership.Unreachable.Contains(node);
+        message is StatusRequest && membership.Unreachable.Contains(node);
 
     private static Task<Frame> FirstAsync(params Task<Frame>[] responses)
     {

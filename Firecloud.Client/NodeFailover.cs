@@ -6,10 +6,10 @@ namespace Firecloud.Client;
 /// <summary>
 /// Sends the requests of a watch to the same node until that node fails, and then fails over to another node of the same cell.
 /// </summary>
-/// <param name="client">The client that sends the requests.</param>
+/// <param name="store">The operations that send the requests.</param>
 /// <param name="cell">The number of the cell, which is ignored while the client knows no map.</param>
 /// <param name="attemptTimeout">The time to wait for one node before trying the next node.</param>
-internal sealed class NodeFailover(FirecloudClient client, int cell, TimeSpan attemptTimeout)
+internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan attemptTimeout)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
@@ -27,7 +27,7 @@ internal sealed class NodeFailover(FirecloudClient client, int cell, TimeSpan at
         RetryAsync<Membership>(
             async () =>
             {
-                var members = await client.Nodes.GetMembershipAsync(attemptTimeout, stop).ConfigureAwait(false);
+                var members = await store.Nodes.GetMembershipAsync(attemptTimeout, stop).ConfigureAwait(false);
                 var length = LockNames.TrimPrefix(request.Prefix).Length;
                 return members.Limits is { MaxKeyBytes: var max } && length > max
                     ? throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {max}.")
@@ -44,12 +44,12 @@ internal sealed class NodeFailover(FirecloudClient client, int cell, TimeSpan at
         RetryAsync(() => TryRequestAsync(request, stop), stop);
 
     /// <summary>Asks the node that sent the last response for its map.</summary>
-    public void RefreshMap() => client.Nodes.RefreshMap(_node!);
+    public void RefreshMap() => store.Nodes.RefreshMap(_node!);
 
     private async Task<T> RetryAsync<T>(Func<Task<T?>> attempt, CancellationToken stop)
         where T : class
     {
-        while (client.IsOpen)
+        while (store.IsOpen)
         {
             try
             {
@@ -57,11 +57,11 @@ internal sealed class NodeFailover(FirecloudClient client, int cell, TimeSpan at
                     return result;
             }
             catch (FirecloudRefusedException e)
-                when (e.Reason == RefusalReason.PermissionDenied || client.Ranges.Connection.SystemTask.IsFaulted)
+                when (e.Reason == RefusalReason.PermissionDenied || store.Connection.SystemTask.IsFaulted)
             {
                 throw;
             }
-            catch (Exception e) when (e is FirecloudException || !(client.IsOpen || stop.IsCancellationRequested))
+            catch (Exception e) when (e is FirecloudException || !(store.IsOpen || stop.IsCancellationRequested))
             {
                 LastError = e.Message;
             }
@@ -73,19 +73,19 @@ internal sealed class NodeFailover(FirecloudClient client, int cell, TimeSpan at
     private async Task<WatchResponse?> TryRequestAsync(WatchRequest request, CancellationToken stop)
     {
         // A node can leave its cell, and the node that was selected without a map may belong to another cell.
-        if (_node is null || client.Nodes.Map?.FindCell(cell)?.Members.Any(member => $"{member}" == _node) == false)
+        if (_node is null || store.Nodes.Map?.FindCell(cell)?.Members.Any(member => $"{member}" == _node) == false)
             _node = SelectNode();
         if (_node is null)
         {
             LastError = $"No member of cell {cell} is responding.";
             return null;
         }
-        var response = await client.Watches.RequestAsync(_node, request, attemptTimeout, stop).ConfigureAwait(false);
+        var response = await store.Watches.RequestAsync(_node, request, attemptTimeout, stop).ConfigureAwait(false);
         if (response is WatchResponse expected)
         {
             LastError = "";
-            if (client.Nodes.Map is null || client.Nodes.Contacts.Contains(_node))
-                client.Nodes.PreferredNode = _node;
+            if (!store.Nodes.HasOtherCells || store.Nodes.Contacts.Contains(_node))
+                store.Nodes.PreferredNode = _node;
             _failedNodes.Clear();
             return expected;
         }
@@ -98,8 +98,8 @@ internal sealed class NodeFailover(FirecloudClient client, int cell, TimeSpan at
     // The member list is read again each time, so that a long-running watch follows membership changes.
     private string? SelectNode()
     {
-        var preferred = client.Nodes.PreferredNode;
-        return client.Nodes.GetContacts(cell).OrderBy(_failedNodes.Contains).ThenBy(n => n != preferred).FirstOrDefault();
+        var preferred = store.Nodes.PreferredNode;
+        return store.Nodes.GetContacts(cell).OrderBy(_failedNodes.Contains).ThenBy(n => n != preferred).FirstOrDefault();
     }
 
     private async Task SkipNodeAsync(CancellationToken stop)
@@ -109,9 +109,9 @@ internal sealed class NodeFailover(FirecloudClient client, int cell, TimeSpan at
         if (failed is not null)
         {
             _failedNodes.Add(failed);
-            if (client.Nodes.PreferredNode == failed)
-                client.Nodes.PreferredNode = null;
-            if (!_failedNodes.IsSupersetOf(client.Nodes.GetContacts(cell)))
+            if (store.Nodes.PreferredNode == failed)
+                store.Nodes.PreferredNode = null;
+            if (!_failedNodes.IsSupersetOf(store.Nodes.GetContacts(cell)))
                 return;
         }
         _failedNodes.Clear();

@@ -7,10 +7,10 @@ namespace Firecloud.Client;
 /// <summary>
 /// Detects when a watch has stalled, and reports the stall to the watch's callback, the log and the health check.
 /// </summary>
-/// <param name="client">The client that runs the watch.</param>
+/// <param name="store">The operations that run the watch.</param>
 /// <param name="watch">The watched key or prefix.</param>
 /// <param name="onStall">An optional callback that receives an error message every 6 s while the watch is stalled.</param>
-internal sealed class StallMonitor(FirecloudClient client, WatchRequest watch, Action<string>? onStall)
+internal sealed class StallMonitor(StoreOperations store, WatchRequest watch, Action<string>? onStall)
 {
     // The timeout is long enough that a single failover is not reported as a stall: it takes 4 s to detect a dead node and about
     // 1 s to resume at the next node.
@@ -31,15 +31,15 @@ internal sealed class StallMonitor(FirecloudClient client, WatchRequest watch, A
                     return await step.ConfigureAwait(false);
                 var message = Describe(++stalls * StallTimeout, lastError());
                 onStall?.Invoke(message);
-                client.Watches.Stalled[this] = message;
+                store.Watches.Stalled[this] = message;
                 if (stalls == 1)
-                    client.Log.ReportError($"{message} The client keeps retrying.");
+                    store.Log.ReportError($"{message} The client keeps retrying.");
             }
         }
         finally
         {
             if (stalls > 0)
-                client.Watches.Stalled.TryRemove(this, out _);
+                store.Watches.Stalled.TryRemove(this, out _);
         }
     }
 

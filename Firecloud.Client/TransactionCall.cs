@@ -9,27 +9,27 @@ namespace Firecloud.Client;
 /// One call of a transaction method. All of its steps share one timeout, and the client's telemetry and the nodes' request
 /// metrics count the call once, when it is disposed.
 /// </summary>
-/// <param name="client">The client that executes the call.</param>
+/// <param name="store">The operations that execute the call.</param>
 /// <param name="cancellationToken">The caller's token.</param>
-internal sealed class TransactionCall(FirecloudClient client, CancellationToken cancellationToken) : IDisposable
+internal sealed class TransactionCall(StoreOperations store, CancellationToken cancellationToken) : IDisposable
 {
     private const string Name = "Transaction";
 
     private readonly long _startedAt = Stopwatch.GetTimestamp();
-    private readonly long _priority = client.Transactions.CreatePriority();
+    private readonly long _priority = store.Transactions.CreatePriority();
     private readonly Activity? _activity = ClientTelemetry.StartActivity(Name);
     private OperationKind _kind = OperationKind.Get;
 
     // The result of the last step if it failed. The reads of a function can set it concurrently.
     private volatile Failure? _failure;
 
-    private TimeSpan Remaining => client.OperationTimeout - Stopwatch.GetElapsedTime(_startedAt);
+    private TimeSpan Remaining => store.Timeout - Stopwatch.GetElapsedTime(_startedAt);
 
     /// <summary>Reads a key with an ordinary get, and throws if that fails.</summary>
     public async Task<OperationResult> ReadAsync(Key key)
     {
         var read = new Phase([(key, ClientOperations.Get)], (long)RequireTime().TotalMilliseconds);
-        await client.Transactions.RunAsync([read], client.Flow, cancellationToken).ConfigureAwait(false);
+        await store.Transactions.RunAsync([read], store.Flow, cancellationToken).ConfigureAwait(false);
         return ThrowIfFailed(read.Results[0]);
     }
 
@@ -43,8 +43,8 @@ internal sealed class TransactionCall(FirecloudClient client, CancellationToken 
     {
         (_kind, _failure) = (Array.Exists(keys, key => key.MayWrite) ? OperationKind.Update : OperationKind.Get, null);
         return ThrowIfFailed(
-            await client
-                .Transactions.RunAsync(keys, evaluate, RequireTime(), client.Flow, cancellationToken, _priority, filter, mayLock)
+            await store
+                .Transactions.RunAsync(keys, evaluate, RequireTime(), store.Flow, cancellationToken, _priority, filter, mayLock)
                 .ConfigureAwait(false)
         );
     }
@@ -68,8 +68,8 @@ internal sealed class TransactionCall(FirecloudClient client, CancellationToken 
     {
         var (failure, duration) = (_failure, Stopwatch.GetElapsedTime(_startedAt));
         ClientTelemetry.Record(Name, _activity, duration, failure?.ErrorType);
-        if (client.IsOpen)
-            client.Transactions.Report(CompletedRequest.From(_kind, failure?.Result ?? new(ResultKind.Done), duration));
+        if (store.IsOpen)
+            store.Transactions.Report(CompletedRequest.From(_kind, failure?.Result ?? new(ResultKind.Done), duration));
     }
 
     private TimeSpan RequireTime()
@@ -80,7 +80,7 @@ internal sealed class TransactionCall(FirecloudClient client, CancellationToken 
             ThrowIfFailed(
                 OperationResult.Refused(
                     RefusalCode.TimedOut,
-                    $"The transaction did not complete within {client.OperationTimeout.TotalMilliseconds:0} ms, including "
+                    $"The transaction did not complete within {store.Timeout.TotalMilliseconds:0} ms, including "
                         + "the time of its function. Nothing was written. Try again, or use a longer timeout."
                 )
             );

@@ -1,10 +1,9 @@
-using System.Buffers.Binary;
-using System.Security.Cryptography;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Transport.Common;
 using Firecloud.Transport.Logs;
 using Firecloud.Transport.Timing;
 
@@ -26,8 +25,9 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
 {
     private readonly TransactionContext _context = new(
         () => TimeProvider.System.MonotonicMs(),
-        CreateSlotName,
-        () => connection.Limits!
+        RandomId.Next128,
+        () => connection.Store.Limits!,
+        () => connection.Store.Cells?.Placement.Map
     );
 
     /// <summary>Gets the size limits of the cluster. They are known during an evaluation that has at least one key.</summary>
@@ -36,8 +36,8 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>
     public long CreatePriority() => _context.CreatePriority(getTime().UnixMs());
 
-    /// <inheritdoc cref="IClusterConnection.Report"/>
-    public void Report(CompletedRequest request) => connection.Report(request);
+    /// <inheritdoc cref="IStore.Report"/>
+    public void Report(CompletedRequest request) => connection.Store.Report(request);
 
     /// <summary>Runs a transaction. The locks are removed in the background after the task has completed.</summary>
     /// <param name="keys">The distinct keys. A server must have authorized them for its user.</param>
@@ -102,13 +102,6 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
             );
     }
 
-    private static UInt128 CreateSlotName()
-    {
-        Span<byte> bytes = stackalloc byte[16];
-        RandomNumberGenerator.Fill(bytes);
-        return BinaryPrimitives.ReadUInt128LittleEndian(bytes);
-    }
-
     private async Task RunAsync(
         Transaction transaction,
         Func<Transaction, ValueTask> evaluate,
@@ -153,7 +146,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         // A new client learns the limits and its rights during the first phase, which creates a slot or reads but never locks.
         bool TryRefuse(ref bool isValidated)
         {
-            if (isValidated || connection.Limits is not { } limits)
+            if (isValidated || connection.Store.Limits is not { } limits)
                 return false;
             isValidated = true;
             return Validate(transaction.Keys, limits, connection.Rights) is { } refusal && result.TrySetResult(refusal);

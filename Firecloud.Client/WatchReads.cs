@@ -38,7 +38,7 @@ internal static class WatchReads
 
     /// <summary>Reads all watched keys. The result may include keys without a value.</summary>
     public static IAsyncEnumerable<(Key Key, OperationResult Result)> ListAsync(
-        FirecloudClient client,
+        StoreOperations store,
         StallMonitor monitor,
         WatchRequest watch,
         RangeScope? scope,
@@ -50,25 +50,25 @@ internal static class WatchReads
             ? ReadKeyAsync()
             : (scope?.GetParts(watched) ?? [watched])
                 .ToAsyncEnumerable()
-                .SelectMany(part => ListAsync(client, monitor, part, stop));
+                .SelectMany(part => ListAsync(store, monitor, part, stop));
 
         async IAsyncEnumerable<(Key Key, OperationResult Result)> ReadKeyAsync()
         {
-            foreach (var read in await ReadAsync(client, monitor, [new Key(watch.Prefix)], stop).ConfigureAwait(false))
+            foreach (var read in await ReadAsync(store, monitor, [new Key(watch.Prefix)], stop).ConfigureAwait(false))
                 yield return read;
         }
     }
 
     // Lists the keys and values of an interval, and retries a failed page indefinitely.
     private static async IAsyncEnumerable<(Key Key, OperationResult Result)> ListAsync(
-        FirecloudClient client,
+        StoreOperations store,
         StallMonitor monitor,
         KeyInterval interval,
         [EnumeratorCancellation] CancellationToken stop
     )
     {
         var lastError = "";
-        var timeoutMs = (int)Math.Max(AttemptTimeout.TotalMilliseconds, client.OperationTimeout.TotalMilliseconds);
+        var timeoutMs = (int)Math.Max(AttemptTimeout.TotalMilliseconds, store.Timeout.TotalMilliseconds);
         for (var remaining = interval; remaining is not null; )
         {
             var request = new RangeRequest(remaining, int.MaxValue, timeoutMs) { WithValues = true };
@@ -82,11 +82,11 @@ internal static class WatchReads
         {
             while (true)
             {
-                var page = await client.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
+                var page = await store.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
                 if (page.Refusal is not { } refusal)
                     return page;
                 var isFinal = refusal.Reason is RefusalCode.BadRequest or RefusalCode.Cancelled or RefusalCode.PermissionDenied;
-                if (!client.IsOpen || isFinal)
+                if (!store.IsOpen || isFinal)
                     throw ResultConverter.GetException(refusal, stop)!;
                 lastError = $"The keys cannot be listed. {refusal.Message}";
                 await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
@@ -96,7 +96,7 @@ internal static class WatchReads
 
     /// <summary>Reads keys and retries indefinitely, because a watch must survive the temporary loss of a quorum.</summary>
     public static Task<List<(Key Key, OperationResult Result)>> ReadAsync(
-        FirecloudClient client,
+        StoreOperations store,
         StallMonitor monitor,
         Key[] keys,
         CancellationToken stop
@@ -112,9 +112,9 @@ internal static class WatchReads
             {
                 // A node reports the key of a lock only to a watch of that lock, which must be able to read the key.
                 var gets = Array.ConvertAll(remaining, k => (new StoreKey(k.Bytes) { AllowsLock = true }, ClientOperations.Get));
-                var results = await client.RunAsync(gets, null, stop, isInternal: true).ConfigureAwait(false);
+                var results = await store.RunBatchAsync(gets, store.Timeout, isInternal: true, stop).ConfigureAwait(false);
                 stop.ThrowIfCancellationRequested();
-                if (!client.IsOpen)
+                if (!store.IsOpen)
                     throw new FirecloudRefusedException("The client was closed.");
                 if (Array.FindIndex(results, r => r.Reason == RefusalCode.PermissionDenied) is >= 0 and var denied)
                     throw ResultConverter.GetException(results[denied], stop)!;

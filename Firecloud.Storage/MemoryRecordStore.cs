@@ -60,6 +60,9 @@ internal sealed class MemoryRecordStore : IOpenStore
     public long Count { get; private set; }
 
     /// <inheritdoc/>
+    public KeyTotals Totals { get; private set; }
+
+    /// <inheritdoc/>
     public LargeValueSizes LargeValues { private get; set; } = new();
 
     /// <inheritdoc/>
@@ -145,8 +148,13 @@ internal sealed class MemoryRecordStore : IOpenStore
         [.. _tombstones.Take(maxCount).Select(t => (t.Value, t.Key, Get(t.Value, t.Key).Record.Version))];
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount) =>
-        [.. _expiring.TakeWhile(e => e.At <= untilMs).Take(maxCount).Select(e => e.Key)];
+    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount, (long At, Key Key)? after = null)
+    {
+        if (_expiring.Count == 0 || (after is { } last && Compare(last, _expiring.Max) >= 0))
+            return [];
+        var rest = after is { } start ? _expiring.GetViewBetween(start, _expiring.Max) : _expiring;
+        return [.. rest.SkipWhile(e => e == after).TakeWhile(e => e.At <= untilMs).Take(maxCount).Select(e => e.Key)];
+    }
 
     /// <inheritdoc/>
     public bool IsSynced(int shard, Key key) => true;
@@ -176,6 +184,7 @@ internal sealed class MemoryRecordStore : IOpenStore
         Invariant.That(before.Version == (slot < 0 ? RecordVersion.None : _heap.VersionAt(leaf[slot])));
         var metadata = RecordMetadata.From(key, after);
         LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
+        Totals = metadata.UpdateTotals(Totals, key, before);
         Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);
         if (after.Record.Exists && slot < 0)
             Add(leaf, key, after);

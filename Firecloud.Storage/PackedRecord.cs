@@ -53,7 +53,13 @@ internal static class PackedRecord
         var (isUnaccepted, version, _) = (IsUnaccepted(reader.ReadByte()), reader.ReadVersion(), reader.ReadRequestId());
         var value = reader.ReadSpan();
         var digest = MerkleTree.ComputeDigest(key, version, value, ValueKind.String, isTombstone: false, expiresAt: 0);
-        return new RecordMetadata(version, digest) { IsUnaccepted = isUnaccepted, ValueBytes = value.Length };
+        return new RecordMetadata(version, digest)
+        {
+            IsUnaccepted = isUnaccepted,
+            ValueBytes = value.Length,
+            Modified = version,
+            HasValue = true,
+        };
     }
 
     private static bool IsBlindPut(int flags) => (flags & RecordCodec.ExistsFlag) == 0;

@@ -97,7 +97,10 @@ internal sealed class RecordCache(int bytes)
         _writer.WriteVarint((ulong)metadata.Expires);
         _writer.WriteVarint((ulong)metadata.ValueBytes);
         _writer.WriteByte(metadata.IsUnaccepted ? (byte)1 : (byte)0);
-        _writer.WriteByte(metadata.IsTombstone ? (byte)1 : (byte)0);
+        _writer.WriteVersion(metadata.Modified);
+        _writer.WriteByte(metadata.HasValue ? (byte)1 : (byte)0);
+        _writer.WriteByte(metadata.HasExpiry ? (byte)1 : (byte)0);
+        _writer.WriteByte(metadata.IsLocked ? (byte)1 : (byte)0);
     }
 
     private static RecordMetadata ReadMetadata(ref ByteReader reader)
@@ -108,7 +111,10 @@ internal sealed class RecordCache(int bytes)
             Expires = (long)reader.ReadVarint(),
             ValueBytes = reader.ReadInt32(),
             IsUnaccepted = reader.ReadByte() != 0,
-            IsTombstone = reader.ReadByte() != 0,
+            Modified = reader.ReadVersion(),
+            HasValue = reader.ReadByte() != 0,
+            HasExpiry = reader.ReadByte() != 0,
+            IsLocked = reader.ReadByte() != 0,
         };
     }
 

@@ -91,8 +91,7 @@ internal static class RecordCodec
         var flags = (RecordFlags)reader.ReadByte();
         var version = reader.ReadVersion();
         var (kind, _, transactionLock, _) = (flags & RecordFlags.Extended) != 0 ? RecordExtension.Read(ref reader) : default;
-        if ((flags & RecordFlags.ModifiedDiffers) != 0)
-            reader.ReadVersion();
+        var modified = (flags & RecordFlags.ModifiedDiffers) != 0 ? reader.ReadVersion() : version;
         var isAbsent = (flags & RecordFlags.Value) == 0;
         var value = isAbsent ? default : reader.ReadSpan();
         var expiresAt = (flags & RecordFlags.Expires) != 0 ? reader.ReadExpiry(out _) : 0;
@@ -100,7 +99,10 @@ internal static class RecordCodec
         return new RecordMetadata(version, MerkleTree.ComputeDigest(key, version, value, kind, isAbsent, expiresAt))
         {
             IsUnaccepted = (flags & RecordFlags.Unaccepted) != 0,
-            IsTombstone = isAbsent && transactionLock is null,
+            Modified = modified,
+            HasValue = !isAbsent,
+            HasExpiry = !isAbsent && expiresAt != 0,
+            IsLocked = transactionLock is not null,
             Expires = transactionLock?.OverdueAt ?? (isAbsent ? 0 : expiresAt),
             ValueBytes = value.Length + previous.Length,
         };

@@ -42,6 +42,9 @@ internal sealed class RocksChanges
 
     public Dictionary<int, RecordVersion> PurgeWatermarks { get; } = [];
 
+    /// <summary>Gets or sets the totals after these changes, or null if no record has changed.</summary>
+    public KeyTotals? Totals { get; set; }
+
     public CrashVector? CrashVector { get; set; }
 
     public ConfigurationRecord? Configuration { get; set; }
@@ -120,6 +123,8 @@ internal sealed class RocksChanges
             batch.Put(RocksLayout.KeyOf(RocksTable.CrashVector), RocksLayout.CrashVector(CrashVector));
         if (Configuration is not null)
             batch.Put(RocksLayout.KeyOf(RocksTable.Configuration), RocksLayout.Configuration(Configuration));
+        if (Totals is { } totals)
+            batch.Put(RocksLayout.KeyOf(RocksTable.Totals), RocksLayout.Totals(totals));
         foreach (var (shard, ballot) in Promised)
             batch.Put(RocksLayout.KeyOf(RocksTable.Promised, shard), RocksLayout.Ballot(batch.Members, ballot));
         foreach (var (shard, version) in PurgeWatermarks)

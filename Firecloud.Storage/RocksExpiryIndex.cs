@@ -3,7 +3,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Storage;
 
 /// <summary>Finds the expired keys of a RocksDB store in the Expiry table and in the changes that are not synced yet.</summary>
-internal sealed class RocksExpiryIndex
+/// <param name="shards">The number of shards.</param>
+internal sealed class RocksExpiryIndex(int shards)
 {
     // A lower bound on the expiration times of all stored records. Scans start at this time to skip the deleted rows of the
     // table, and no scan is needed before this time.
@@ -22,34 +23,41 @@ internal sealed class RocksExpiryIndex
         RocksChanges syncing,
         RocksChanges pending,
         long untilMs,
-        int maxCount
+        int maxCount,
+        (long At, Key Key)? after
     )
     {
         if (untilMs < _earliestExpiryMs)
             return [];
-        var (keys, earliestExpiry) = (new List<Key>(), long.MaxValue);
+        var table = RocksLayout.KeyOf(RocksTable.Expiry);
+        var firstRow = directory.ScanKeys(table, RocksLayout.ExpiryKey(_earliestExpiryMs)).FirstOrDefault();
+        _earliestExpiryMs = firstRow is null ? long.MaxValue : RocksLayout.ExpiryTimeOf(firstRow);
+        byte[] start = after is var (at, last) ? [.. GetRow(at, last), 0] : table;
+        var rows = new List<byte[]>();
+        foreach (
+            var (row, value) in firstRow is null ? [] : directory.Scan(table, Compare(start, firstRow) > 0 ? start : firstRow)
+        )
+        {
+            if (RocksLayout.ExpiryTimeOf(row) > untilMs || rows.Count >= maxCount)
+                break;
+            directory.VerifyChecksum(row, value);
+            var key = GetKey(row);
+            if (!pending.Records.ContainsKey(key) && !syncing.Records.ContainsKey(key))
+                rows.Add(row);
+        }
         foreach (var (key, stored) in RocksChanges.Combine(syncing, pending, _ => true))
         {
-            var time = stored.Record.DueAt;
-            if (time == 0)
-                continue;
-            earliestExpiry = Math.Min(earliestExpiry, time);
-            if (time <= untilMs && keys.Count < maxCount)
-                keys.Add(key);
+            OnWritten(stored.Record);
+            if (stored.Record.DueAt is not 0 and var time && time <= untilMs)
+                rows.Add(GetRow(time, key));
         }
-        var firstRow = RocksLayout.ExpiryKey(_earliestExpiryMs);
-        foreach (var (rowKey, value) in directory.Scan(RocksLayout.KeyOf(RocksTable.Expiry), firstRow))
-        {
-            var time = RocksLayout.ExpiryTimeOf(rowKey);
-            earliestExpiry = Math.Min(earliestExpiry, time);
-            if (time > untilMs || keys.Count >= maxCount)
-                break;
-            directory.VerifyChecksum(rowKey, value);
-            var key = new Key(rowKey[RocksLayout.ExpiryPrefixLength..]);
-            if (!pending.Records.ContainsKey(key) && !syncing.Records.ContainsKey(key))
-                keys.Add(key);
-        }
-        _earliestExpiryMs = earliestExpiry;
-        return keys;
+        rows.Sort(Compare);
+        return [.. rows.Where(row => Compare(row, start) >= 0).Take(maxCount).Select(GetKey)];
     }
+
+    private static int Compare(byte[] left, byte[] right) => left.AsSpan().SequenceCompareTo(right);
+
+    private static Key GetKey(byte[] row) => new(row[RocksLayout.ExpiryPrefixLength..]);
+
+    private byte[] GetRow(long time, Key key) => RocksLayout.ExpiryKey(time, key.Shard(shards), key.Leaf, key.Span);
 }

@@ -21,6 +21,7 @@ internal enum RocksTable : byte
     Batch = (byte)'N', // Holds the number of the last batch, starting at 1.
     CrashVector = (byte)'L', // Holds each member's incarnation number, which increases when it recovers from data loss.
     Configuration = (byte)'C', // Holds the most recently installed cluster configuration.
+    Totals = (byte)'U', // Holds the totals over the keys of users.
     Promised = (byte)'P', // Maps a shard to its promised ballot.
     PurgeWatermark = (byte)'D', // Maps a shard to the highest version of any tombstone that was purged from it.
     Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and the batch that wrote the row.
@@ -39,7 +40,7 @@ internal sealed record RocksHeader(ulong Format, int Member, int Shards, IReadOn
 internal static class RocksLayout
 {
     /// <summary>The version number of the storage format. A data directory with a different version cannot be opened.</summary>
-    public const ulong Format = 7;
+    public const ulong Format = 9;
 
     public const int PrefixLength = 6;
     public const int ExpiryPrefixLength = 14;
@@ -214,6 +215,13 @@ internal static class RocksLayout
     {
         var writer = new ByteWriter(Votes.MaxMembers, 0, 256);
         ConfigurationCodec.Write(writer, record);
+        return writer;
+    }
+
+    public static ByteWriter Totals(KeyTotals totals)
+    {
+        var writer = new ByteWriter(0, 0, 40);
+        totals.Write(writer);
         return writer;
     }
 

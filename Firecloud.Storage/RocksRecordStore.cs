@@ -29,12 +29,13 @@ internal sealed class RocksRecordStore : IOpenStore
     private readonly Ballot[] _promised;
     private readonly RecordVersion[] _purgeWatermarks;
     private readonly TombstoneCache _tombstones;
-    private readonly RocksExpiryIndex _expiry = new();
+    private readonly RocksExpiryIndex _expiry;
     private readonly long _scrubBytesPerSecond;
     private RocksHeader _header;
     private CrashVector _crashVector;
     private ConfigurationRecord? _configuration;
     private long _count;
+    private KeyTotals _totals;
     private RocksChanges _pending = new();
 
     // Holds the changes of the most recent sync, which may still be in progress.
@@ -58,6 +59,7 @@ internal sealed class RocksRecordStore : IOpenStore
         ArgumentNullException.ThrowIfNull(options);
         (_directoryPath, _members, _shards) = (options.DataDirectory, Votes.MaxMembers, options.Shards);
         _trees = [.. Enumerable.Range(0, _shards).Select(_ => new MerkleTree())];
+        _expiry = new RocksExpiryIndex(_shards);
         _keyCountByLeaf = new int[_shards * MerkleTree.LeafCount];
         _promised = new Ballot[_shards];
         _purgeWatermarks = new RecordVersion[_shards];
@@ -114,6 +116,9 @@ internal sealed class RocksRecordStore : IOpenStore
 
     /// <inheritdoc/>
     public long Count => EnsureUsable(_count);
+
+    /// <inheritdoc/>
+    public KeyTotals Totals => EnsureUsable(_totals);
 
     /// <inheritdoc/>
     public LargeValueSizes LargeValues { private get; set; } = new();
@@ -243,8 +248,8 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount) =>
-        _expiry.GetExpiredKeys(EnsureUsable(_directory), _syncing, _pending, untilMs, maxCount);
+    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount, (long At, Key Key)? after = null) =>
+        _expiry.GetExpiredKeys(EnsureUsable(_directory), _syncing, _pending, untilMs, maxCount, after);
 
     /// <inheritdoc/>
     /// <remarks>
@@ -381,6 +386,7 @@ internal sealed class RocksRecordStore : IOpenStore
         _keyCountByLeaf[leafIndex] += countDelta;
         _count += countDelta;
         var metadata = RecordMetadata.From(key, after);
+        _pending.Totals = _totals = metadata.UpdateTotals(_totals, key, before);
         _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);
         LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
         ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_pending.Records, key, out var hasPendingEntry);
@@ -439,6 +445,7 @@ internal sealed class RocksRecordStore : IOpenStore
             _keyCountByLeaf[leafIndex] = leaf.Count;
             _count += leaf.Count;
         }
+        _totals = _directory.Read(RocksLayout.KeyOf(RocksTable.Totals), _members, _shards, KeyTotals.Read);
         _configuration = _directory.Read(RocksLayout.KeyOf(RocksTable.Configuration), _members, _shards, ConfigurationCodec.Read);
         return _directory.Read(RocksLayout.KeyOf(RocksTable.CrashVector), _members, _shards, RocksLayout.ReadCrashVector)
             ?? new CrashVector(_members);

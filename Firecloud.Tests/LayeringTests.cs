@@ -95,6 +95,14 @@ public sealed partial class LayeringTests
         }
     }
 
+    // The public client copies every key and value, which a server does not need because it owns its arrays.
+    [Fact]
+    public void Server_does_not_use_the_public_client()
+    {
+        var project = ProductProject.Get("Firecloud.Server");
+        Assert.All(project.SourceFiles, file => Assert.DoesNotMatch(@"\bI?FirecloudClient\b", project.ReadFile(file)));
+    }
+
     // The other tests infer a type's folder from its namespace, so the two must match.
     [Theory, MemberData(nameof(Projects))]
     public void Namespaces_follow_folders(string name)

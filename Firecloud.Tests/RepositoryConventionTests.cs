@@ -171,6 +171,7 @@ public partial class RepositoryConventionTests
             .Where(r => r is not ("firecloud.storage" or "firecloud.resp" or "firecloud.security"))
             .Concat(Read("ControlSettings", "firecloud."))
             .Concat(Read("JoinSettings", "firecloud."))
+            .Concat(Read("ClusterIdSetting", "firecloud."))
             .Concat(Read("StorageSettings", "firecloud.storage."))
             .Concat(Read("RespSettings", "firecloud.resp."))
             .Concat(Read("SecuritySettings", "firecloud.security."))

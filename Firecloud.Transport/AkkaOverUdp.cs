@@ -12,7 +12,7 @@ public static class AkkaOverUdp
 {
     /// <summary>
     /// Gets the Akka configuration that the UDP transport requires. It selects the transport, allows only Firecloud frames to be
-    /// serialized, and prevents Akka from quarantining or downing unreachable nodes.
+    /// serialized, and prevents Akka from quarantining unreachable nodes.
     /// </summary>
     public static Config Config { get; } =
         ConfigurationFactory

@@ -286,6 +286,10 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         };
     }
 
+    /// <summary>Returns the checksum of the client secrets that an actor system accepts, or 0 if there are none.</summary>
+    internal static uint GetClientSecretsChecksum(ActorSystem system) =>
+        Instances.TryGetValue(system, out var transport) ? transport._settings.Ring?.ClientsChecksum ?? 0 : 0;
+
     private static InvalidAssociationException CreateAssociationError(Address remote, string reason) =>
         new($"Failed to associate with {remote}: {reason}.");
 

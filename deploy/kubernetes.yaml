@@ -1,12 +1,12 @@
 # A four-node cluster for Kubernetes 1.28 or later, with one persistent volume per node. Create the secret, and then apply this file:
 #   umask 077
-#   echo "firecloud.security.users = [\"admin $(firecloud hash-password) admin\"]" > users.conf   # type at least 8 characters
+#   echo "firecloud.security.users = [\"admin $(firecloud hash-password) admin\", \"clients - write\"]" > users.conf   # type at least 8 characters
 #   kubectl create secret generic firecloud --from-literal=members="$(firecloud new-secret)" --from-file=users.conf
 #   kubectl apply -f kubernetes.yaml
 # Redis and HTTP clients log in as one of these users. The health probes need no login.
 # To change the users, edit users.conf and update the secret. Each node reloads the file when the kubelet has refreshed it:
 #   kubectl patch secret firecloud -p "{\"data\":{\"users.conf\":\"$(base64 < users.conf | tr -d '\n')\"}}"
-# Library clients use the secret that `firecloud client-secret` derives from the cluster secret.
+# Library clients use the secret that `firecloud client-secret` derives from the cluster secret, with the rights of the user "clients".
 # For TLS, mount a kubernetes.io/tls secret with defaultMode 0440 and without subPath, and set FIRECLOUD__SECURITY__TLS__CERTIFICATE
 # and FIRECLOUD__SECURITY__TLS__KEY to the paths of its files. The health probes need no change.
 # Only pods in this namespace with the label firecloud-client: "true" can connect. See the NetworkPolicy below.
@@ -51,6 +51,10 @@ spec:
         - podSelector: { matchLabels: { firecloud-client: "true" } }
       ports:
         - { port: 8808, protocol: UDP }
+    - from:
+        - podSelector: { matchLabels: { app.kubernetes.io/name: firecloud } }
+      ports:
+        - { port: 8908, protocol: UDP }
     - from:
         - podSelector: { matchLabels: { firecloud-client: "true" } }
       ports:
@@ -122,6 +126,7 @@ spec:
           workingDir: /home/app
           ports:
             - { name: nodes, containerPort: 8808, protocol: UDP }
+            - { name: control, containerPort: 8908, protocol: UDP }
             - { name: redis, containerPort: 7379, protocol: TCP }
             - { name: http, containerPort: 9808, protocol: TCP }
           env:
@@ -129,6 +134,7 @@ spec:
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
             - name: FIRECLOUD__MEMBERS
               value: firecloud-0.firecloud:8808,firecloud-1.firecloud:8808,firecloud-2.firecloud:8808,firecloud-3.firecloud:8808
+            - { name: FIRECLOUD__CONTROL__PORT, value: "8908" }
             - { name: FIRECLOUD__RESP__LISTEN, value: "*:7379" }
             - { name: FIRECLOUD__HTTP__LISTEN, value: "*:9808" }
             - name: AKKA__REMOTE__FIRECLOUD_UDP__SECRETS

@@ -44,6 +44,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reach a quorum of cell {{ $labels.firecloud_cell }}."
           description: "The keys of the cell are unavailable through this node. Run 'firecloud doctor' for a diagnosis."
+      - alert: FirecloudCellFaulty
+        expr: max by (firecloud_cell) (firecloud_cell_faulty) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Cell {{ $labels.firecloud_cell }} is suspended or contradicts the cluster map."
+          description: "Run 'firecloud doctor' for the reason and the remedy."
       - alert: FirecloudShardMoveStalled
         expr: max by (firecloud_cell) (firecloud_cell_shards_exporting) > 0
         for: 6h

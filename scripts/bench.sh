@@ -15,7 +15,7 @@ usage: scripts/bench.sh --quick                     compare puts and gets with e
        scripts/bench.sh growth [--minutes M] [--out FOLDER]                             plot scaling by keys, clients and value size (M minutes to fill each store)
        scripts/bench.sh ranges [--keys N,N] [--rounds N] [--seconds S]                  compare prefix reads, watch starts and ordered reads with etcd
        scripts/bench.sh transfers [--rounds N] [--seconds S] [--warm S]                 compare two-key transactions with etcd on 10,000 and on 10 accounts
-       scripts/bench.sh scripts [--memory] [--rounds N] [--seconds S] [--warm S]        compare a Lua script that increments one hot key with INCR
+       scripts/bench.sh scripts [COMMIT] [--only ROW,ROW] [--rounds N] [--seconds S] [--warm S]   measure scripts on hot keys, pipelined EXECs and the cost of program order
        scripts/bench.sh replace [--keys N] [--memory]                                   measure the duration and client impact of replacing a dead node
        scripts/bench.sh cells [--keys N] [--memory] [--rounds N] [--seconds S] [--warm S]   compare the data and CPU time per node of one cell and of three cells
        scripts/bench.sh clients [--callers N] [--rounds N]                              compare the client library with StackExchange.Redis on the same nodes
@@ -72,11 +72,10 @@ case "$1" in
         ensure_build
         export FIRECLOUD_DLL="$dll" ;;
 esac
-if [[ "$1" == versions ]]; then
+if [[ "$1" == versions || ("$1" == scripts && $# -ge 2 && "$2" != -*) ]]; then
     FIRECLOUD_DLL_BEFORE="$(build_of_commit "$2")/Firecloud.Host.dll"
     export FIRECLOUD_DLL_BEFORE
-    shift 2
-    set -- versions "$@"
+    set -- "$1" "${@:3}"
 fi
 build=$(dotnet build testing/Firecloud.Bench -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
 FIRECLOUD_COMMIT="$(git rev-parse --short HEAD 2>/dev/null || echo unknown)"

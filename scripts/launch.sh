@@ -7,6 +7,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 
 started=()
 status_pid=""
+cluster_id_file="$FIRECLOUD_STATE/data/cluster-id"
 added_before=$((${#servers[@]} - ${#initial_servers[@]}))
 
 write_config() {
@@ -23,6 +24,7 @@ write_config() {
             print_line "  node = $1"
             print_line "  members = [$(join "${list[@]}")]"
             print_line "  votes = [$(join "${counts[@]}")]"
+            if [[ -s "$cluster_id_file" ]]; then print_line "  $(< "$cluster_id_file")"; fi
         else
             print_line "  join.address = \"${servers[$1]}\""
             print_line "  join.seeds = [$(join "${list[@]}")]"
@@ -161,6 +163,12 @@ grow() {
     print_line "Waiting for the spares ${spares[*]} to join."
     local deadline=$((SECONDS + timeout))
     until error="$(firecloud cell add --dry-run --force "${spares[@]}" 2>&1 9>&-)"; do
+        # The refusal names the setting that the members of cell 0 need. They reload their files.
+        if [[ "$error" =~ cluster-id\ =\ \"[0-9a-f]+\" ]]; then
+            mkdir -p "$(dirname "$cluster_id_file")"
+            print_line "${BASH_REMATCH[0]}" > "$cluster_id_file"
+            for i in "${!initial_servers[@]}"; do write_config "$i"; done
+        fi
         require_started
         ((SECONDS < deadline)) || abort_launch "The spares were not ready after $timeout s. See the logs in $FIRECLOUD_STATE. $error"
         sleep 1

@@ -71,7 +71,7 @@ internal sealed class BalancerRunner(ControlSettings settings, NodeQueries queri
         }
     }
 
-    private ClusterMap Merge(ClusterMap map) => _map = _map?.Merge(map) ?? map;
+    private ClusterMap Merge(ClusterMap map) => _map = _map?.IsOfSameCluster(map) == true ? _map.Merge(map) : map;
 
     private void Report(string? decision)
     {

@@ -5,6 +5,7 @@ using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Transport.Common;
 
 namespace Firecloud.Actors.Control;
@@ -16,22 +17,28 @@ internal sealed class ControlPlane
 {
     // The following durations are in multiples of firecloud.control.interval.
     private const int BootstrapDelay = 10;
+    private const int FirstCleanupDelay = 10;
     private const int JoinTimeout = 20;
     private const int RetryDelay = 5;
     private const int SplitConfirmations = 3;
 
     private const int OtherContacts = 4;
 
+    // Starting an actor system is expensive, so the delays double while the control port stays blocked or in use.
+    private const int MaxBackoff = 16;
+
     private readonly ActorSystem _owner;
     private readonly NodeSettings _settings;
     private readonly NodeQueries _queries;
     private readonly Func<ClusterMap> _getMap;
     private readonly long? _freeBytes;
+    private readonly Action<ActorSystem>? _onSystemCreated;
     private readonly ILoggingAdapter _log;
     private readonly TaskCompletionSource<bool> _stop = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Task _running;
     private volatile ControlPlaneStatus? _status;
     private volatile string? _decision;
+    private int _backoff = 1;
 
     /// <summary>Starts the control plane in the background.</summary>
     /// <param name="owner">The actor system of the member or spare, which provides the configuration and the log.</param>
@@ -39,15 +46,18 @@ internal sealed class ControlPlane
     /// <param name="queries">The means of contacting data nodes.</param>
     /// <param name="getMap">A thread-safe function that returns the newest map that the node knows.</param>
     /// <param name="freeBytes">The free disk space that a spare advertises, or null.</param>
+    /// <param name="onSystemCreated">A callback that receives each control system before it joins.</param>
     public ControlPlane(
         ActorSystem owner,
         NodeSettings settings,
         NodeQueries queries,
         Func<ClusterMap> getMap,
-        long? freeBytes = null
+        long? freeBytes = null,
+        Action<ActorSystem>? onSystemCreated = null
     )
     {
         (_owner, _settings, _queries, _getMap, _freeBytes) = (owner, settings, queries, getMap, freeBytes);
+        _onSystemCreated = onSystemCreated;
         _log = Logging.GetLogger(owner, "control");
         _running = Task.Run(RunAsync);
     }
@@ -87,10 +97,18 @@ internal sealed class ControlPlane
                         error
                     );
                 lastError = error;
-                await Task.Delay(RetryDelay * Interval, stopping.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await Task.Delay(RetryDelay * TakeBackoff() * Interval, stopping.Token)
+                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
         }
         await canceled.ConfigureAwait(false);
+    }
+
+    private int TakeBackoff()
+    {
+        var backoff = _backoff;
+        _backoff = Math.Min(2 * backoff, MaxBackoff);
+        return backoff;
     }
 
     private async Task RunSystemAsync(CancellationToken cancellationToken)
@@ -98,7 +116,7 @@ internal sealed class ControlPlane
         // Starting an actor system blocks, so it must not occupy a thread of the pool that serves requests.
         var system = await Task
             .Factory.StartNew(
-                () => new ControlSystem(_owner.Settings.Config, _settings, _freeBytes),
+                () => new ControlSystem(_owner, _settings, _freeBytes),
                 cancellationToken,
                 TaskCreationOptions.LongRunning,
                 TaskScheduler.Default
@@ -106,12 +124,13 @@ internal sealed class ControlPlane
             .ConfigureAwait(false);
         try
         {
+            _onSystemCreated?.Invoke(system.System);
             Publish(system);
             // A system joins only once. If it tried a second Akka cluster, the first might keep it as a member that never
             // responds.
             system.Join(await FindContactAsync(system, cancellationToken).ConfigureAwait(false));
             if (_settings.Join is null)
-                system.OfferSingleton(Props.Create(() => new BalancerActor(RunBalancerAsync)));
+                system.OfferSingleton(Props.Create(() => new SingletonActor(RunSingletonAsync)));
             var reason = await WatchAsync(system, cancellationToken).ConfigureAwait(false);
             _log.Info("F261 This node rejoins the control plane, because {Reason}. Requests are not affected.", reason);
         }
@@ -121,6 +140,22 @@ internal sealed class ControlPlane
             await system
                 .StopAsync(notifiesPeers: !_stop.Task.IsCompleted || await _stop.Task.ConfigureAwait(false))
                 .ConfigureAwait(false);
+        }
+    }
+
+    private Task RunSingletonAsync(CancellationToken cancellationToken) =>
+        Task.WhenAll(RunBalancerAsync(cancellationToken), ScheduleCleanupAsync(cancellationToken));
+
+    // The cells take turns, so that their passes do not compete. Nothing waits for a response, so a failed cell delays no other.
+    private async Task ScheduleCleanupAsync(CancellationToken cancellationToken)
+    {
+        await Task.Delay(FirstCleanupDelay * Interval, cancellationToken).ConfigureAwait(false);
+        for (var turn = 0; ; turn++)
+        {
+            Cell[] cells = [.. _getMap().LiveCells];
+            foreach (var member in cells[turn % cells.Length].Members)
+                _queries.RequestCleanup(member);
+            await Task.Delay(SlotCleaner.Interval / cells.Length, cancellationToken).ConfigureAwait(false);
         }
     }
 
@@ -160,12 +195,13 @@ internal sealed class ControlPlane
     // Publishes the status until the system must restart, and returns the reason.
     private async Task<string> WatchAsync(ControlSystem system, CancellationToken cancellationToken)
     {
-        for (var round = 0; !system.IsJoined; round++)
+        for (var remaining = JoinTimeout * TakeBackoff(); !system.IsJoined; remaining--)
         {
-            if (round == JoinTimeout)
+            if (remaining == 0)
                 return "the other nodes did not accept it in time. Check that they can reach each other's firecloud.control.port";
             await Task.Delay(Interval, cancellationToken).ConfigureAwait(false);
         }
+        _backoff = 1;
         _log.Info("F260 This node has joined the control plane at {Address}.", system.Address);
         for (var splitRounds = 0; system.IsJoined; await Task.Delay(Interval, cancellationToken).ConfigureAwait(false))
         {

@@ -7,6 +7,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Transport;
 using Firecloud.Transport.Settings;
+using Firecloud.Transport.Timing;
 using AkkaMember = Akka.Cluster.Member;
 using MemberStatus = Akka.Cluster.MemberStatus;
 
@@ -19,27 +20,31 @@ namespace Firecloud.Actors.Control;
 internal sealed class ControlSystem
 {
     private const string Name = "firecloud-control";
-    private const string BalancerName = "balancer";
+    private const string SingletonName = "singleton";
     private const string MemberRole = "member";
     private const string SpareRole = "spare";
     private const string AddressRole = "address=";
     private const string ZoneRole = "zone=";
     private const string FreeBytesRole = "free-bytes=";
 
-    private readonly ActorSystem _system;
     private readonly Cluster _cluster;
 
     /// <summary>Starts the actor system without joining a cluster. The constructor blocks for a fraction of a second.</summary>
-    /// <param name="nodeConfig">
-    /// The configuration of the node, from which only the secrets and a few other settings are taken.
-    /// </param>
+    /// <param name="owner">The actor system of the node, which provides the secrets and the shared timer.</param>
     /// <param name="settings">The settings of the node.</param>
     /// <param name="freeBytes">The free disk space that a spare advertises, or null.</param>
-    public ControlSystem(Config nodeConfig, NodeSettings settings, long? freeBytes)
+    public ControlSystem(ActorSystem owner, NodeSettings settings, long? freeBytes)
     {
-        _system = AkkaOverUdp.CreateSystem(Name, CreateConfig(nodeConfig, settings, freeBytes));
-        _cluster = Cluster.Get(_system);
+        System = AkkaOverUdp.CreateSystem(Name, CreateConfig(owner.Settings.Config, settings, freeBytes));
+        _cluster = Cluster.Get(System);
+        if (owner.Scheduler is SleepingScheduler scheduler)
+            ((SleepingScheduler)System.Scheduler).SharedTimer = scheduler.SharedTimer;
     }
+
+    /// <summary>Gets the settings that are the same on all nodes, which include the allowlists.</summary>
+    public static Config FixedConfig { get; } = ConfigurationFactory.FromResource<ControlSystem>("Firecloud.Actors.control.conf");
+
+    public ActorSystem System { get; }
 
     /// <summary>Gets the address of the control port as <c>host:port</c>.</summary>
     public string Address => Format(_cluster.SelfAddress);
@@ -56,13 +61,13 @@ internal sealed class ControlSystem
 
     /// <summary>Makes this system a candidate for running the given actor as the cluster singleton.</summary>
     public void OfferSingleton(Props singleton) =>
-        _system.ActorOf(
+        System.ActorOf(
             ClusterSingletonManager.Props(
                 singleton,
                 PoisonPill.Instance,
-                ClusterSingletonManagerSettings.Create(_system).WithRole(MemberRole)
+                ClusterSingletonManagerSettings.Create(System).WithRole(MemberRole)
             ),
-            BalancerName
+            SingletonName
         );
 
     /// <summary>Returns true if this system's Akka cluster has a member with the given control address.</summary>
@@ -101,7 +106,7 @@ internal sealed class ControlSystem
             _cluster.Down(_cluster.SelfAddress);
             await Task.Delay(200).ConfigureAwait(false);
         }
-        await _system.Terminate().ConfigureAwait(false);
+        await System.Terminate().ConfigureAwait(false);
     }
 
     private static string Format(Address address) => $"{address.Host}:{address.Port}";
@@ -112,7 +117,7 @@ internal sealed class ControlSystem
     private static Config CreateConfig(Config node, NodeSettings settings, long? freeBytes)
     {
         const string Transport = UdpSettings.Section;
-        var (defaults, ms) = (AkkaOverUdp.Config, (long)settings.Control.Interval.TotalMilliseconds);
+        var ms = (long)settings.Control.Interval.TotalMilliseconds;
         var level = node.GetString("akka.loglevel").Equals("DEBUG", StringComparison.OrdinalIgnoreCase) ? "INFO" : "OFF";
         string?[] roles =
         [
@@ -121,49 +126,35 @@ internal sealed class ControlSystem
             settings.Control.Zone is { } zone ? ZoneRole + zone : null,
             freeBytes is null ? null : $"{FreeBytesRole}{freeBytes}",
         ];
-        // The singleton's hand-over needs serializer 14 with the manifests A to D, and an actor selection of its manager. Client
-        // secrets are not accepted at all.
+        // Client secrets are not accepted.
         var text = $$"""
             akka {
               loglevel = {{level}}
               stdout-loglevel = {{level}}
-              actor.provider = cluster
-              coordinated-shutdown { run-by-clr-shutdown-hook = off, run-by-actor-system-terminate = off }
-              remote.trusted-selection-paths = {{Extend("akka.remote.trusted-selection-paths", $"/user/{BalancerName}")}}
               remote.firecloud-udp {
                 hostname = {{Hocon.Quote(settings.Address.Host)}}
                 port = {{settings.Control.Port}}
                 secrets = {{Hocon.List(SettingTypes.GetStrings(node, $"{Transport}.secrets"))}}
                 allow-insecure = {{Hocon.Quote(node.GetString($"{Transport}.allow-insecure"))}}
-                member-serializers = {{Extend($"{Transport}.member-serializers", "14")}}
-                member-manifests = {{Extend($"{Transport}.member-manifests", "A", "B", "C", "D")}}
-                keepalive-interval = 2 s
-                unreachable-after = 6 s
-                max-probe-timeout = 1 s
-                idle-session-reap = 1 m
-                receive-buffer = 208 KiB
-                send-buffer = 208 KiB
-                datagrams-per-call = 2
-                fast-path = off
               }
               cluster {
                 roles = {{Hocon.List(roles.OfType<string>())}}
-                log-info = on
-                downing-provider-class = "Akka.Cluster.SBR.SplitBrainResolverProvider, Akka.Cluster"
-                split-brain-resolver { active-strategy = keep-majority, keep-majority.role = {{MemberRole}}, stable-after = {{10
-                * ms}} ms }
+                split-brain-resolver.keep-majority.role = {{MemberRole}}
+                split-brain-resolver.stable-after = {{10 * ms}} ms
                 down-removal-margin = {{2 * ms}} ms
-                prune-gossip-tombstones-after = 1 h
                 periodic-tasks-initial-delay = {{ms}} ms
-                gossip-interval = {{ms}} ms
+                gossip-interval = {{2 * ms}} ms
                 leader-actions-interval = {{ms}} ms
-                unreachable-nodes-reaper-interval = {{ms}} ms
-                failure-detector { heartbeat-interval = {{ms}} ms, acceptable-heartbeat-pause = {{5 * ms}} ms }
+                unreachable-nodes-reaper-interval = {{2 * ms}} ms
+                failure-detector.heartbeat-interval = {{2 * ms}} ms
+                failure-detector.acceptable-heartbeat-pause = {{6 * ms}} ms
               }
             }
             """;
-        return ConfigurationFactory.ParseString(text).WithFallback(defaults).WithFallback(ClusterSingleton.DefaultConfig());
-
-        string Extend(string path, params string[] items) => Hocon.List(SettingTypes.GetStrings(defaults, path).Concat(items));
+        return ConfigurationFactory
+            .ParseString(text)
+            .WithFallback(FixedConfig)
+            .WithFallback(AkkaOverUdp.Config)
+            .WithFallback(ClusterSingleton.DefaultConfig());
     }
 }

@@ -5,7 +5,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Actors.Control;
 
-/// <summary>Starts the control plane of a member when its cell has a cluster map, and stops it together with the node.</summary>
+/// <summary>Starts the control plane of a member and stops it together with the node.</summary>
 /// <param name="system">The actor system of the data node.</param>
 internal sealed class MemberControlPlane(ActorSystem system)
 {
@@ -19,14 +19,23 @@ internal sealed class MemberControlPlane(ActorSystem system)
     /// <summary>Handles the initial configuration and each later one. This method does not block.</summary>
     public void OnConfigurationInstalled(NodeContext node)
     {
-        if (node.Configuration.Placement is not { Map.ClusterId: not 0 } || !node.Settings.Control.IsEnabled)
-            return;
+        _node = node;
+        // An embedded node opens a second port only in a cluster that has had a spare or a second cell.
+        if (node.Configuration.Placement is { Map.ClusterId: not 0 })
+            Start();
+    }
+
+    /// <summary>Starts the control plane in the background, unless it is disabled or has been started.</summary>
+    /// <param name="onSystemCreated">A callback with which a test injects faults into each control system.</param>
+    public void Start(Action<ActorSystem>? onSystemCreated = null)
+    {
         lock (_lock)
         {
-            _node = node;
-            if (_running is not null)
+            var node = _node!;
+            if (_running is not null || !node.Settings.Control.IsEnabled || system.WhenTerminated.IsCompleted)
                 return;
-            var plane = _running = new ControlPlane(system, node.Settings, new NodeQueries(system, system.Name), GetMap);
+            var queries = new NodeQueries(system, system.Name);
+            var plane = _running = new ControlPlane(system, node.Settings, queries, GetMap, onSystemCreated: onSystemCreated);
             node.GetControlPlaneStatus = () => plane.Status;
             _ = system.WhenTerminated.ContinueWith(_ => plane.StopAsync(notifiesPeers: false), TaskScheduler.Default);
             CoordinatedShutdown

@@ -45,6 +45,15 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
         return [.. replies.OfType<StatusReply>().Select(Parse).OfType<NodeStatus>().Where(status => IsOfCluster(status, map))];
     }
 
+    /// <summary>Asks a member to start a pass of its slot cleaner. The member sends no response.</summary>
+    public void RequestCleanup(Member member) =>
+        Resolve($"{member}", ActorNames.SlotCleaner).Tell(new Frame(Codec.Encode(new CleanupRequest())), ActorRefs.NoSender);
+
+    private IActorRef Resolve(string node, string actor) =>
+        ((ExtendedActorSystem)system).Provider.ResolveActorRef(
+            $"akka.udp://{nodeSystemName}@{node}/user/{ActorNames.Node}/{actor}"
+        );
+
     private static NodeStatus? Parse(StatusReply reply)
     {
         try
@@ -57,22 +66,17 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
         }
     }
 
-    // The address of a failed member may have been given to a node of another cluster. Only cell 0 has the ID of the cluster.
+    // The address of a failed member may have been given to a node of another cluster. Without an ID, the members identify a map.
     private static bool IsOfCluster(NodeStatus status, ClusterMap map) =>
         status.ScaleOut is { Cells: [var first, ..] } scaleOut
-        && (
-            scaleOut.Cell == 0
-                ? status.Cluster == $"{map.ClusterId:x}"
-                : map.Cells[0].Members.Any(member => first.Members.Contains($"{member}"))
-        );
+        && scaleOut.ClusterId == ScaleOutStatus.FormatClusterId(map)
+        && (map.ClusterId != 0 || first.Members.SequenceEqual(map.Cells[0].Members.Select(member => $"{member}")));
 
     private async Task<object?> AskAsync(string node, object request, TimeSpan timeout, CancellationToken cancellationToken)
     {
-        var path = $"akka.udp://{nodeSystemName}@{node}/user/{ActorNames.Node}/{ActorNames.Master}";
-        var master = ((ExtendedActorSystem)system).Provider.ResolveActorRef(path);
         try
         {
-            var response = await master
+            var response = await Resolve(node, ActorNames.Master)
                 .Ask<Frame>(new Frame(Codec.Encode(request)), timeout, cancellationToken)
                 .ConfigureAwait(false);
             return Codec.Decode(response.Bytes.Span);

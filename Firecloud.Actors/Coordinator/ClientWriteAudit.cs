@@ -55,7 +55,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
         {
             ReplyStatus.Done => AuditWriter.Ran,
             null or ReplyStatus.Deposed or ReplyStatus.Unknown => AuditWriter.MayHaveRun,
-            ReplyStatus.Denied or ReplyStatus.Invalid or ReplyStatus.DiskFull => AuditWriter.WasRefused,
+            ReplyStatus.Denied or ReplyStatus.Invalid or ReplyStatus.DiskFull or ReplyStatus.Suspended => AuditWriter.WasRefused,
             _ => null,
         };
         var from = remote.Gateway.From;
@@ -81,6 +81,8 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
         var (key, operation) = (remote.Key, remote.Operation);
         if (TransactionKeys.IsSlot(key.Span))
             return DescribeSlotWrite(remote, reply, principal, isRefused);
+        if (TransactionKeys.IsBackupList(key) && key.ShardHash != 0 && !isRefused)
+            return null; // A backup makes the same change in every shard.
         if (operation.Step is { } step && !isRefused)
         {
             // A client can bypass the library and write a locked key without a commit.

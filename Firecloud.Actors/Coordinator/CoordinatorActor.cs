@@ -8,6 +8,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
@@ -151,9 +152,6 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case RequestReport report:
                 _meter.Record(report);
                 break;
-            case RaiseFloors raise:
-                _coordinator.Gateway.RaiseFloors(raise.Floor);
-                break;
             case CancelRequest cancel:
                 if (_startupRequests.Remove(cancel.Pending))
                     Refuse(cancel.Pending, RefusalCode.Cancelled, "The operation was cancelled. Nothing was written.");
@@ -241,7 +239,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         if (!_coordinator.IsReady)
         {
-            var reason = _membershipView?.NotVotingReason ?? "The node is starting.";
+            var reason = AdminDetails.Remove(_membershipView?.NotVotingReason) ?? "The node is starting.";
             Refuse(pending, RefusalCode.NotReady, $"{reason} Nothing was written. Try again later.");
         }
         else

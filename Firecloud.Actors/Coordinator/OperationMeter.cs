@@ -25,18 +25,17 @@ internal sealed class OperationMeter(NodeCounters counters)
     /// <summary>Records a request that the node's own gateway has completed.</summary>
     public void Record(PendingRequest request, in OperationResult result)
     {
-        if (request.CountClientRequests(result) is > 0 and var count)
-        {
-            var latency = Stopwatch.GetElapsedTime(request.ReceivedTimestamp);
-            Record(CompletedRequest.From(request.Operation.Kind, result, latency), count);
-        }
+        if (request.IsInternal)
+            return;
+        var kind = request.Operation.IsRead ? OperationKind.Get : request.Operation.Kind;
+        Record(CompletedRequest.From(kind, result, Stopwatch.GetElapsedTime(request.ReceivedTimestamp)));
     }
 
     /// <summary>Records requests that were measured elsewhere, such as in the gateway of a remote client.</summary>
     public void Record(RequestReport report)
     {
         foreach (var request in report.Requests)
-            Record(request, count: 1);
+            Record(request);
     }
 
     /// <summary>
@@ -59,14 +58,14 @@ internal sealed class OperationMeter(NodeCounters counters)
         return summary;
     }
 
-    private void Record(CompletedRequest request, int count)
+    private void Record(CompletedRequest request)
     {
         var statistics = _statisticsByKind[(int)request.Kind] ??= new OperationStatistics($"{request.Kind}");
-        statistics.Window.RecordValueWithCount(Math.Clamp(request.LatencyMicros, 1, CompletedRequest.MaxLatencyMicros), count);
-        statistics.ResultCounts[(int)request.Result] += count;
-        counters.ClientRequests += count;
+        statistics.Window.RecordValue(Math.Clamp(request.LatencyMicros, 1, CompletedRequest.MaxLatencyMicros));
+        statistics.ResultCounts[(int)request.Result]++;
+        counters.ClientRequests++;
         _hasNewSamples = true;
-        NodeTelemetry.RecordOperation(statistics.Kind, request, count);
+        NodeTelemetry.RecordOperation(statistics.Kind, request);
     }
 
     private sealed class OperationStatistics(string kind)

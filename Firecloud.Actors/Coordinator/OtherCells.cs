@@ -39,11 +39,12 @@ internal sealed class OtherCells
 
     public void OnConfigurationInstalled(Configuration configuration, long nowMs)
     {
-        if (configuration.Placement is null)
-            return;
-        // A cluster without a map does not subscribe, because every client that connects causes these events.
-        foreach (var type in (Type[])[typeof(PeerReachable), typeof(PeerUnreachable), typeof(PeerSuspected)])
-            _system.EventStream.Subscribe(_self, type);
+        // A single cell does not subscribe, because every client that connects causes these events.
+        if (configuration.Placement.HasOtherCells)
+        {
+            foreach (var type in (Type[])[typeof(PeerReachable), typeof(PeerUnreachable), typeof(PeerSuspected)])
+                _system.EventStream.Subscribe(_self, type);
+        }
         Links.OnTick(nowMs);
         Links.OnHomePlacement(configuration.Placement);
     }
@@ -52,7 +53,7 @@ internal sealed class OtherCells
     public bool TryHandle(Frame frame, IActorRef sender)
     {
         if (
-            Links.Placement is null
+            !Links.Placement.HasOtherCells
             || Codec.PeekKind(frame.Bytes.Span)
                 is not (MessageKind.Replies or MessageKind.Announcements or MessageKind.ConfigurationReply)
             || ToMember(sender.Path.Address) is var from && !Links.Contains(from)

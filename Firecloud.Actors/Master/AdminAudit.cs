@@ -59,7 +59,7 @@ internal sealed class AdminAudit(AuditKind kind, ILoggingAdapter log, TimeProvid
         string[] arguments = request.Command switch
         {
             CellCommand.Add => [string.Join(",", request.Members)],
-            CellCommand.Drain => [$"{request.Cell}"],
+            CellCommand.Drain or CellCommand.AcceptLoss or CellCommand.StartRestore => [$"{request.Cell}"],
             CellCommand.Move => [$"shards={request.Shards.Count}", $"target={request.Cell}"],
             CellCommand.SetBalancer => [$"{request.Mode}"],
             _ => [],

@@ -11,7 +11,6 @@ using Firecloud.Transport;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
-using Cluster = Akka.Cluster.Cluster;
 
 namespace Firecloud.Actors.Master;
 
@@ -38,6 +37,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     };
 
     private readonly DenialAudit _denials = new(Context.System);
+    private readonly CellHealthLog _cellLog = new(Logging.GetLogger(Context.System, "cells"));
     private readonly long _startedMs;
     private readonly RequestForwarder _forwarder = new((ExtendedActorSystem)Context.System);
     private readonly AdminAudit _audit;
@@ -80,6 +80,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 _changes.OnOperationCompleted(completed);
                 break;
             case Tick:
+                if (_node.Configuration.Placement.HasOtherCells)
+                    _cellLog.OnTick(_node.Time.MonotonicMs(), BuildScaleOutStatus);
                 _changes.OnTick(HealthyMembers);
                 break;
             case IssuedCommand command:
@@ -169,7 +171,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             if (issued.Command is MemberRequest request)
                 _changes.Execute(request, Respond);
             else
-                _changes.Execute((CellRequest)issued.Command, Respond);
+                _changes.Execute((CellRequest)issued.Command, _membershipView?.Declaring ?? [], Respond);
             return;
         }
         Context
@@ -215,9 +217,18 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             _membershipView?.State == NodeState.Voting && !_node.IsWarmingUp
         )
         {
-            Placement = configuration.Placement,
+            Placement = configuration.StoredPlacement,
         };
     }
+
+    private ScaleOutStatus BuildScaleOutStatus() =>
+        ScaleOutStatus.Create(
+            _node.OtherCells,
+            [.. (_membershipView?.Usable ?? []).Select(m => _node.Configuration.Members[m])],
+            _node.Configuration.Placement.SuspensionReason,
+            _changes.ExportProgress,
+            _node.GetControlPlaneStatus?.Invoke()
+        );
 
     private NodeStatus BuildStatus(TransportStatistics? transport)
     {
@@ -235,19 +246,13 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 _ => "waiting",
             },
             NotVotingReason = view is null ? "The node is starting." : view.NotVotingReason,
+            SuspensionReason = configuration.Placement.SuspensionReason,
             Cluster = view is { ClusterId: not 0 } ? view.ClusterId.ToString("x", null) : null,
             Epoch = configuration.Epoch,
             Revision = _node.Record.Revision,
             Goal = _node.Record.Goal is { } goal ? MemberChange.FormatMembers(goal) : null,
             Change = _changes.Progress,
-            ScaleOut = _node.OtherCells is { } cells
-                ? ScaleOutStatus.Create(
-                    cells,
-                    [.. usable.Select(m => configuration.Members[m])],
-                    _changes.ExportProgress,
-                    _node.GetControlPlaneStatus?.Invoke()
-                )
-                : null,
+            ScaleOut = BuildScaleOutStatus(),
             Shards = configuration.Shards,
             VotesReachable = configuration.Votes.CountVotes(usable),
             VotesNeeded = configuration.Votes.Quorum,
@@ -277,6 +282,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                     .OfType<MemberStatus>(),
             ],
             UsersChecksum = _node.Settings.Access.Users.Checksum,
+            ClientSecretsChecksum = UdpTransport.GetClientSecretsChecksum(Context.System),
             ReloadError = _node.Reloader?.Error,
             Clients = GetClientStatuses(transport),
             Counters = CollectCounters(transport),
@@ -288,7 +294,6 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             MemoryBytes = Environment.WorkingSet,
             ClockMs = _node.Time.UnixMs(),
             UptimeMs = _node.Time.MonotonicMs() - _startedMs,
-            AkkaCluster = _node.Settings.JoinsCluster ? DescribeAkkaMembers() : [],
         };
     }
 
@@ -326,6 +331,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         {
             ["badFrames"] = counters.BadFrames,
             ["behind"] = counters.RecordsBehind,
+            ["cleanupFallbacks"] = counters.CleanupFallbacks,
+            ["cleanupsScheduled"] = counters.CleanupsScheduled,
             ["clientRequests"] = counters.ClientRequests,
             ["pubsubDelivered"] = counters.MessagesDelivered,
             ["pubsubDropped"] = counters.MessagesDropped,
@@ -361,11 +368,5 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             ["transactionLockWaits"] = counters.Transactions.LockWaits,
             ["transactionsResolved"] = counters.Transactions.Resolved,
         };
-    }
-
-    private static string[] DescribeAkkaMembers()
-    {
-        var state = Cluster.Get(Context.System).State;
-        return [.. state.Members.Select(m => $"{m.Address} {m.Status}{(state.Unreachable.Contains(m) ? " unreachable" : "")}")];
     }
 }

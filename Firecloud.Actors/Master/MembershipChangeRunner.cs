@@ -31,11 +31,12 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     private readonly RemoteActors _masters = new(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Master}");
     private NodeContext _node = node;
     private MemberSet _healthyMembers;
+    private CellView? _cells;
 
     // Prefer the configuration that was just committed, because the local replica may not have installed it yet.
     private ConfigurationRecord LatestRecord => _reconfigurator.LatestRecord;
 
-    private MapExchange Maps => field ??= new MapExchange(_reconfigurator);
+    private MapExchange Maps => field ??= new MapExchange(_reconfigurator, _node.Boot);
 
     private long NowMs => _node.Time.MonotonicMs();
 
@@ -47,7 +48,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
 
     /// <summary>Gets the copied fraction of the shards that the cell is exporting, or null if this node copies none.</summary>
     public double? ExportProgress =>
-        LatestRecord.Configuration.Placement is { IsExporting: true } ? _reconfigurator.ReReplication?.Progress : null;
+        LatestRecord.Configuration.Placement.IsExporting ? _reconfigurator.ReReplication?.Progress : null;
 
     /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
     public string? Progress =>
@@ -71,6 +72,14 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     {
         _healthyMembers = healthyMembers;
         _reconfigurator.OnTick(NowMs, healthyMembers);
+        var cells = _node.OtherCells;
+        foreach (var (cell, members) in cells.Responsive)
+        {
+            // The members may have restarted between two ticks, in which case the lists are equal but not the same.
+            if (_cells?.Responsive.GetValueOrDefault(cell) is { } previous && !ReferenceEquals(previous, members))
+                Maps.OnReachabilityChanged(cell);
+        }
+        _cells = cells;
         SendPending();
     }
 
@@ -113,12 +122,19 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
 
     /// <summary>Executes a command that changes the cluster map.</summary>
     /// <param name="request">The command to execute.</param>
+    /// <param name="declaring">The members whose settings contain the ID of the cluster.</param>
     /// <param name="onReply">A callback that receives the reply to the command.</param>
-    public void Execute(CellRequest request, Action<AdminReply> onReply) =>
+    public void Execute(CellRequest request, MemberSet declaring, Action<AdminReply> onReply) =>
         Execute(
             [.. request.Members.Select(m => m.ToString())],
             request.IsDryRun,
-            latest => CellChange.Plan(latest, request, _node.ClusterId),
+            latest =>
+            {
+                var planned = CellChange.Plan(latest, request, _node.ClusterId);
+                return request.Command == CellCommand.Add && planned.Record is { } next
+                    ? CellChange.RequireDeclaredClusterId(next.Configuration, declaring) ?? planned
+                    : planned;
+            },
             onReply
         );
 

@@ -8,7 +8,7 @@ using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Master;
 
-/// <summary>Forwards read-only requests to members that the requesting client cannot reach itself.</summary>
+/// <summary>Forwards status requests to members that the requesting client cannot reach itself.</summary>
 /// <remarks>
 /// The other member sees this node as the sender, so only requests that the client could also send directly are forwarded. A
 /// request that is not forwarded gets no response, like a direct request that is not allowed or not delivered.
@@ -16,12 +16,10 @@ namespace Firecloud.Actors.Master;
 /// <param name="system">The node's actor system.</param>
 internal sealed class RequestForwarder(ExtendedActorSystem system)
 {
-    private const int MaxPendingScans = 64; // For each member, so that a member that is down does not displace the others.
     private const int MaxWaitersPerClient = 64; // For each status request, so that one client does not displace the others.
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
 
     private readonly DenialAudit _denials = new(system);
-    private readonly List<(ActorPath Member, Task Response)> _scans = [];
 
     // The latest status request to each member. All requesters share it until it completes.
     private readonly Dictionary<ActorPath, (Task<byte[]?> Response, Dictionary<Address, int> Waiters)> _statuses = [];
@@ -30,12 +28,7 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
     public void Forward(NodeContext node, ForwardRequest request, IActorRef requester, Caller caller)
     {
         var client = requester.Path.Address;
-        var isAllowed = Codec.PeekKind(request.Request) switch
-        {
-            MessageKind.StatusRequest => true,
-            MessageKind.ScanRequest => caller.GetDenial(AccessLevel.Admin) is null,
-            _ => false,
-        };
+        var isAllowed = Codec.PeekKind(request.Request) == MessageKind.StatusRequest;
         if (!isAllowed || !node.TryDecode(new Frame(request.Request), out var message))
         {
             if (!isAllowed)
@@ -50,13 +43,6 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
             return;
         // The request is encoded again, so that no bytes of the client's choice are sent to the member.
         var frame = node.EncodeWithoutClusterId(message);
-        if (message is ScanRequest)
-        {
-            _scans.RemoveAll(scan => scan.Response.IsCompleted);
-            if (_scans.Count(scan => scan.Member.Equals(member)) < MaxPendingScans)
-                _scans.Add((member, ReplyAsync(AskAsync(member / ActorNames.Scans, frame), requester, page => page)));
-            return;
-        }
         if (!_statuses.TryGetValue(member, out var status) || status.Response.IsCompleted)
             _statuses[member] = status = (AskAsync(member / ActorNames.Clients, frame), []);
         if ((status.Waiters[client] = status.Waiters.GetValueOrDefault(client) + 1) <= MaxWaitersPerClient)

@@ -23,7 +23,7 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Actors.Node;
 
 /// <summary>Represents a Firecloud node that runs inside an <see cref="ActorSystem"/>.</summary>
-public sealed class FirecloudNode : IExtension, ILocalGateway
+public sealed class FirecloudNode : IExtension, IStore
 {
     private static readonly TimeSpan StartTimeout = TimeSpan.FromMinutes(1);
 
@@ -44,9 +44,17 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             throw new ConfigurationException(
                 "firecloud.join.address is set, but only 'firecloud serve' can run a spare node. Set firecloud.members instead."
             );
+        if (system.Settings.HasCluster)
+            throw new ConfigurationException(
+                "akka.actor.provider = cluster: not supported in the actor system of a node, because Akka.Cluster would down "
+                    + "nodes that still form a quorum. Use the remote provider, and run Akka.Cluster in another actor system."
+            );
         var boot = RandomId.Next();
         var store = hooks?.OpenStore(() => OpenStore(settings, boot)) ?? OpenStore(settings, boot);
-        if (ValidateMembership(settings, store.Configuration, store.Identity) is { } error)
+        var placement = (store.Configuration?.Configuration ?? settings.Configuration).Placement;
+        var error = ValidateMembership(settings, store.Configuration, store.Identity)
+            ?? ClusterIdSetting.Validate(settings.DeclaredClusterId, placement, store.Identity.ClusterId);
+        if (error is not null)
         {
             store.Dispose();
             throw new StoreRefusedException(error);
@@ -55,7 +63,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         ScanLimiter = KeyScan.CreateLimiter(system.Time());
         var log = Logging.GetLogger(system, typeof(FirecloudNode));
         Reloader = new SettingsReloader(system.Settings.Config, settings, log, TimeProvider.System);
-        Reloader.Register((security, _) => () => settings.Access.ReplaceUsers(security.Users));
+        Reloader.Register((security, _) => () => settings.Access.ReplaceUsers(security));
         Reloader.Register(
             (_, config) =>
                 UdpTransport.PrepareClientSecrets(
@@ -69,6 +77,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             TestHooks = hooks,
             Reloader = Reloader,
         };
+        Reloader.Register(
+            (_, config) => PrepareClusterId(NodeSettings.From(config).DeclaredClusterId, isAssigned: tryRelease is not null)
+        );
         var (context, reopenStore) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
         _control = new MemberControlPlane(system);
         _control.OnConfigurationInstalled(context);
@@ -85,7 +96,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             Task.WaitAny([created], StartTimeout) == 0 && created.IsCompletedSuccessfully
                 ? created.Result
                 : throw CreateStartFailure(created.Exception?.InnerException);
-        LocalGateways.Add(system, this);
+        new LocalNode(this, () => [Address, .. Configuration.Members]).Register(system);
     }
 
     /// <summary>Gets the settings of the node.</summary>
@@ -97,8 +108,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <summary>Gets the current cluster configuration, which lists the members and their votes.</summary>
     internal Configuration Configuration => _context.Configuration;
 
-    /// <inheritdoc cref="ILocalGateway.Cells"/>
-    internal CellView? Cells => _context.OtherCells;
+    /// <inheritdoc cref="IStore.Cells"/>
+    internal CellView Cells => _context.OtherCells;
 
     /// <summary>Gets the control plane, or null if the node does not run it.</summary>
     internal ControlPlane? ControlPlane => _control.Running;
@@ -125,6 +136,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <summary>Gets the node's wall-clock time, in Unix milliseconds.</summary>
     internal long UnixMs => _context.Time.UnixMs();
 
+    /// <summary>Gets the clock of the node.</summary>
+    internal TimeProvider Time => _context.Time;
+
     /// <summary>Gets the limiter of the key scans that this node runs.</summary>
     internal FairSemaphore ScanLimiter { get; }
 
@@ -144,6 +158,18 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// </exception>
     /// <exception cref="InvalidOperationException">The node's actors could not be started.</exception>
     public static FirecloudNode Start(ActorSystem system) => system.WithExtension<FirecloudNode, Provider>();
+
+    /// <summary>Validates a new value of <c>firecloud.cluster-id</c>, and returns an action that applies it.</summary>
+    /// <param name="declared">The new value, or 0.</param>
+    /// <param name="isAssigned">True for a former spare, whose assignment may provide the value instead of its files.</param>
+    internal Action PrepareClusterId(ulong declared, bool isAssigned = false)
+    {
+        if (Configuration.Placement.Cell != 0 || (isAssigned && declared == 0))
+            return () => { };
+        return ClusterIdSetting.Validate(declared, Configuration.Placement, _context.ClusterId) is { } error
+            ? throw new ConfigurationException(error)
+            : () => _context.DeclaredClusterId = declared;
+    }
 
     /// <summary>Starts a node of a test cluster.</summary>
     internal static FirecloudNode StartWithHooks(ActorSystem system, INodeTestHooks hooks) =>
@@ -182,13 +208,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             }
             """
         );
-        var provider = ConfigurationFactory.ParseString(
-            $"akka.actor.provider = {(settings.JoinsCluster ? "cluster" : "remote")}"
-        );
         var config = SecuritySettings
-            .ResolveAnonymousAccess(user)
+            .ResolveDefaultAccess(user)
             .WithFallback(address)
-            .WithFallback(provider)
             .WithFallback(AkkaOverUdp.Config)
             .WithFallback(NodeSettings.Reference);
         // Validate the transport settings now, because the error is clearer here than when the actor system fails to start.
@@ -206,12 +228,12 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <param name="requests">The requests to execute. The caller must not modify the list afterwards.</param>
     internal void Submit(IReadOnlyList<PendingRequest> requests) => _coordinator.Tell(requests, ActorRefs.NoSender);
 
+    /// <inheritdoc cref="MemberControlPlane.Start"/>
+    internal void StartControlPlane(Action<ActorSystem>? onSystemCreated = null) => _control.Start(onSystemCreated);
+
     /// <summary>Cancels a pending request.</summary>
     /// <param name="request">A request that was submitted to this node.</param>
     internal void Cancel(PendingRequest request) => _coordinator.Tell(new CancelRequest(request), ActorRefs.NoSender);
-
-    /// <inheritdoc cref="ILocalGateway.RaiseFloors"/>
-    internal void RaiseFloors(RecordVersion floor) => _coordinator.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
 
     /// <summary>Sends the node's current state to an actor as <see cref="INodeEvent"/>s, followed by all later changes.</summary>
     /// <remarks>The subscription ends when the actor stops or unsubscribes from the EventStream.</remarks>
@@ -251,6 +273,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 
     /// <summary>Adds a client request that a server executed as several internal requests to the request metrics.</summary>
     internal void Report(CompletedRequest request) => _coordinator.Tell(new RequestReport([request]), ActorRefs.NoSender);
+
+    /// <summary>Adds several such requests to the request metrics.</summary>
+    internal void Report(RequestReport report) => _coordinator.Tell(report, ActorRefs.NoSender);
 
     /// <summary>Executes a membership command and returns the reply.</summary>
     /// <param name="request">The command, which the caller has authorized.</param>
@@ -293,6 +318,16 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <summary>Sets the receiver of the messages that are published at other members. Null discards them.</summary>
     internal void SetSubscribers(MessageDelivery? subscribers) => _context.Subscribers = subscribers;
 
+    /// <summary>Sets the function that reports the local subscriptions to other members. Null reports none.</summary>
+    internal void SetSubscriptions(Func<SubscriptionQuery, SubscriptionPage>? report) => _context.Subscriptions = report;
+
+    /// <summary>Queries the subscriptions at the other members of all cells.</summary>
+    internal Task<List<SubscriptionPage>> SurveyAsync(SubscriptionSurvey survey, CancellationToken cancellationToken)
+    {
+        _context.Peers[_context.Self].PubSub.Tell(survey, ActorRefs.NoSender);
+        return survey.Completion.Task.WaitAsync(cancellationToken);
+    }
+
     /// <summary>Requests a page of keys from the replica of a member, which may be the local member.</summary>
     /// <param name="member">The index of the member to query.</param>
     /// <param name="request">The scan request, which specifies where the page starts.</param>
@@ -329,23 +364,17 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             throw new StoreRefusedException(error);
     }
 
-    Member ILocalGateway.Address => Address;
+    CellView? IStore.Cells => Cells;
 
-    Configuration ILocalGateway.Configuration => Configuration;
+    SizeLimits? IStore.Limits => Limits;
 
-    CellView? ILocalGateway.Cells => Cells;
+    void IStore.Submit(PendingRequest request) => Submit(request);
 
-    SizeLimits ILocalGateway.Limits => Limits;
+    void IStore.Submit(IReadOnlyList<PendingRequest> requests) => Submit(requests);
 
-    void ILocalGateway.Submit(PendingRequest request) => Submit(request);
+    void IStore.Cancel(PendingRequest request) => Cancel(request);
 
-    void ILocalGateway.Submit(IReadOnlyList<PendingRequest> requests) => Submit(requests);
-
-    void ILocalGateway.Cancel(PendingRequest request) => Cancel(request);
-
-    void ILocalGateway.Report(CompletedRequest request) => Report(request);
-
-    void ILocalGateway.RaiseFloors(RecordVersion floor) => RaiseFloors(floor);
+    void IStore.Report(CompletedRequest request) => Report(request);
 
     private static InvalidOperationException CreateStartFailure(Exception? cause) =>
         new(

@@ -6,7 +6,7 @@
 // therefore keeps no state between calls and can continue on any node. Each call reads complete leaves, so that no key is
 // returned twice.
 //
-// In a cluster with cells, each shard is read from the cells that store it (see docs/internals/cells.md).
+// Each shard is read from the cells that store it (see docs/internals/cells.md).
 using System.Diagnostics;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
@@ -117,10 +117,7 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
         Leaves page;
         try
         {
-            var read = node.Configuration is { Placement: null } configuration
-                ? ReadLeavesAsync(new ScanSource(node, configuration), query, cancellationToken)
-                : ReadCellsAsync(query, cancellationToken);
-            page = await read.ConfigureAwait(false);
+            page = await ReadCellsAsync(query, cancellationToken).ConfigureAwait(false);
         }
         finally
         {
@@ -166,7 +163,10 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
     // Reads from the cursor towards the end of its run, which consists of the consecutive shards that have the same location.
     private async Task<(Leaves Leaves, bool IsComplete)> ReadRunAsync(Query query, CancellationToken cancellationToken)
     {
-        var shards = node.Cells?.Placement.Map.Shards ?? throw Refuse(RefusalCode.NotReady, "The node has no cluster map yet.");
+        var placement = node.Cells.Placement;
+        if (!placement.Map.IsComplete)
+            throw Refuse(RefusalCode.NotReady, "The node has not received the cluster map yet.");
+        var shards = placement.Map.Shards;
         var first = (int)(query.Cursor / MerkleTree.LeafCount);
         var location = shards[first];
         var end =
@@ -178,10 +178,12 @@ internal sealed class KeyScan(FirecloudNode node, Flow flow)
             try
             {
                 var source = await ScanSource.OpenAsync(node, cell).ConfigureAwait(false);
+                if (FailureResults.IfSuspended(source.Configuration) is { } refusal)
+                    throw new KeyScanException(refusal);
                 claims.AddRange(ShardCoverage.GetClaims(source.Configuration));
                 parts.Add(await ReadLeavesAsync(source, query, cancellationToken).ConfigureAwait(false));
             }
-            catch (KeyScanException e)
+            catch (KeyScanException e) when (placement.HasOtherCells)
             {
                 throw new KeyScanException(FailureResults.InCell(cell, e.Result));
             }

@@ -1,7 +1,5 @@
-// This actor hosts the ClusterBootstrap and ReachabilityView state machines. The actor also joins Akka.Cluster, whose membership
-// is advisory only (see docs/concepts/architecture.md).
+// This actor hosts the ClusterBootstrap and ReachabilityView state machines.
 using Akka.Actor;
-using Akka.Cluster;
 using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
@@ -51,7 +49,6 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     // False if the membership view must be published again. This is the case after a configuration change, because the other
     // local actors then discard their copies of the view.
     private bool _isViewPublished = true;
-    private bool _hasJoinedAkkaCluster;
 
     public MembershipActor(NodeContext node, StoreOpened store)
     {
@@ -80,6 +77,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     protected override void OnReceive(object message)
     {
+        _bootstrap.DeclaredClusterId = _node.DeclaredClusterId;
         switch (message)
         {
             case Tick:
@@ -186,6 +184,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             store.CrashVector
         )
         {
+            DeclaredClusterId = _node.DeclaredClusterId,
             HasMembershipChanged = _node.Configuration.Epoch > Configuration.FirstEpoch,
         };
         _node.Counters.StoreWatermarks = bootstrap.Watermarks;
@@ -227,7 +226,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     private void SendHeartbeat(int member)
     {
-        _node.Peers[member].Membership.Tell(_node.EncodeWithoutClusterId(_bootstrap.CreateHeartbeat()), Self);
+        var heartbeat = _bootstrap.CreateHeartbeat() with { Revision = _node.Record.Revision };
+        _node.Peers[member].Membership.Tell(_node.EncodeWithoutClusterId(heartbeat), Self);
         _reachability.OnRequestSent(member, NowMs);
     }
 
@@ -239,14 +239,6 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             return;
         _immediateHeartbeatsSent = _immediateHeartbeatsSent.With(member);
         SendHeartbeat(member);
-    }
-
-    // A member that was unreachable may have missed the first map, which starts no epoch. That member would never ask for the
-    // map, because only the members that have one poll the configuration record.
-    private void SendMapIfMemberReturned(int member)
-    {
-        if (!_reachability.IsReachable(member) && _node.Configuration.Placement is { Cell: 0 } && _node.Record.Revision > 0)
-            _node.Peers[member].Membership.Tell(_node.Encode(new ConfigurationUpdate(_node.Record)), Self);
     }
 
     private void RespondToHeartbeat(Firecloud.Protocol.Messages.Heartbeat heartbeat)
@@ -296,12 +288,13 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             case ConfigurationUpdateRequest:
                 break;
             case Firecloud.Protocol.Messages.Heartbeat heartbeat when heartbeat.From != _node.Self:
+                if (heartbeat.Revision < _node.Record.Revision)
+                    _node.Peers[heartbeat.From].Membership.Tell(_node.Encode(new ConfigurationUpdate(_node.Record)), Self);
                 RespondToHeartbeat(heartbeat);
                 SendFirstImmediateHeartbeat(heartbeat.From);
                 JoinHeartbeatRound();
                 break;
             case HeartbeatResponse response when response.From != _node.Self:
-                SendMapIfMemberReturned(response.From);
                 _reachability.OnResponseReceived(response.From);
                 _bootstrap.OnHeartbeatResponse(response);
                 if (_bootstrap.StaleStoreReason is not { } reason)
@@ -375,6 +368,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             _node.Configuration.Epoch
         )
         {
+            Declaring = _bootstrap.DeclaringMembers,
             WarmingUp = _warmingUpMembers.Update(usable, _reachability.Suspected, _node.Configuration.Votes, NowMs),
         };
         if (view == _lastView && _isViewPublished)
@@ -394,8 +388,6 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         localPeer.Replica.Tell(view, Self);
         localPeer.Coordinator.Tell(view, Self);
         Context.Parent.Tell(view, Self);
-        if (_bootstrap.State != NodeState.Waiting && _node.Settings.JoinsCluster)
-            JoinAkkaCluster(view);
     }
 
     private void LogViewChanges(MembershipViewChanged view)
@@ -425,25 +417,5 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 votes.Quorum
             );
         }
-    }
-
-    // Joins Akka.Cluster. Only member 0 may create the Akka cluster, either during bootstrap or after all nodes have restarted.
-    // After a restart, member 0 first waits for a quorum and contacts the other members, so that it does not create a second
-    // cluster while isolated. All other nodes keep trying to join an existing cluster.
-    private void JoinAkkaCluster(MembershipViewChanged view)
-    {
-        if (_hasJoinedAkkaCluster)
-            return;
-        var others = _node.Others.Select(p => p.Membership.Path.Address);
-        var cluster = Cluster.Get(Context.System);
-        if (_node.Self != 0 || view.State == NodeState.Recovering)
-            cluster.JoinSeedNodes(others);
-        else if (view.State == NodeState.Joining)
-            cluster.Join(cluster.SelfAddress);
-        else if (!_node.Configuration.Votes.IsQuorum(view.Usable))
-            return;
-        else
-            cluster.JoinSeedNodes([cluster.SelfAddress, .. others]);
-        _hasJoinedAkkaCluster = true;
     }
 }

@@ -110,7 +110,7 @@ internal sealed class NodeActor : UntypedActor
         );
         _slotCleaner = Context.ActorOf(
             Props.Create(() => new SlotCleanerActor(_node, ranges, coordinator)),
-            SlotCleanerActor.Name
+            ActorNames.SlotCleaner
         );
         _watch = Context.ActorOf(
             Props.Create(() => new WatchActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
@@ -245,7 +245,8 @@ internal sealed class NodeActor : UntypedActor
     // A client that claimed the host name of a node in another cell would otherwise receive the messages for that node.
     private void ReserveCellAddresses()
     {
-        if (_node.Configuration.Placement?.Map.LiveCells.SelectMany(cell => cell.Members) is { } members)
+        var members = _node.Configuration.Placement.Map.LiveCells.SelectMany(cell => cell.Members);
+        if (_node.Configuration.Placement.HasOtherCells)
             _ = UdpTransport.Manage(Context.System, new ReserveAddresses(members.Select(member => $"{member}").ToHashSet()));
     }
 
@@ -256,7 +257,7 @@ internal sealed class NodeActor : UntypedActor
         if (_isLeaving)
             return;
         _isLeaving = true;
-        if (record.Configuration.Placement is { } placement && _tryRelease?.Invoke(placement.Map) == true)
+        if (_tryRelease?.Invoke(record.Configuration.Placement.Map) == true)
             return;
         Context
             .GetLogger()

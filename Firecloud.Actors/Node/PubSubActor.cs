@@ -23,6 +23,7 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     private const int TickMs = 50;
 
     private readonly PublishRouter _router;
+    private readonly SubscriptionSurveys _surveys;
     private readonly RemoteActors _otherCells = new(Context.System, Context.System.Name, $"user/{ActorNames.Node}/{Name}");
     private readonly HashSet<Member> _suspected = [];
     private readonly long _startedMs;
@@ -35,11 +36,14 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         _router = new PublishRouter(node.Self, node.Boot, node.Settings.FrameSize, (user, messages, followsLoss) =>
             node.Subscribers?.Invoke(user, messages, followsLoss) ?? Task.FromResult(new int[messages.Count])
         );
+        _surveys = new SubscriptionSurveys(_router, node.Boot);
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
 
     protected override void PreStart() => InstallConfiguration(_startedMs);
+
+    protected override void PostStop() => _surveys.CompleteAll();
 
     protected override void OnReceive(object message)
     {
@@ -49,6 +53,10 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
             case Publication publication:
                 _node.Counters.MessagesPublished += publication.Messages.Count;
                 _router.Publish(publication, now);
+                StartTicking();
+                break;
+            case SubscriptionSurvey survey:
+                _surveys.Start(survey, now);
                 StartTicking();
                 break;
             case Frame frame:
@@ -73,25 +81,34 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
             case Tick:
                 _isTicking = false;
                 _router.OnTick(now);
+                _surveys.OnTick(now);
                 _node.Counters.MessagesDropped = _router.Dropped;
-                if (!_router.IsIdle)
+                if (!_router.IsIdle || !_surveys.IsIdle)
                     StartTicking();
                 break;
             default:
                 Unhandled(message);
                 return;
         }
-        foreach (var (member, batch) in _router.Home.Outbox.Output)
-            _node.EncodeToSend(batch).SendTo(_node.Peers[member].PubSub, Self);
-        _router.Home.Outbox.Output.Clear();
-        foreach (var cell in _router.Others)
+        foreach (var cell in _router.Others.Prepend(_router.Home))
         {
             foreach (var (member, batch) in cell.Outbox.Output)
-                _otherCells
-                    .Get(cell.Members[member].Host, cell.Members[member].Port)
-                    .Tell(_node.EncodeWithoutClusterId(batch), Self);
+                Send(cell, member, batch);
             cell.Outbox.Output.Clear();
         }
+        foreach (var (cell, member, query) in _surveys.Output)
+            Send(cell, member, query);
+        _surveys.Output.Clear();
+    }
+
+    private void Send(CellExchange cell, int member, object message)
+    {
+        if (cell == _router.Home)
+            _node.EncodeToSend(message).SendTo(_node.Peers[member].PubSub, Self);
+        else
+            _otherCells
+                .Get(cell.Members[member].Host, cell.Members[member].Port)
+                .Tell(_node.EncodeWithoutClusterId(message), Self);
     }
 
     private static Member ToMember(Address address) => new(address.Host ?? "", address.Port ?? 0);
@@ -99,7 +116,7 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     private void InstallConfiguration(long now)
     {
         _router.SetConfiguration(_node.Configuration);
-        if (_node.Configuration.Placement is null)
+        if (!_node.Configuration.Placement.HasOtherCells)
             return;
         // The coordinator keeps the sessions with the other cells open, so the transport's events are sufficient.
         foreach (var type in (Type[])[typeof(PeerReachable), typeof(PeerUnreachable), typeof(PeerSuspected)])
@@ -135,7 +152,10 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
     // A new member is ignored until this node has installed the configuration that contains it. The member retransmits.
     private void OnFrame(Frame frame, long now)
     {
-        if (!_node.TryDecode(frame, out var message) || message is not (PublishBatch or PublishAck or PublishRejection))
+        if (
+            !_node.TryDecode(frame, out var message)
+            || message is not (PublishBatch or PublishAck or PublishRejection or SubscriptionQuery or SubscriptionReport)
+        )
             _node.Counters.CountBadFrame();
         else if (Caller.Identify(_node, Context.System, Sender, frame) is not { IsMember: true } || FindSender() is not { } cell)
             return;
@@ -143,6 +163,10 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
             cell.Outbox.OnAck(ack, now);
         else if (message is PublishRejection rejection)
             cell.Outbox.OnRejection(rejection, now);
+        else if (message is SubscriptionQuery query)
+            OnQuery(cell, query);
+        else if (message is SubscriptionReport report)
+            _surveys.OnReport(cell, report);
         else
             OnBatch(cell, (PublishBatch)message, now);
     }
@@ -151,6 +175,17 @@ internal sealed class PubSubActor : UntypedActor, IWithTimers
         _router.Others.Count == 0 || _node.IsMemberAddress(Sender.Path.Address)
             ? _router.Home
             : _router.FindOther(ToMember(Sender.Path.Address));
+
+    private void OnQuery(CellExchange cell, SubscriptionQuery query)
+    {
+        var report = new SubscriptionReport(
+            _node.Self,
+            query.Nonce,
+            _node.Subscriptions?.Invoke(query) ?? SubscriptionPage.Empty
+        );
+        var frame = cell == _router.Home ? _node.Encode(report) : _node.EncodeWithoutClusterId(report);
+        FrameFastPath.For(Context.System).Wrap(Sender).Tell(frame, Self);
+    }
 
     private void OnBatch(CellExchange cell, PublishBatch batch, long now)
     {

@@ -49,10 +49,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
     {
         var graceMs = node.Settings.Gateway.QuorumGraceMs;
         _node = node;
-        _reader = new RangeReader(node.Configuration, node.Self, node.Settings.Limits.MaxKeyBytes, graceMs, Random.Shared)
-        {
-            CountRecords = () => node.Counters.Keys,
-        };
+        _reader = new RangeReader(node.Configuration, node.Self, node.Settings.Limits.MaxKeyBytes, graceMs, Random.Shared);
         _cells = new CrossCellReader(_reader, () => node.OtherCells, graceMs, Random.Shared);
     }
 
@@ -124,7 +121,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
     private void OnClientRequest(RangeRequest request, Caller caller, long now)
     {
         var replyTo = new ReplyTarget(Sender);
-        var needsAdmin = request.ReadsReservedKeys || request.WithStatistics;
+        var needsAdmin = request.ReadsReservedKeys || request.WithStatistics || !request.MissingShards.IsEmpty;
         var scope = request.ReadsReservedKeys ? RangeScope.Reserved : caller.Principal.Scope;
         if ((needsAdmin ? caller.GetDenial(AccessLevel.Admin) : caller.GetDenial(request.Interval)) is { } error)
         {
@@ -175,7 +172,7 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         Timers.StartSingleTimer(Tick.Instance, Tick.Instance, TimeSpan.FromMilliseconds(TickMs));
     }
 
-    private sealed class PendingGet(RangeGet get, IActorRef actor) : PendingRequest(get.Key, RangeGet.Operation, get.TimeoutMs)
+    private sealed class PendingGet(RangeGet get, IActorRef actor) : PendingRequest(get.Key, get.Read.KeyRead, get.TimeoutMs)
     {
         public override void Complete(in OperationResult result) => actor.Tell(new GetCompleted(get, result), ActorRefs.NoSender);
     }

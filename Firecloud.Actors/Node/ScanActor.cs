@@ -1,6 +1,6 @@
-// Scan requests come from operations that read all keys, such as backup and export. This actor passes one request at a time to
-// the replica, so that scans delay a Paxos request by at most one page read. The actor also encodes the pages, which keeps that
-// work off the replica's thread.
+// Scan requests come from operations that read all keys, such as SCAN and re-replication. This actor passes one request at a
+// time to the replica, so that scans delay a Paxos request by at most one page read. The actor also encodes the pages, which
+// keeps that work off the replica's thread.
 using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Messages;
@@ -61,7 +61,8 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
             request.Epoch != _node.Configuration.Epoch
                 ? $"{_node.GetMemberAddress(_node.Self)} is at configuration epoch {_node.Configuration.Epoch}, but the scan request is for epoch {request.Epoch}. Restart the scan."
             : _queue.Count >= MaxWaiting
-                ? $"{_node.GetMemberAddress(_node.Self)} has reached the limit of {MaxWaiting} queued scan requests. Run fewer backups concurrently."
+                ? $"{_node.GetMemberAddress(_node.Self)} has reached the limit of {MaxWaiting} queued scan requests. "
+                    + "Run fewer scans concurrently."
             : null;
         if (reason is not null)
         {

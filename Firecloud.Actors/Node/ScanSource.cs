@@ -25,7 +25,7 @@ internal sealed class ScanSource(FirecloudNode node, Configuration configuration
     /// <exception cref="KeyScanException">The member that was asked did not respond.</exception>
     public static async Task<ScanSource> OpenAsync(FirecloudNode node, int cell)
     {
-        var view = node.Cells!;
+        var view = node.Cells;
         if (cell == view.Placement.Cell)
             return new ScanSource(node, node.Configuration);
         var members = view.Responsive.GetValueOrDefault(cell, []);
@@ -107,7 +107,7 @@ internal sealed class ScanSource(FirecloudNode node, Configuration configuration
 
     private MemberSet GetResponsiveMembers(int cell)
     {
-        var responsive = node.Cells!.Responsive.GetValueOrDefault(cell, []);
+        var responsive = node.Cells.Responsive.GetValueOrDefault(cell, []);
         return
         [
             .. Enumerable

@@ -7,26 +7,23 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
+using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 
 /// <summary>
-/// Periodically lists the commit slots of the local cell and passes the idle ones to <see cref="SlotCleaner"/>. Only the first
-/// responsive member does this work, but it is harmless if several members do.
+/// Lists the commit slots of the local cell and passes the idle ones to <see cref="SlotCleaner"/>. The control plane starts each
+/// pass, and a timer takes over while its requests are missing. Only the first responsive member does this work, but it is
+/// harmless if several members do.
 /// </summary>
 /// <param name="node">The context of the node.</param>
 /// <param name="ranges">The node's range actor.</param>
 /// <param name="coordinator">The node's coordinator actor.</param>
 internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActorRef coordinator) : UntypedActor, IWithTimers
 {
-    /// <summary>The name of the actor.</summary>
-    public const string Name = "slot-cleaner";
-
     /// <summary>The maximum number of slots that are deleted at the same time.</summary>
     public const int MaxConcurrentSlots = 16;
-
-    /// <summary>The time from the end of one pass to the start of the next.</summary>
-    public static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(2 * TransactionContext.MaxSlotAgeMs);
 
     private const int PageSize = 1024;
     private const int PageTimeoutMs = 5000;
@@ -38,6 +35,8 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
     private readonly RecordVersion[] _highestListed = new RecordVersion[node.Configuration.Shards];
     private bool _isResponsible;
     private bool _isRunning;
+    private long _earliestRequestMs = long.MinValue;
+    private TimeSpan _fallbackDelay = SlotCleaner.Interval;
     private volatile bool _isStopped;
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -54,14 +53,24 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
                 var responsive = view.Usable - view.Suspected;
                 _isResponsible = responsive.Contains(node.Self) && !Enumerable.Range(0, node.Self).Any(responsive.Contains);
                 break;
-            case Tick when _isRunning:
+            case Frame frame when node.TryDecode(frame, out var request) && request is CleanupRequest:
+                _fallbackDelay = 2 * SlotCleaner.Interval;
+                ScheduleNextPass();
+                // After a move of the singleton, a request can follow a pass so closely that slots in use would look idle.
+                if (node.Time.MonotonicMs() >= _earliestRequestMs && TryStartPass())
+                    node.Counters.CleanupsScheduled++;
                 break;
-            case Tick when _isResponsible:
-                _isRunning = true;
-                _ = RunPassAsync().PipeTo(Self, success: () => PassEnded.Instance);
+            case Frame:
+                node.Counters.CountBadFrame();
                 break;
-            case Tick or PassEnded:
-                _isRunning = false;
+            case Tick:
+                _fallbackDelay = SlotCleaner.Interval;
+                ScheduleNextPass();
+                if (TryStartPass())
+                    node.Counters.CleanupFallbacks++;
+                break;
+            case PassEnded:
+                (_isRunning, _earliestRequestMs) = (false, node.Time.MonotonicMs() + TransactionContext.MaxSlotAgeMs);
                 ScheduleNextPass();
                 break;
             case Status.Failure failure:
@@ -72,7 +81,16 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
         }
     }
 
-    private void ScheduleNextPass() => Timers.StartSingleTimer(Tick.Instance, Tick.Instance, Interval);
+    private void ScheduleNextPass() => Timers.StartSingleTimer(Tick.Instance, Tick.Instance, _fallbackDelay);
+
+    private bool TryStartPass()
+    {
+        if (_isRunning || !_isResponsible)
+            return false;
+        _isRunning = true;
+        _ = RunPassAsync().PipeTo(Self, success: () => PassEnded.Instance);
+        return true;
+    }
 
     // A refused page ends the pass, and a slot that could not be deleted stays until the next pass.
     private async Task RunPassAsync()
@@ -100,7 +118,7 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
 
     private async ValueTask DeleteAsync(RangeEntry slot)
     {
-        foreach (var phase in SlotCleaner.Delete(slot.Key, slot.Version, Rules.Protocol))
+        foreach (var phase in SlotCleaner.Delete(slot.Key, slot.Version, node.Configuration.Shards, Rules.Protocol))
         {
             if (_isStopped)
                 return;

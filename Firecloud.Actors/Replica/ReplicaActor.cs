@@ -118,6 +118,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     // Returns true if a message can be handled without blocking on the disk. A ballot check (Confirm) reads only memory, and a
     // flush only starts a sync. These messages run on the sender's thread, which saves a thread switch on reads.
+    // A flush reads a range page only after a page request, which has already moved the actor off the sender's thread.
     private static bool CanRunWithoutDiskAccess(object message) =>
         message switch
         {
@@ -145,7 +146,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 break;
             case Flush:
                 OnFlush();
-                return;
+                break; // Further page requests may need another flush.
             case SyncCompleted synced:
                 OnSynced(synced);
                 return;
@@ -253,10 +254,11 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     {
         if (membership.StoreId != _store.Identity.Id || membership.Epoch != _replica.Epoch)
             return; // Ignore a membership view that was computed for a previous store or for another configuration epoch.
-        _notVotingReason = membership.NotVotingReason;
+        _notVotingReason = AdminDetails.Remove(membership.NotVotingReason);
         var view = new ReplicaView(membership.State, membership.Reachable, membership.Voting, membership.Full)
         {
             ClusterId = membership.ClusterId,
+            DeclaredClusterId = _node.DeclaredClusterId,
             InitialStoreIds = membership.InitialStoreIds,
         };
         _replica.SetView(view, NowMs);
@@ -341,6 +343,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         foreach (var outgoing in waiting)
             messages.Add(ResolveRecipient(outgoing));
         _node.Counters.Keys = _store.Count;
+        (_node.Counters.UserKeys, _node.Counters.ExpiringUserKeys, _, _) = _store.Totals;
         var sync = _store.SyncAsync();
         if (sync.IsCompletedSuccessfully)
         {

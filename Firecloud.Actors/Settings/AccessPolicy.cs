@@ -52,6 +52,9 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
     /// <summary>True if the client may run Lua scripts, whose commands have the client's other rights.</summary>
     public bool MayRunScripts { get; init; } = true;
 
+    /// <inheritdoc cref="UserSettings.IsUnordered"/>
+    public bool IsUnordered { get; init; }
+
     /// <summary>Gets the credential with which the client has logged in, or null if its rights never change.</summary>
     public Credential? Credential { get; init; }
 
@@ -60,7 +63,11 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
 
     /// <summary>Creates the principal of a configured user.</summary>
     public static Principal From(UserSettings user) =>
-        new(user.Name, user.Level, [.. user.Prefixes.Select(Encoding.UTF8.GetBytes)]) { MayRunScripts = user.MayRunScripts };
+        new(user.Name, user.Level, [.. user.Prefixes.Select(Encoding.UTF8.GetBytes)])
+        {
+            MayRunScripts = user.MayRunScripts,
+            IsUnordered = user.IsUnordered,
+        };
 
     /// <summary>Returns true if a scan or a notification may reveal the key to this principal.</summary>
     public bool CanSeeKey(byte[] key) => AccessPolicy.Authorize(this, AccessLevel.Read, key) == AccessDecision.Allowed;
@@ -88,7 +95,7 @@ internal sealed class AccessPolicy
     /// <summary>The principal of the UDP peers that have the members' secret, or of all peers if there is no secret.</summary>
     public static readonly Principal Member = new("members", AccessLevel.Admin, []);
 
-    // The rights of unnamed client secrets until a user defines them. Removing that user must not restore these rights.
+    // The rights of unnamed client secrets on a node without a user list.
     private readonly Credential _defaultClient = new(new Principal(KeyRing.DefaultClientName, AccessLevel.Write, []), null);
 
     /// <param name="kv739">Whether the kv739 text protocol is enabled, or null if the setting is <c>auto</c>.</param>
@@ -98,7 +105,7 @@ internal sealed class AccessPolicy
     {
         HasSecret = hasSecret;
         Users = new UserTable([]);
-        ReplaceUsers(security.Users);
+        ReplaceUsers(security);
         var isSecured = hasSecret || security.Users.Count > 0 || security.ClientCa.Length > 0;
         var level = security.AnonymousLevel ?? (isSecured ? AccessLevel.None : AccessLevel.Admin);
         Anonymous = new Principal("default", level, []) { IsAnonymous = true };
@@ -159,10 +166,10 @@ internal sealed class AccessPolicy
         : null;
 
     /// <summary>Applies a new list of users to all listeners.</summary>
-    public void ReplaceUsers(IReadOnlyList<UserSettings> users)
+    public void ReplaceUsers(SecuritySettings security)
     {
-        Users.Replace(users);
-        if (Users.ByName.ContainsKey(KeyRing.DefaultClientName))
+        Users.Replace(security.Users);
+        if (security.RequiresClientsUser)
             _defaultClient.Revoke();
     }
 

@@ -22,7 +22,7 @@ internal sealed class ControlSettings
         Zone = zone.Length == 0 ? null : zone;
     }
 
-    /// <summary>Gets a value indicating whether a member runs the control plane once the cluster has a map.</summary>
+    /// <summary>Gets a value indicating whether a member runs the control plane.</summary>
     public bool IsEnabled { get; }
 
     /// <summary>Gets the UDP port of the control plane, or 0 for any free port.</summary>
@@ -34,7 +34,7 @@ internal sealed class ControlSettings
     /// <summary>Gets the pause between two moves of a cell, in milliseconds.</summary>
     public int MoveIntervalMs { get; }
 
-    /// <summary>Gets the interval of heartbeats and polls. The timeouts of the control plane are multiples of it.</summary>
+    /// <summary>Gets the interval of polls. The other timers of the control plane are multiples of it.</summary>
     public TimeSpan Interval { get; }
 
     /// <summary>Gets the failure zone of the node, or null if none is configured.</summary>

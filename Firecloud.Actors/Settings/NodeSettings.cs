@@ -32,6 +32,7 @@ internal sealed class NodeSettings
                 $"{Self}",
                 $"out of range. There are {members} members, so the allowed range is 0 to {members - 1}."
             );
+        DeclaredClusterId = ClusterIdSetting.Read(reader) is var id && Configuration.Placement.Cell == 0 ? id : 0;
         Storage = new StorageSettings(reader.GetSection("storage"), Join is null ? Self : null, Address);
         Limits = new SizeLimits(reader.ReadBytes("limits.key", 1, 65536), reader.ReadBytes("limits.value", 1, 8 << 20));
         RequestTimeoutMs = reader.ReadMilliseconds("request-timeout", 10, 600_000);
@@ -61,7 +62,6 @@ internal sealed class NodeSettings
         HeartbeatIntervalMs = reader.ReadMilliseconds("heartbeat-interval", 20, 60_000);
         Kv739 = reader.ReadString("kv739") == "auto" ? null : reader.ReadBoolean("kv739");
         Kv739MaxIds = reader.ReadInt("kv739-max-ids", 16, 10_000_000);
-        JoinsCluster = reader.ReadBoolean("cluster");
         LogFormat = reader.ReadString("log-format") switch
         {
             "auto" => LogFormat.Auto,
@@ -81,6 +81,9 @@ internal sealed class NodeSettings
     /// Gets the initial cluster configuration, which defines the members, their votes and the number of shards.
     /// </summary>
     public Configuration Configuration { get; }
+
+    /// <summary>Gets the ID of the existing cluster to which a member of cell 0 belongs, or 0 for a new cluster.</summary>
+    public ulong DeclaredClusterId { get; }
 
     /// <summary>Gets the index of this node in the member list.</summary>
     public int Self { get; }
@@ -144,9 +147,6 @@ internal sealed class NodeSettings
 
     /// <summary>Gets the maximum number of request IDs that the UDP text protocol (kv739) retains for deduplication.</summary>
     public int Kv739MaxIds { get; }
-
-    /// <summary>Gets a value indicating whether the node joins Akka.Cluster.</summary>
-    public bool JoinsCluster { get; }
 
     /// <summary>Gets the format of the log output.</summary>
     public LogFormat LogFormat { get; }
@@ -252,7 +252,7 @@ internal sealed class NodeSettings
         try
         {
             var configuration = new Configuration(members, new Votes(votes), shards);
-            return cell == 0 ? configuration : configuration.WithPlacement(new(cell, ClusterMap.Create(0, cell, configuration)));
+            return cell == 0 ? configuration : configuration.WithPlacement(Placement.CreateEmpty(cell, configuration));
         }
         catch (ArgumentException e)
         {

@@ -37,6 +37,7 @@ internal sealed class SecuritySettings
         };
         IsProtected = reader.ReadBoolean("protected-mode");
         Users = UserSettings.ReadAll(reader);
+        RequiresClientsUser = reader.ReadBoolean("require-clients-user") || Users.Count > 0;
         Audit = reader.ReadString("audit") switch
         {
             "off" => AuditKind.Off,
@@ -91,6 +92,9 @@ internal sealed class SecuritySettings
     /// <summary>Gets the users of all listeners.</summary>
     public IReadOnlyList<UserSettings> Users { get; }
 
+    /// <summary>Gets a value indicating whether unnamed client secrets have no rights without the user "clients".</summary>
+    public bool RequiresClientsUser { get; }
+
     /// <summary>Gets the kinds of events that are written to the audit log.</summary>
     public AuditKind Audit { get; }
 
@@ -118,13 +122,17 @@ internal sealed class SecuritySettings
     public bool SubjectIsUser { get; }
 
     /// <summary>
-    /// Disables anonymous access by default if a configuration has a user list. This also applies to an empty list, so that
-    /// removing the last user does not open the node.
+    /// Disables the default rights of anonymous clients and of unnamed client secrets if a configuration has a user list. This
+    /// also applies to an empty list, so that removing the last user does not open the node.
     /// </summary>
     /// <param name="user">The user's configuration, without the defaults.</param>
-    public static Config ResolveAnonymousAccess(Config user) =>
-        SettingTypes.Find(user, "firecloud.security.anonymous-access")?.GetString() is null or "auto"
-        && SettingTypes.Find(user, "firecloud.security.users") is not null
-            ? ConfigurationFactory.ParseString("firecloud.security.anonymous-access = none").WithFallback(user)
-            : user;
+    public static Config ResolveDefaultAccess(Config user)
+    {
+        if (SettingTypes.Find(user, "firecloud.security.users") is null)
+            return user;
+        var overrides = "firecloud.security.require-clients-user = on";
+        if (SettingTypes.Find(user, "firecloud.security.anonymous-access")?.GetString() is null or "auto")
+            overrides += "\nfirecloud.security.anonymous-access = none";
+        return ConfigurationFactory.ParseString(overrides).WithFallback(user);
+    }
 }

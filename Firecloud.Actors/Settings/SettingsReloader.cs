@@ -68,7 +68,7 @@ internal sealed class SettingsReloader : IDisposable
         lock (_lock)
         {
             if (source is not null)
-                _source = opened => SecuritySettings.ResolveAnonymousAccess(source(opened));
+                _source = opened => SecuritySettings.ResolveDefaultAccess(source(opened));
             // The digest is taken first, so that a change during the reload causes another one.
             _loadedDigest = ComputeDigest();
             var files = new SortedSet<string>(StringComparer.Ordinal);
@@ -155,6 +155,10 @@ internal sealed class SettingsReloader : IDisposable
         files.UnionWith(GetNamedFiles(next.Security, config));
         if (Security.Users.Count > 0 && SettingTypes.Find(config, "firecloud.security.users") is null)
             throw new ConfigurationException("firecloud.security.users is missing. To remove all users, set it to [].");
+        if (Security.RequiresClientsUser && !next.Security.RequiresClientsUser)
+            throw new ConfigurationException(
+                "The change would allow unnamed client secrets to write every key. Keep firecloud.security.users and firecloud.security.require-clients-user, or restart the node."
+            );
         if (GetFixedSettings(next).Except(GetFixedSettings(_initial)).FirstOrDefault().Name is { } name)
             throw new ConfigurationException(
                 $"The effect of {name} cannot change in a running node. Undo the change or restart the node."

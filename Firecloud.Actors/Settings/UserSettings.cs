@@ -19,6 +19,9 @@ internal sealed record UserSettings(
     /// <summary>Gets a value indicating whether the user may run Lua scripts.</summary>
     public bool MayRunScripts { get; init; } = true;
 
+    /// <summary>Gets a value indicating whether the user's pipelined Redis commands may take effect in any order.</summary>
+    public bool IsUnordered { get; init; }
+
     /// <summary>Reads the <c>users</c> list.</summary>
     /// <exception cref="ConfigurationException">
     /// An entry is invalid. The message gives only its position, because any field of such an entry may be a hash or a password.
@@ -71,7 +74,8 @@ internal sealed record UserSettings(
             throw invalid(
                 "the entry contains a second password hash. Separate users with commas. Write two passwords as HASH|HASH."
             );
-        var levelName = rights.Split('/') is [var first, "no-scripts"] ? first : rights;
+        var options = rights.Split('/');
+        var levelName = options.Skip(1).All(option => option is "no-scripts" or "unordered") ? options[0] : rights;
         var level = levelName switch
         {
             "status" => AccessLevel.Status,
@@ -79,9 +83,13 @@ internal sealed record UserSettings(
             "write" => AccessLevel.Write,
             "admin" => AccessLevel.Admin,
             _ => throw invalid(
-                "the third field is not a valid access level. Use status, read, write or admin, optionally followed by /no-scripts."
+                "the third field is not a valid access level. Use status, read, write or admin, optionally followed by /no-scripts or /unordered."
             ),
         };
-        return new UserSettings(name, passwords, level, prefixes) { MayRunScripts = levelName == rights };
+        return new UserSettings(name, passwords, level, prefixes)
+        {
+            MayRunScripts = !options.Contains("no-scripts"),
+            IsUnordered = options.Contains("unordered"),
+        };
     }
 }

@@ -56,7 +56,7 @@ internal sealed class UserTable
     }
 
     private static string Describe(UserSettings user) =>
-        $"{user.Name} {user.Level} {user.MayRunScripts} {JoinSorted(user.Passwords.Select(hash => hash.Salt))} {JoinSorted(user.Prefixes)}\n";
+        $"{user.Name} {user.Level} {user.MayRunScripts} {user.IsUnordered} {JoinSorted(user.Passwords.Select(hash => hash.Salt))} {JoinSorted(user.Prefixes)}\n";
 
     private static string JoinSorted(IEnumerable<string> items) => string.Join(' ', items.Order(StringComparer.Ordinal));
 }

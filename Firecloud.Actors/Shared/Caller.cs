@@ -80,9 +80,9 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
     /// </summary>
     public string? GetDenial(Request request) =>
         GetDenial(
-            request.Operation.Kind == OperationKind.Pull || request.Key == LastBackup.Key ? AccessLevel.Admin
+            request.Operation.RequiresAdmin || request.Key == LastBackup.Key ? AccessLevel.Admin
                 : request.Operation.IsRead && !TransactionKeys.IsSlot(request.Key.Span) ? AccessLevel.Read
-                : request.Key == TransactionKeys.RunningBackups ? AccessLevel.Admin
+                : TransactionKeys.IsBackupList(request.Key) ? AccessLevel.Admin
                 : AccessLevel.Write,
             Principal.Prefixes.Count == 0 || TransactionKeys.Contains(request.Key) ? null : GetKeyOrLockName(request.Key.Bytes)
         ) ?? GetCommitDenial(request);

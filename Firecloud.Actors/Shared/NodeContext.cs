@@ -4,6 +4,7 @@ using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Protocol.Wire;
@@ -52,13 +53,19 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
     /// <summary>The ID of the cluster that this node belongs to, or 0 if the node has not joined a cluster.</summary>
     public ulong ClusterId;
 
+    /// <summary>The current value of <see cref="NodeSettings.DeclaredClusterId"/>, which can be reloaded.</summary>
+    public ulong DeclaredClusterId;
+
     /// <summary>True until the node has completed its warm-up requests.</summary>
     public volatile bool IsWarmingUp;
 
     /// <summary>The receiver of the messages that are published at other members, or null if there is none.</summary>
     public volatile MessageDelivery? Subscribers;
 
-    /// <summary>The latest view of the other cells, or null if the cluster has no map.</summary>
+    /// <summary>The source of the local subscriptions, or null if there is none.</summary>
+    public volatile Func<SubscriptionQuery, SubscriptionPage>? Subscriptions;
+
+    /// <summary>The latest view of the other cells, or null until the coordinator has started.</summary>
     public volatile CellView? OtherCells;
 
     /// <summary>The source of the control plane's status, or null if the node does not run the control plane.</summary>
@@ -110,7 +117,7 @@ internal sealed class NodeContext
 {
     private readonly SharedNodeState _shared;
     private readonly Codec _codec;
-    private readonly HashSet<(string Host, int Port)>? _cellAddresses;
+    private readonly HashSet<(string Host, int Port)> _cellAddresses;
     private readonly Lazy<IReadOnlyList<Peer>> _peers;
     private readonly Lazy<IReadOnlyList<Peer>> _others;
 
@@ -122,7 +129,12 @@ internal sealed class NodeContext
     /// <param name="log">The node's logger, which must be thread-safe.</param>
     /// <param name="time">The clock of the node.</param>
     public NodeContext(NodeSettings settings, ConfigurationRecord? record, ulong boot, ILoggingAdapter log, TimeProvider time)
-        : this(settings, record ?? new ConfigurationRecord(settings.Configuration), boot, new SharedNodeState(log, time)) { }
+        : this(
+            settings,
+            record ?? new ConfigurationRecord(settings.Configuration),
+            boot,
+            new SharedNodeState(log, time) { DeclaredClusterId = settings.DeclaredClusterId }
+        ) { }
 
     private NodeContext(NodeSettings settings, ConfigurationRecord record, ulong boot, SharedNodeState shared)
     {
@@ -130,10 +142,10 @@ internal sealed class NodeContext
         var configuration = record.Configuration;
         _codec = new Codec(configuration.Members.Count, configuration.Shards, configuration.Epoch)
         {
-            AllowsForeignBallots = configuration.Placement is not null,
+            AllowsForeignBallots = configuration.Placement.HasOtherCells,
         };
         _cellAddresses = configuration
-            .Placement?.Map.LiveCells.SelectMany(c => c.Members)
+            .Placement.Map.LiveCells.SelectMany(c => c.Members)
             .Select(m => (m.Host, m.Port))
             .ToHashSet();
         _peers = new(() => shared.GetPeers(configuration));
@@ -194,7 +206,9 @@ internal sealed class NodeContext
 
     /// <summary>Returns true if the cluster map lists the address as a member of any cell. This authenticates nothing.</summary>
     public bool IsCellAddress(Address address) =>
-        address.HasGlobalScope && (_cellAddresses?.Contains((address.Host!, address.Port!.Value)) ?? false);
+        Configuration.Placement.HasOtherCells
+        && address.HasGlobalScope
+        && _cellAddresses.Contains((address.Host!, address.Port!.Value));
 
     public string GetMemberAddress(int member) => Configuration.Members[member].ToString();
 
@@ -217,6 +231,13 @@ internal sealed class NodeContext
         set => Volatile.Write(ref _shared.ClusterId, value);
     }
 
+    /// <inheritdoc cref="SharedNodeState.DeclaredClusterId"/>
+    public ulong DeclaredClusterId
+    {
+        get => Volatile.Read(ref _shared.DeclaredClusterId);
+        set => Volatile.Write(ref _shared.DeclaredClusterId, value);
+    }
+
     /// <summary>Gets or sets a value indicating whether the node is still running its warm-up requests.</summary>
     public bool IsWarmingUp
     {
@@ -231,10 +252,17 @@ internal sealed class NodeContext
         set => _shared.Subscribers = value;
     }
 
-    /// <summary>Gets or sets the latest view of the other cells, which the coordinator maintains. Null without a map.</summary>
-    public CellView? OtherCells
+    /// <summary>Gets or sets the function that reports the local subscriptions to other members. Null reports none.</summary>
+    public Func<SubscriptionQuery, SubscriptionPage>? Subscriptions
     {
-        get => _shared.OtherCells;
+        get => _shared.Subscriptions;
+        set => _shared.Subscriptions = value;
+    }
+
+    /// <summary>Gets or sets the latest view of the other cells, which the coordinator maintains.</summary>
+    public CellView OtherCells
+    {
+        get => _shared.OtherCells ?? new(Configuration.Placement, new Dictionary<int, IReadOnlyList<Member>>());
         set => _shared.OtherCells = value;
     }
 

@@ -14,6 +14,12 @@ internal sealed class NodeCounters
     /// <summary>Gets the number of frames that were dropped because they were malformed or unexpected.</summary>
     public long BadFrames => Interlocked.Read(ref _badFrames);
 
+    /// <summary>Gets the number of passes of the slot cleaner that the control plane has started.</summary>
+    public long CleanupsScheduled { get; internal set; }
+
+    /// <summary>Gets the number of passes that the slot cleaner has started without the control plane.</summary>
+    public long CleanupFallbacks { get; internal set; }
+
     /// <summary>Gets the number of request batches sent to other members' replicas, counted once per recipient.</summary>
     public long ReplicaRequestsSent { get; internal set; }
 
@@ -47,6 +53,12 @@ internal sealed class NodeCounters
 
     /// <summary>Gets the number of keys in the local replica, including tombstones.</summary>
     public long Keys { get; internal set; }
+
+    /// <summary>Gets the number of keys of users that have a value in the local replica.</summary>
+    public long UserKeys { get; internal set; }
+
+    /// <summary>Gets the number of <see cref="UserKeys"/> that have an expiration time.</summary>
+    public long ExpiringUserKeys { get; internal set; }
 
     /// <summary>Gets the number of shards that the local coordinator owns.</summary>
     public long ShardsOwned { get; internal set; }

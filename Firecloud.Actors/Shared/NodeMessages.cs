@@ -36,6 +36,9 @@ internal sealed record MembershipViewChanged(
     uint Epoch
 )
 {
+    /// <inheritdoc cref="Protocol.Cluster.ClusterBootstrap.DeclaringMembers"/>
+    public MemberSet Declaring { get; init; }
+
     /// <summary>Gets the members that are both reachable and voting.</summary>
     public MemberSet Usable => Reachable & Voting;
 

@@ -46,15 +46,14 @@ public static class NodeTelemetry
 
     internal static void RecordSync(TimeSpan duration) => Syncs.Record(duration.TotalSeconds);
 
-    internal static void RecordOperation(string kind, CompletedRequest request, int count)
+    internal static void RecordOperation(string kind, CompletedRequest request)
     {
         if (!Durations.Enabled)
             return;
         var tags = new TagList { { "db.operation.name", kind }, { "firecloud.outcome", GetOutcomeTag(request.Result) } };
         if (request.Result == ResultKind.Refused)
             tags.Add("error.type", request.Reason.ToString());
-        for (var i = 0; i < count; i++)
-            Durations.Record(request.LatencyMicros / 1e6, tags);
+        Durations.Record(request.LatencyMicros / 1e6, tags);
     }
 
     private static string GetOutcomeTag(ResultKind result) =>

@@ -1,6 +1,7 @@
 using Akka.Configuration;
 using Firecloud.Actors.Control;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -49,6 +50,25 @@ internal sealed record Assignment(Placement Placement, int Slot)
         return cell.State == CellState.Removed || !(current.HasSameStore(own) || isBootstrappedAgain);
     }
 
+    /// <summary>Returns true if the cell has restored its redundancy without the store of this revoked assignment.</summary>
+    /// <param name="cell">The cell's entry in a map that revokes the assignment.</param>
+    /// <param name="statuses">The statuses of the members of that entry that have responded.</param>
+    public bool IsStoreObsolete(Cell cell, IEnumerable<NodeStatus> statuses)
+    {
+        // A node that its cell has taken again is its own successor, and can only recover into an empty store.
+        var isOwnSuccessor = cell.Members.Any(Address.HasSameAddress);
+        return cell.State == CellState.Removed
+            || statuses.Any(status => IsCurrent(status) && (isOwnSuccessor || HasRecovered(status)));
+
+        bool IsCurrent(NodeStatus status) =>
+            status is { Serving: true, SuspensionReason: null }
+            && status.ScaleOut?.Cell == cell.Id
+            && status.Epoch >= cell.Configuration.Epoch;
+
+        bool HasRecovered(NodeStatus status) =>
+            status.Change is null && status.Members.All(m => m.Node != Slot || m is { Reachable: true, Voting: true });
+    }
+
     /// <summary>Returns the settings that turn the configuration of a spare into that of the member.</summary>
     public Config ToConfig(NodeSettings spare)
     {
@@ -60,12 +80,15 @@ internal sealed record Assignment(Placement Placement, int Slot)
                     : $"{member}"
             )
         );
+        // In a cluster with one cell, the ID would make a forced recovery wait for other cells.
+        var clusterId = Placement.HasOtherCells ? $"cluster-id = \"{Placement.Map.ClusterId:x}\"" : "";
         return ConfigurationFactory.ParseString(
             $$"""
             akka.remote.firecloud-udp.members = {{members}}
             firecloud {
               join { address = "", seeds = [], discovery = "" }
               cell = {{Placement.Cell}}
+              {{clusterId}}
               node = {{Slot}}
               members = {{members}}
               votes = {{Hocon.List(Configuration.Votes.ToArray())}}

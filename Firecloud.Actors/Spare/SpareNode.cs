@@ -22,7 +22,6 @@ internal sealed class SpareNode : IAsyncDisposable
     private static readonly Config PollingConfig = ConfigurationFactory.ParseString(
         $$"""
         akka {
-          actor.provider = remote
           coordinated-shutdown { run-by-clr-shutdown-hook = off, run-by-actor-system-terminate = off }
           remote.log-remote-lifecycle-events = DEBUG
           remote.firecloud-udp { port = 0, members = [], receive-buffer = 208 KiB, send-buffer = 208 KiB, datagrams-per-call = 2 }
@@ -109,11 +108,41 @@ internal sealed class SpareNode : IAsyncDisposable
             _log.Info("F267 This node starts as member {Slot} of cell {Cell}.", assignment.Slot, assignment.Placement.Cell);
             if (!await ServeAsync(assignment, cancellationToken).ConfigureAwait(false))
                 return;
+            if (_settings.Storage.IsOnDisk)
+                await WaitForSuccessorAsync(assignment, cancellationToken).ConfigureAwait(false);
             _log.Info(
                 "F268 Cell {Cell} has been removed or has replaced this node, which deletes its data and becomes a spare again.",
                 assignment.Placement.Cell
             );
             _directory.Clear();
+        }
+    }
+
+    // Until the successor has recovered, this store may hold one of only two copies of a write.
+    private async Task WaitForSuccessorAsync(Assignment assignment, CancellationToken cancellationToken)
+    {
+        _log.Info(
+            "F269 This node has left cell {Cell}, and keeps its data until the cell no longer needs it.",
+            assignment.Placement.Cell
+        );
+        var probes = _startProbes is null ? null : await _startProbes(Reloader).ConfigureAwait(false);
+        try
+        {
+            for (; ; await Task.Delay(_settings.Control.Interval, cancellationToken).ConfigureAwait(false))
+            {
+                var map = _poller.Map!;
+                var cell = map.FindCell(assignment.Placement.Cell)!;
+                var members = cell.State == CellState.Removed ? [] : cell.Members;
+                var statuses = await _queries.GetStatusesAsync(map, members, cancellationToken).ConfigureAwait(false);
+                if (assignment.IsStoreObsolete(cell, statuses))
+                    return;
+                await _poller.PollAsync(mayChangeCluster: false, cancellationToken).ConfigureAwait(false);
+            }
+        }
+        finally
+        {
+            if (probes is not null)
+                await probes.DisposeAsync().ConfigureAwait(false);
         }
     }
 
@@ -172,7 +201,7 @@ internal sealed class SpareNode : IAsyncDisposable
             while (!revocation.Task.IsCompleted && !system.WhenTerminated.IsCompleted)
             {
                 // The data node learns of the removal of its cell from the other cells, provided that it has received a map.
-                if (!_poller.Merge(node.Cells?.Placement.Map))
+                if (!_poller.Merge(node.Cells.Placement.Map))
                     await _poller.PollAsync(mayChangeCluster: false, cancellationToken).ConfigureAwait(false);
                 if (!TryRevoke(_poller.Map!))
                     await Task.Delay(_settings.Control.Interval, cancellationToken).ConfigureAwait(false);

@@ -79,6 +79,8 @@ internal static class BackupFormat
             writer.WriteString(address);
             writer.WriteVarint((ulong)votes);
         }
+        foreach (var shard in header.MissingShards)
+            writer.WriteInt32(shard);
         return writer;
     }
 
@@ -93,7 +95,10 @@ internal static class BackupFormat
         var members = new (string, int)[reader.ReadCount(2)];
         for (var i = 0; i < members.Length; i++)
             members[i] = (reader.ReadString(), reader.ReadInt32());
-        return new BackupHeader(id, startedAt, epoch, shards, members);
+        var (header, missing) = (new BackupHeader(id, startedAt, epoch, shards, members), new List<int>());
+        while (!reader.AtEnd)
+            missing.Add(reader.ReadInt32());
+        return missing.Count == 0 ? header : header with { MissingShards = missing };
     }
 
     public static void Write(ByteWriter writer, BackupRecord record)

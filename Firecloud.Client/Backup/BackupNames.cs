@@ -11,12 +11,14 @@ internal static class BackupNames
         for (var time = header.Begun.UtcDateTime; ; time = time.AddMilliseconds(1))
         {
             var path = Path.Combine(directory, time.ToString(GetFormat(header.ClusterId), CultureInfo.InvariantCulture));
+            if (header.IsPartial)
+                path = Path.ChangeExtension(path, ".partial.backup");
             if (!Path.Exists(path))
                 return path;
         }
     }
 
-    /// <summary>Returns true if a file name has the form that <see cref="CreatePath"/> generates for a cluster.</summary>
+    /// <summary>Returns true if a file name has the form that <see cref="CreatePath"/> generates for a full backup.</summary>
     public static bool IsGenerated(string name, ulong clusterId) =>
         DateTime.TryParseExact(name, GetFormat(clusterId), CultureInfo.InvariantCulture, DateTimeStyles.None, out _);
 

@@ -6,70 +6,76 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Client.Backup;
 
 /// <summary>
-/// Maintains the entry of one backup in <see cref="TransactionKeys.RunningBackups"/>, and removes it on disposal. The cluster
-/// keeps the commits that the backup needs for as long as the entry exists.
+/// Maintains the entries of one backup in the shards' lists of running backups, and removes them on disposal. The cluster keeps
+/// the commits that the backup needs for as long as the entries exist.
 /// </summary>
 /// <param name="client">A client that has admin rights.</param>
-internal sealed class BackupRegistration(FirecloudClient client) : IAsyncDisposable
+/// <param name="shards">The shards that the backup saves, which must be all shards of the cells that it saves.</param>
+internal sealed class BackupRegistration(FirecloudClient client, IReadOnlyList<int> shards) : IAsyncDisposable
 {
     /// <summary>The time after its last renewal for which an entry is valid, in milliseconds.</summary>
     public const long LifetimeMs = 120_000;
 
+    private const int MaxConcurrentShards = 256;
+
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan RetryTimeout = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
-    private static readonly StoreKey ListKey = new(TransactionKeys.RunningBackups.Bytes) { AllowsLock = true };
 
     private readonly CancellationTokenSource _stop = new();
+
+    // The attempt that added each entry. A delayed earlier attempt could restore an entry that has expired, and hide the gap.
+    private readonly int[] _attempts = new int[shards.Count];
     private Task _renewals = Task.CompletedTask;
 
-    /// <summary>Gets the ID of the backup. It is final when <see cref="StartRecordingAsync"/> has completed.</summary>
-    public Guid Id { get; private set; }
+    /// <summary>Gets the ID of the backup.</summary>
+    public Guid Id { get; } = Guid.NewGuid();
 
     /// <summary>Gets the time between two renewals of the entry.</summary>
     public TimeSpan RenewalInterval { get; init; } = TimeSpan.FromSeconds(20);
 
-    /// <summary>Adds the entry. Transactions that lock their keys from now on keep their commits for this backup.</summary>
-    /// <exception cref="FirecloudException">The entry could not be written.</exception>
+    /// <summary>Adds the entries. Transactions that lock their keys from now on keep their commits for this backup.</summary>
+    /// <exception cref="FirecloudException">An entry could not be written.</exception>
     public async Task StartRecordingAsync(CancellationToken cancellationToken)
     {
-        await UpdateAsync(Add, cancellationToken).ConfigureAwait(false);
+        await UpdateAllAsync(Add, cancellationToken).ConfigureAwait(false);
+        await AdvanceAsync(BackupState.Recording, cancellationToken).ConfigureAwait(false);
         _renewals = RenewUntilStoppedAsync();
 
-        // Each attempt has a new ID. Otherwise, a delayed attempt could restore an entry that has expired, and hide the gap.
-        void Add(List<RunningBackup> backups)
+        void Add(int index, List<RunningBackup> backups)
         {
             Remove(backups);
-            Id = Guid.NewGuid();
-            backups.Add(new RunningBackup(Id, IsRecording: true, client.Time.UnixMs() + LifetimeMs));
+            backups.Add(new RunningBackup(Id, BackupState.Starting, client.Time.UnixMs() + LifetimeMs, ++_attempts[index]));
         }
     }
 
     /// <summary>Excludes later transactions from the backup. The recorded commits stay available.</summary>
-    /// <exception cref="FirecloudException">The entry is missing or could not be written.</exception>
-    public Task StopRecordingAsync(CancellationToken cancellationToken) =>
-        UpdateAsync(backups => Renew(backups, stopsRecording: true), cancellationToken);
+    /// <exception cref="FirecloudException">An entry is missing or could not be written.</exception>
+    public async Task StopRecordingAsync(CancellationToken cancellationToken)
+    {
+        await AdvanceAsync(BackupState.Stopping, cancellationToken).ConfigureAwait(false);
+        await AdvanceAsync(BackupState.Collecting, cancellationToken).ConfigureAwait(false);
+    }
 
-    /// <summary>Extends the entry's lifetime. Success proves that the entry has existed without interruption.</summary>
-    /// <exception cref="FirecloudException">The entry is missing or could not be written.</exception>
-    public Task RenewAsync(CancellationToken cancellationToken) =>
-        UpdateAsync(backups => Renew(backups, stopsRecording: false), cancellationToken);
+    /// <summary>Extends the lifetime of the entries. Success proves that they have existed without interruption.</summary>
+    /// <exception cref="FirecloudException">An entry is missing or could not be written.</exception>
+    public Task RenewAsync(CancellationToken cancellationToken) => AdvanceAsync(BackupState.Starting, cancellationToken);
 
     public async ValueTask DisposeAsync()
     {
         await _stop.CancelAsync().ConfigureAwait(false);
         await _renewals.ConfigureAwait(false);
         _stop.Dispose();
-        if (Id == Guid.Empty)
+        if (Array.TrueForAll(_attempts, attempt => attempt == 0))
             return;
         using var timeout = new CancellationTokenSource(2 * RequestTimeout);
         try
         {
-            await UpdateAsync(Remove, timeout.Token).ConfigureAwait(false);
+            await UpdateAllAsync((_, backups) => Remove(backups), timeout.Token).ConfigureAwait(false);
         }
         catch (Exception e) when (e is FirecloudException or OperationCanceledException or ObjectDisposedException)
         {
-            // The entry expires by itself.
+            // The entries expire by themselves.
         }
     }
 
@@ -90,9 +96,12 @@ internal sealed class BackupRegistration(FirecloudClient client) : IAsyncDisposa
 
     private void Remove(List<RunningBackup> backups) => backups.RemoveAll(backup => backup.Id == Id);
 
-    private void Renew(List<RunningBackup> backups, bool stopsRecording)
+    private Task AdvanceAsync(BackupState minState, CancellationToken cancellationToken) =>
+        UpdateAllAsync((index, backups) => Renew(backups, _attempts[index], minState), cancellationToken);
+
+    private void Renew(List<RunningBackup> backups, int attempt, BackupState minState)
     {
-        var index = backups.FindIndex(backup => backup.Id == Id);
+        var index = backups.FindIndex(backup => backup.Id == Id && backup.Attempt == attempt);
         if (index < 0)
         {
             throw new FirecloudRefusedException(
@@ -101,7 +110,8 @@ internal sealed class BackupRegistration(FirecloudClient client) : IAsyncDisposa
                     + "several machines at once, check that their clocks agree."
             );
         }
-        backups[index] = new RunningBackup(Id, backups[index].IsRecording && !stopsRecording, client.Time.UnixMs() + LifetimeMs);
+        var state = backups[index].State > minState ? backups[index].State : minState;
+        backups[index] = new RunningBackup(Id, state, client.Time.UnixMs() + LifetimeMs, attempt);
     }
 
     private async Task RenewUntilStoppedAsync()
@@ -120,12 +130,21 @@ internal sealed class BackupRegistration(FirecloudClient client) : IAsyncDisposa
         }
     }
 
+    private Task UpdateAllAsync(Action<int, List<RunningBackup>> change, CancellationToken cancellationToken) =>
+        Parallel.ForAsync(
+            0,
+            shards.Count,
+            new ParallelOptions { MaxDegreeOfParallelism = MaxConcurrentShards, CancellationToken = cancellationToken },
+            (index, token) => UpdateAsync(shards[index], backups => change(index, backups), token)
+        );
+
     // Changes the list with a compare-and-set, and removes the expired entries of other backups. The change may run repeatedly.
-    private async Task UpdateAsync(Action<List<RunningBackup>> change, CancellationToken cancellationToken)
+    private async ValueTask UpdateAsync(int shard, Action<List<RunningBackup>> change, CancellationToken cancellationToken)
     {
+        var key = new StoreKey(TransactionKeys.ForBackupList(shard).Bytes) { AllowsLock = true };
         for (var clock = Stopwatch.StartNew(); ; await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false))
         {
-            var result = await client.RunAsync(ListKey, Operation.Get, RequestTimeout, cancellationToken).ConfigureAwait(false);
+            var result = await client.RunAsync(key, Operation.Get, RequestTimeout, cancellationToken).ConfigureAwait(false);
             if (result.Kind == ResultKind.Done)
             {
                 var backups = RunningBackup.Decode(result.Value);
@@ -137,7 +156,7 @@ internal sealed class BackupRegistration(FirecloudClient client) : IAsyncDisposa
                     result.Value is null ? RecordVersion.None : result.Version,
                     RunningBackup.Encode(backups)
                 );
-                result = await client.RunAsync(ListKey, write, RequestTimeout, cancellationToken).ConfigureAwait(false);
+                result = await client.RunAsync(key, write, RequestTimeout, cancellationToken).ConfigureAwait(false);
                 if (result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
                     return;
             }

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
@@ -18,16 +19,12 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
     /// <summary>Gets the data type of the value.</summary>
     public ValueKind ValueKind { get; init; }
 
-    /// <summary>Creates the record from the result of a scan.</summary>
-    internal static BackupRecord From(in ScannedKey key) =>
-        new(key.Key.Bytes, key.Value ?? [], key.Version, key.ExpiresAt) { LeaseMs = key.LeaseMs, ValueKind = key.ValueKind };
-
-    /// <summary>Creates the record from the result of a read that returned a value and its expiration.</summary>
-    internal static BackupRecord From(Key key, in OperationResult result) =>
-        new(key.Bytes, result.Value!, result.Version, result.ExpiresAt)
+    /// <summary>Creates the record from the result of a range read.</summary>
+    internal static BackupRecord From(in RangeEntry entry) =>
+        new(entry.Key.Bytes, entry.Value ?? [], entry.Version, entry.ExpiresAt)
         {
-            LeaseMs = result.LeaseMs,
-            ValueKind = result.ValueKind,
+            LeaseMs = entry.LeaseMs,
+            ValueKind = entry.ValueKind,
         };
 
     /// <summary>Creates the record from a transaction's write that has a value.</summary>
@@ -60,7 +57,13 @@ public sealed record BackupHeader(
     uint Epoch,
     int Shards,
     IReadOnlyList<(string Address, int Votes)> Members
-);
+)
+{
+    /// <summary>Gets the shards whose keys a partial backup lacks, in ascending order. A full backup has none.</summary>
+    public IReadOnlyList<int> MissingShards { get; init; } = [];
+
+    internal bool IsPartial => MissingShards.Count > 0;
+}
 
 /// <summary>Describes the contents of a backup file.</summary>
 /// <param name="File">The path of the backup file.</param>

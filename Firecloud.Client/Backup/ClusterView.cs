@@ -5,9 +5,10 @@ using Firecloud.Protocol.Wire;
 namespace Firecloud.Client.Backup;
 
 /// <summary>The cluster configuration and size limits that backup and restore operations need.</summary>
-/// <param name="Configuration">The members and votes of one cell, the shard count, and the cluster map if there is one.</param>
+/// <param name="Configuration">The members and votes of one cell, the shard count, and the cluster map.</param>
 /// <param name="Limits">The maximum key and value sizes.</param>
-internal sealed record ClusterView(Configuration Configuration, SizeLimits Limits)
+/// <param name="ClusterId">The ID of the cluster, or 0 if the node has not joined one yet.</param>
+internal sealed record ClusterView(Configuration Configuration, SizeLimits Limits, ulong ClusterId)
 {
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(5);
 
@@ -32,50 +33,63 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
     ) =>
         FetchAsync(
             client,
-            Membership.From(cell.Members).Nodes,
-            placement => placement?.Cell == cell.Id && placement.Map.IsOfSameCluster(map),
+            GetNodes(client, cell),
+            placement => placement.Cell == cell.Id && placement.Map.IsOfSameCluster(map),
             cancellationToken
         );
+
+    /// <summary>Returns the addresses of a cell's members, starting with those that the client prefers.</summary>
+    public static string[] GetNodes(FirecloudClient client, Cell cell) =>
+        [.. client.Nodes.GetContacts(cell.Id).Union(Membership.From(cell.Members).Nodes)];
+
+    /// <summary>Creates the header of a backup of this cluster.</summary>
+    public BackupHeader CreateHeader(DateTimeOffset startedAt)
+    {
+        var members = Configuration.Members.Select((member, i) => ($"{member}", Configuration.Votes[i]));
+        return new BackupHeader(ClusterId, startedAt, Configuration.Epoch, Configuration.Shards, [.. members]);
+    }
 
     private static async Task<ClusterView> FetchAsync(
         FirecloudClient client,
         IReadOnlyList<string> nodes,
-        Func<Placement?, bool> isExpected,
+        Func<Placement, bool> isExpected,
         CancellationToken cancellationToken
     )
     {
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         var responses = await Task.WhenAll(nodes.Select(QueryAsync)).ConfigureAwait(false);
         cancellationToken.ThrowIfCancellationRequested();
-        return responses.Select(r => r.View).OfType<ClusterView>().MaxBy(v => v.Configuration.Epoch)
+        return responses.Select(r => r.View).OfType<ClusterView>().MaxBy(v => (v.Configuration.Epoch, v.ClusterId != 0))
             ?? throw new FirecloudRefusedException(string.Join(" ", responses.Select(r => r.Error)));
 
         async Task<(ClusterView? View, string? Error)> QueryAsync(string node)
         {
             try
             {
-                var response = await client
-                    .Nodes.RequestAsync(node, ActorNames.Clients, new ConfigurationRequest(), RequestTimeout, stop.Token)
+                var frame = await client
+                    .Nodes.RequestFrameAsync(node, ActorNames.Clients, new ConfigurationRequest(), RequestTimeout, stop.Token)
                     .ConfigureAwait(false);
-                if (response is not ConfigurationReply reply || FromReply(reply) is not { } view)
+                if (Decode(frame.Bytes.Span) is not { } view)
                     return (null, $"{node} returned an invalid configuration. Check that the node runs a compatible version.");
-                if (!isExpected(reply.Placement))
+                if (!isExpected(view.Configuration.Placement))
                     return (null, $"{node} belongs to another cell or cluster.");
                 stop.CancelAfter(GracePeriod);
                 return (view, null);
             }
-            catch (Exception e) when (e is FirecloudException or OperationCanceledException)
+            catch (Exception e) when (e is FirecloudException or MalformedBytesException or OperationCanceledException)
             {
                 return (null, e.Message);
             }
         }
     }
 
-    private static ClusterView? FromReply(ConfigurationReply reply) =>
-        ConfigurationParser.Parse(reply) is { } configuration
+    private static ClusterView? Decode(ReadOnlySpan<byte> frame) =>
+        NodeCalls.AnyClusterCodec.Decode(frame) is ConfigurationReply reply
+        && ConfigurationParser.Parse(reply) is { } configuration
             ? new ClusterView(
                 configuration.WithPlacement(reply.Placement),
-                new SizeLimits(reply.MaxKeyBytes, reply.MaxValueBytes)
+                new SizeLimits(reply.MaxKeyBytes, reply.MaxValueBytes),
+                reply.Placement?.Map.ClusterId is > 0 and var id ? id : Codec.PeekClusterId(frame)
             )
             : null;
 }

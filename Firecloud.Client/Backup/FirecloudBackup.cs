@@ -39,7 +39,7 @@ public static class FirecloudBackup
         CancellationToken cancellationToken = default
     )
     {
-        var summary = await WriteAsync(client, target, progress, cancellationToken).ConfigureAwait(false);
+        var summary = await WriteAsync(client, target, allowsPartial: false, progress, cancellationToken).ConfigureAwait(false);
         // The file is complete, so a failure to record it must not fail the call.
         _ = await RecordAsync(client, summary).ConfigureAwait(false);
         return summary;
@@ -56,25 +56,29 @@ public static class FirecloudBackup
     internal static async Task<BackupSummary> WriteAsync(
         FirecloudClient client,
         string target,
+        bool allowsPartial,
         IProgress<BackupProgress>? progress,
         CancellationToken cancellationToken
     )
     {
         using var writer = new BackupWriter(target);
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        var startedAt = Now(client);
-        var scan = new ScanReader(client, cluster, withValues: true);
+        var (startedAt, shards) = (Now(client), cluster.Configuration.Shards);
+        var missing = await BackupScope
+            .FindMissingAsync(client, cluster.Configuration.Placement, allowsPartial, cancellationToken)
+            .ConfigureAwait(false);
+        var scan = new RangeScanReader(client) { MissingShards = ShardSet.Of(missing) };
         var reporter = new ProgressThrottle(progress);
-        var isHeaderWritten = false;
         BackupJournal journal;
-        var registration = new BackupRegistration(client);
+        var registration = new BackupRegistration(client, [.. Enumerable.Range(0, shards).Except(missing)]);
         await using (registration.ConfigureAwait(false))
         {
             await registration.StartRecordingAsync(cancellationToken).ConfigureAwait(false);
-            await foreach (var record in scan.ReadAsync(cancellationToken).ConfigureAwait(false))
+            if (cluster.ClusterId == 0) // The cluster has bootstrapped in the meantime.
+                cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+            writer.WriteHeader(cluster.CreateHeader(startedAt) with { MissingShards = missing });
+            await foreach (var record in scan.ReadAsync(withValues: true, cancellationToken).ConfigureAwait(false))
             {
-                if (!isHeaderWritten)
-                    WriteHeader();
                 writer.Add(record);
                 reporter.Report("backup", scan.Fraction, writer.Records, writer.Bytes);
             }
@@ -85,23 +89,16 @@ public static class FirecloudBackup
             // If the registration had expired in the meantime, the cluster could have deleted slots before they were read.
             await registration.RenewAsync(cancellationToken).ConfigureAwait(false);
         }
-        if (!isHeaderWritten)
-            WriteHeader();
+        if (missing.Length > 0)
+        {
+            var latest = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+            BackupScope.CheckSeparated(latest.Configuration.Placement.Map, missing);
+        }
         using var merged = journal.IsEmpty ? null : Merge(writer, journal, target, cancellationToken);
-        var summary = (merged ?? writer).Complete(Now(client), scan.HighestBallot);
+        // Range reads report no rounds, so the first ballot of the next epoch serves as the upper bound.
+        var summary = (merged ?? writer).Complete(Now(client), new Ballot(scan.HighestEpoch + 1, 0, 0, 0));
         reporter.ReportCompleted("backup", summary.Records, summary.Bytes);
         return summary;
-
-        // The header is written lazily, because the cluster ID is known only after a member has returned the first page.
-        void WriteHeader()
-        {
-            isHeaderWritten = true;
-            var configuration = cluster.Configuration;
-            var members = configuration.Members.Select((m, i) => (m.ToString(), configuration.Votes[i]));
-            writer.WriteHeader(
-                new BackupHeader(scan.ClusterId, startedAt, configuration.Epoch, configuration.Shards, [.. members])
-            );
-        }
     }
 
     /// <summary>Reads an entire backup file, verifies all checksums, and returns a summary of the contents.</summary>
@@ -150,23 +147,41 @@ public static class FirecloudBackup
     /// <param name="cancellationToken">A token that cancels the restore. Some keys may already have been written.</param>
     /// <exception cref="BackupFileException">The backup file failed verification. Nothing was written.</exception>
     /// <exception cref="FirecloudException">
-    /// The cluster is not empty, its size limits are too low for the backup, or no quorum of members responded.
+    /// The backup is partial, the cluster is not empty, its size limits are too low, or no quorum of members responded.
     /// <see cref="FirecloudException.IsOutcomeUnknown"/> indicates whether some keys may have been written.
     /// </exception>
     /// <exception cref="OperationCanceledException">The restore was cancelled.</exception>
-    public static async Task<BackupSummary> RestoreAsync(
+    public static Task<BackupSummary> RestoreAsync(
         FirecloudClient client,
         string file,
         bool force = false,
         bool ignoreVersions = false,
         IProgress<BackupProgress>? progress = null,
         CancellationToken cancellationToken = default
+    ) => RestoreAllAsync(client, file, force, ignoreVersions, allowsPartial: false, progress, cancellationToken);
+
+    /// <summary>Restores a backup like <see cref="RestoreAsync"/>, and optionally accepts a partial one.</summary>
+    internal static async Task<BackupSummary> RestoreAllAsync(
+        FirecloudClient client,
+        string file,
+        bool force,
+        bool ignoreVersions,
+        bool allowsPartial,
+        IProgress<BackupProgress>? progress,
+        CancellationToken cancellationToken
     )
     {
         var summary = Verify(file, progress, cancellationToken);
+        if (summary.Header.IsPartial && !allowsPartial)
+        {
+            throw new FirecloudRefusedException(
+                $"The backup is partial and lacks {summary.Header.MissingShards.Count} of {summary.Header.Shards} shards, "
+                    + "so nothing was written. Use a full backup, or --partial to restore it anyway."
+            );
+        }
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         CheckSizeLimits(summary, cluster);
-        if (!force && await CountKeysAsync(client, cluster, limit: 1, cancellationToken).ConfigureAwait(false) > 0)
+        if (!force && await ListKeysAsync(client, cancellationToken).AnyAsync(cancellationToken).ConfigureAwait(false))
         {
             throw new FirecloudRefusedException(
                 "The cluster already contains keys, so nothing was written. Restore into an empty cluster, or use --force to overwrite existing keys."
@@ -174,7 +189,7 @@ public static class FirecloudBackup
         }
         if (!ignoreVersions)
         {
-            await new RestoreEpoch(client, cluster.Limits, summary.Header.Begun)
+            await new RestoreEpoch(client, summary.Header.Begun)
                 .RaiseAboveAsync(Math.Max(summary.HighestEpoch, summary.Header.Epoch), cancellationToken)
                 .ConfigureAwait(false);
         }
@@ -202,10 +217,12 @@ public static class FirecloudBackup
         try
         {
             merged.WriteHeader(reader.Header);
+            var missing = ShardSet.Of(reader.Header.MissingShards);
             foreach (var record in journal.ApplyTo(reader.ReadRecords()))
             {
                 cancellationToken.ThrowIfCancellationRequested();
-                merged.Add(record);
+                if (missing.IsEmpty || !missing.Contains(new Key(record.Key), reader.Header.Shards))
+                    merged.Add(record);
             }
             return merged;
         }
@@ -226,7 +243,6 @@ public static class FirecloudBackup
         CancellationToken cancellationToken
     )
     {
-        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         // Count only the keys that never expire. Any other key may expire before the cluster's key count is checked below.
         var nonExpiringCount = 0L;
         using (var reader = new BackupReader(file))
@@ -247,7 +263,7 @@ public static class FirecloudBackup
             await puts.CompleteAsync().ConfigureAwait(false);
             reporter.ReportCompleted("restore", puts.CompletedCount, puts.Bytes);
         }
-        var keyCount = await CountKeysAsync(client, cluster, long.MaxValue, cancellationToken).ConfigureAwait(false);
+        var keyCount = await ListKeysAsync(client, cancellationToken).LongCountAsync(cancellationToken).ConfigureAwait(false);
         return keyCount >= nonExpiringCount
             ? summary
             : throw new FirecloudOutcomeUnknownException(
@@ -259,7 +275,8 @@ public static class FirecloudBackup
     // Returns the current time truncated to milliseconds, which is the precision of the backup format.
     private static DateTimeOffset Now(FirecloudClient client) => DateTimeOffset.FromUnixTimeMilliseconds(client.Time.UnixMs());
 
-    private static void CheckSizeLimits(BackupSummary summary, ClusterView cluster)
+    /// <summary>Throws if the cluster would refuse a key or a value of the backup.</summary>
+    internal static void CheckSizeLimits(BackupSummary summary, ClusterView cluster)
     {
         var limits = cluster.Limits;
         if (summary.LongestKey > limits.MaxKeyBytes || summary.LongestValue > limits.MaxValueBytes)
@@ -271,21 +288,6 @@ public static class FirecloudBackup
         }
     }
 
-    private static async Task<long> CountKeysAsync(
-        FirecloudClient client,
-        ClusterView cluster,
-        long limit,
-        CancellationToken cancellationToken
-    )
-    {
-        var count = 0L;
-        await foreach (
-            var _ in new ScanReader(client, cluster, withValues: false).ReadAsync(cancellationToken).ConfigureAwait(false)
-        )
-        {
-            if (++count >= limit)
-                break;
-        }
-        return count;
-    }
+    private static IAsyncEnumerable<BackupRecord> ListKeysAsync(FirecloudClient client, CancellationToken cancellationToken) =>
+        new RangeScanReader(client).ReadAsync(withValues: false, cancellationToken);
 }

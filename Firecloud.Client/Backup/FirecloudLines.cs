@@ -41,10 +41,17 @@ public static class FirecloudLines
         CancellationToken cancellationToken = default
     )
     {
-        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        var scan = new ScanReader(client, cluster, withValues: true);
-        return await WriteAllAsync(scan.ReadAsync(cancellationToken), () => scan.Fraction, output, progress, cancellationToken)
-            .ConfigureAwait(false);
+        var before = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+        var scan = new RangeScanReader(client);
+        var records = scan.ReadAsync(withValues: true, cancellationToken);
+        var count = await WriteAllAsync(records, () => scan.Fraction, output, progress, cancellationToken).ConfigureAwait(false);
+        // The client follows a recreated cluster, in which the remaining keys would be missing.
+        var after = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+        return before.ClusterId == 0 || before.ClusterId == after.ClusterId
+            ? count
+            : throw new FirecloudRefusedException(
+                "The export may be incomplete, because the cluster ID has changed. Run it again."
+            );
     }
 
     /// <summary>
@@ -70,7 +77,7 @@ public static class FirecloudLines
     {
         var records = FirecloudScans
             .ReadPagesAsync(client, range, null, withValues: true)
-            .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry.Key, entry.ToResult())));
+            .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry)));
         return WriteAllAsync(records, () => 0, output, progress, cancellationToken);
     }
 
@@ -129,7 +136,7 @@ public static class FirecloudLines
     )
     {
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        var epoch = new RestoreEpoch(client, cluster.Limits, savedAt: null);
+        var epoch = new RestoreEpoch(client, savedAt: null);
         var savedEpoch = 0u; // The highest epoch in the lines that have been read.
         if (input.CanSeek)
         {

@@ -41,6 +41,9 @@ internal sealed class PutPipeline : IAsyncDisposable
     /// <summary>Gets the time for which a failing put is retried.</summary>
     public TimeSpan RetryTimeout { get; init; } = TimeSpan.FromSeconds(60);
 
+    /// <summary>Gets a value indicating whether the puts are marked with <see cref="Operation.IsRestore"/>.</summary>
+    public bool RestoresCell { get; init; }
+
     /// <summary>Gets the number of completed puts.</summary>
     public long CompletedCount => Interlocked.Read(ref _completedCount);
 
@@ -101,7 +104,7 @@ internal sealed class PutPipeline : IAsyncDisposable
     private async Task PutAsync(BackupRecord record)
     {
         var clock = Stopwatch.StartNew();
-        var put = record.ToPut();
+        var put = RestoresCell ? record.ToPut() with { IsRestore = true, ExpectedVersion = record.Version } : record.ToPut();
         while (true)
         {
             var result = await _client.RunAsync(record.Key, put, AttemptTimeout, _stop.Token).ConfigureAwait(false);

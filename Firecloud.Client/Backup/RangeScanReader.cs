@@ -5,10 +5,9 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Reads all keys of a cluster with cells. It uses range reads, which stay complete while shards move.</summary>
+/// <summary>Reads all keys of a cluster with range reads, which stay complete while shards move.</summary>
 /// <param name="client">A client that has admin rights.</param>
-/// <param name="timeout">The time for which the read of one page is retried.</param>
-internal sealed class RangeScanReader(FirecloudClient client, TimeSpan timeout)
+internal sealed class RangeScanReader(FirecloudClient client)
 {
     // The record count includes tombstones and is not exact, so the estimate must not signal completion.
     private const double MaxEstimatedFraction = 0.99;
@@ -17,40 +16,29 @@ internal sealed class RangeScanReader(FirecloudClient client, TimeSpan timeout)
 
     private long _count;
 
-    /// <summary>Gets the highest epoch in which any cell has served a page, or 0 if no page has been read.</summary>
+    /// <summary>Gets the time for which the read of one page is retried.</summary>
+    public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(30);
+
+    /// <inheritdoc cref="RangeRequest.MissingShards"/>
+    public ShardSet MissingShards { get; init; }
+
+    /// <summary>Gets the highest epoch of any page or key, or 0 if no page has been read.</summary>
     public uint HighestEpoch { get; private set; }
 
     /// <summary>Gets the estimated fraction of the keys that has been read, from 0 to 1. It never decreases.</summary>
     public double Fraction { get; private set; }
 
-    /// <summary>Enumerates the keys of an interval in key order.</summary>
-    /// <param name="interval">The keys to read, or null to read nothing.</param>
-    /// <param name="withValues">True to read the values.</param>
-    /// <param name="readsSlots">True to read the commit slots instead of the keys of users.</param>
-    /// <param name="cancellationToken">A token that cancels the read.</param>
+    /// <summary>Enumerates the keys of users in key order, each with a state that it had during the enumeration.</summary>
     /// <exception cref="FirecloudException">A cell had no quorum for too long, or the client lacks admin rights.</exception>
-    public async IAsyncEnumerable<BackupRecord> ReadAsync(
-        KeyInterval? interval,
-        bool withValues,
-        bool readsSlots,
-        [EnumeratorCancellation] CancellationToken cancellationToken
-    )
+    public IAsyncEnumerable<BackupRecord> ReadAsync(bool withValues, CancellationToken cancellationToken) =>
+        ReadAllAsync(new RangeRequest(KeyInterval.All, int.MaxValue, 0) { WithValues = withValues }, cancellationToken);
+
+    /// <summary>Enumerates the commit slots.</summary>
+    /// <inheritdoc cref="ReadAsync" path="/exception"/>
+    public IAsyncEnumerable<BackupRecord> ReadSlotsAsync(CancellationToken cancellationToken)
     {
-        while (interval is not null)
-        {
-            var request = new RangeRequest(interval, int.MaxValue, 0) { WithValues = withValues, ReadsReservedKeys = readsSlots };
-            var page = await ReadPageAsync(request, cancellationToken).ConfigureAwait(false);
-            _count += page.Entries.Count;
-            if (page.Statistics is { } statistics)
-            {
-                HighestEpoch = Math.Max(HighestEpoch, statistics.HighestEpoch);
-                Fraction = Math.Max(Fraction, Math.Min((double)_count / Math.Max(1, statistics.Records), MaxEstimatedFraction));
-            }
-            foreach (var entry in page.Entries)
-                yield return BackupRecord.From(entry.Key, entry.ToResult() with { Value = entry.Value ?? [] });
-            interval = page.Remaining;
-        }
-        Fraction = 1;
+        var request = new RangeRequest(TransactionKeys.Slots, int.MaxValue, 0) { WithValues = true, ReadsReservedKeys = true };
+        return ReadAllAsync(request, cancellationToken).Where(record => TransactionKeys.IsSlot(record.Key));
     }
 
     /// <summary>Returns the lowest epoch that a quorum has installed among the cells that store any shard.</summary>
@@ -58,18 +46,62 @@ internal sealed class RangeScanReader(FirecloudClient client, TimeSpan timeout)
     public async Task<uint> GetLowestEpochAsync(CancellationToken cancellationToken) =>
         (await ReadPageAsync(RangeRequest.ForStatistics(0), cancellationToken).ConfigureAwait(false)).Statistics!.LowestEpoch;
 
+    private async IAsyncEnumerable<BackupRecord> ReadAllAsync(
+        RangeRequest request,
+        [EnumeratorCancellation] CancellationToken cancellationToken
+    )
+    {
+        using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        var next = ReadPageAsync(request, stop.Token);
+        try
+        {
+            while (next is not null)
+            {
+                var page = await next.ConfigureAwait(false);
+                // The cluster reads the next page while the caller processes this one.
+                next = page.Remaining is { } rest ? ReadPageAsync(request with { Interval = rest }, stop.Token) : null;
+                _count += page.Entries.Count;
+                if (page.Statistics is { } statistics)
+                {
+                    HighestEpoch = Math.Max(HighestEpoch, statistics.HighestEpoch);
+                    Fraction = Math.Max(Fraction, Math.Min((double)_count / Math.Max(1, statistics.Keys), MaxEstimatedFraction));
+                }
+                foreach (var entry in page.Entries)
+                {
+                    // The get of an undecided key can run in a later epoch than the page.
+                    HighestEpoch = Math.Max(HighestEpoch, entry.Version.Ballot.Epoch);
+                    yield return BackupRecord.From(entry);
+                }
+            }
+            Fraction = 1;
+        }
+        finally
+        {
+            await stop.CancelAsync().ConfigureAwait(false);
+            await (next ?? Task.CompletedTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
     private async Task<RangeResponse> ReadPageAsync(RangeRequest request, CancellationToken cancellationToken)
     {
         for (var clock = Stopwatch.StartNew(); ; await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false))
         {
-            var timeoutMs = (int)Math.Max((timeout - clock.Elapsed).TotalMilliseconds, timeout.TotalMilliseconds / 4);
+            var timeoutMs = (int)Math.Max((Timeout - clock.Elapsed).TotalMilliseconds, Timeout.TotalMilliseconds / 4);
             var page = await client
-                .Ranges.ReadAsync(request with { TimeoutMs = timeoutMs, WithStatistics = true }, cancellationToken)
+                .Ranges.ReadAsync(
+                    request with
+                    {
+                        TimeoutMs = timeoutMs,
+                        WithStatistics = true,
+                        MissingShards = MissingShards,
+                    },
+                    cancellationToken
+                )
                 .ConfigureAwait(false);
             cancellationToken.ThrowIfCancellationRequested();
             if (page.Refusal is not { } refusal)
                 return page;
-            if (refusal.Reason is RefusalCode.BadRequest or RefusalCode.PermissionDenied || clock.Elapsed > timeout)
+            if (refusal.Reason is RefusalCode.BadRequest or RefusalCode.PermissionDenied || clock.Elapsed > Timeout)
                 throw ResultConverter.GetException(refusal, cancellationToken)!;
         }
     }

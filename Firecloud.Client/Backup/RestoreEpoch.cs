@@ -9,9 +9,8 @@ namespace Firecloud.Client.Backup;
 /// cluster that the data came from. See "Epoch jumps" in docs/internals/protocol.md.
 /// </summary>
 /// <param name="client">A client of the target cluster.</param>
-/// <param name="limits">The size limits of the target cluster.</param>
 /// <param name="savedAt">The time at which the data was saved, or null if that is unknown.</param>
-internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, DateTimeOffset? savedAt)
+internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? savedAt)
 {
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan AdoptionTimeout = TimeSpan.FromSeconds(30);
@@ -43,7 +42,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         }
         try
         {
-            await RaiseAsync((uint)target, cancellationToken).ConfigureAwait(false);
+            await RaiseCellsAsync((uint)target, cancellationToken).ConfigureAwait(false);
         }
         catch (FirecloudException e) when (_mayHaveChanged)
         {
@@ -63,36 +62,19 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
                 + "If no client relies on tokens or versions of the old cluster, use --ignore-versions."
         );
 
-    private async Task RaiseAsync(uint epoch, CancellationToken cancellationToken)
-    {
-        var cluster = await FetchAsync().ConfigureAwait(false);
-        if (cluster.Configuration.Placement is null)
-        {
-            await ProposeAsync(epoch, client.Nodes.Contacts, FetchAsync, cancellationToken).ConfigureAwait(false);
-            cluster = await FetchAsync().ConfigureAwait(false);
-        }
-        // If the cluster has no map in the new epoch, every cell that receives a shard later starts in a higher epoch.
-        if (cluster.Configuration.Placement is null && cluster.Configuration.Epoch >= epoch)
-            await WaitForQuorumAsync(epoch, cancellationToken).ConfigureAwait(false);
-        else
-            await RaiseCellsAsync(epoch, cancellationToken).ConfigureAwait(false);
-
-        Task<ClusterView> FetchAsync() => ClusterView.FetchAsync(client, cancellationToken);
-    }
-
     // Raises the cells until one range read proves that every shard is stored in the new epoch. A move never lowers the epoch of
-    // a shard, so cells without data need no change. No floor is set, because a floor would also apply to such cells.
+    // a shard, so cells without data need no change.
     private async Task RaiseCellsAsync(uint epoch, CancellationToken cancellationToken)
     {
-        var (reader, clock) = (new RangeScanReader(client, AdoptionTimeout), Stopwatch.StartNew());
+        var (reader, clock) = (new RangeScanReader(client), Stopwatch.StartNew());
         while (await GetLowestEpochAsync().ConfigureAwait(false) is var lowest && lowest < epoch)
         {
             try
             {
                 var home = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-                if (home.Configuration.Placement?.Map is { } map)
-                    await Task.WhenAll(map.LiveCells.Where(c => map.HasData(c.Id)).Select(c => RaiseCellAsync(map, c)))
-                        .ConfigureAwait(false);
+                var map = home.Configuration.Placement.Map;
+                var cells = map.LiveCells.Where(cell => map.HasData(cell.Id));
+                await Task.WhenAll(cells.Select(cell => ProposeAsync(epoch, map, cell, cancellationToken))).ConfigureAwait(false);
             }
             catch (FirecloudException) when (clock.Elapsed <= AdoptionTimeout)
             {
@@ -114,23 +96,15 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
                 throw CreateError(epoch, e.Message);
             }
         }
-
-        Task RaiseCellAsync(ClusterMap map, Cell cell) =>
-            ProposeAsync(epoch, [], () => ClusterView.FetchAsync(client, map, cell, cancellationToken), cancellationToken);
     }
 
     // Asks the members in turn to propose the new epoch; any member can do so. A proposal that appears to have failed may still
     // have been chosen, so the cluster's epoch is read again after a failure.
-    private async Task ProposeAsync(
-        uint epoch,
-        IReadOnlyList<string> contacts,
-        Func<Task<ClusterView>> fetch,
-        CancellationToken cancellationToken
-    )
+    private async Task ProposeAsync(uint epoch, ClusterMap map, Cell cell, CancellationToken cancellationToken)
     {
         var request = new MemberRequest(MembershipCommand.RaiseEpoch, "", "", (int)epoch);
-        var cluster = await fetch().ConfigureAwait(false);
-        var nodes = new Queue<string>(contacts.Union(Membership.From(cluster.Configuration.Members).Nodes));
+        var cluster = await ClusterView.FetchAsync(client, map, cell, cancellationToken).ConfigureAwait(false);
+        var nodes = new Queue<string>(ClusterView.GetNodes(client, cell));
         string? refusal = null;
         string? timeoutMessage = null;
         while (cluster.Configuration.Epoch < epoch)
@@ -155,31 +129,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
                 if (e.IsOutcomeUnknown)
                     _mayHaveChanged = true;
             }
-            cluster = await fetch().ConfigureAwait(false);
-        }
-    }
-
-    // Waits until a quorum has installed the new epoch, after which no shard can commit a version of an older epoch. The method
-    // detects this by retrying a probe write that requires a version in the new epoch. Such a write succeeds only after a quorum
-    // has installed the epoch (see docs/internals/protocol.md).
-    private async Task WaitForQuorumAsync(uint epoch, CancellationToken cancellationToken)
-    {
-        var floor = new RecordVersion(new Ballot(epoch, 0, 0, 0), 0);
-        await client.RaiseFloorsAsync(floor, cancellationToken).ConfigureAwait(false);
-        var deleteIfAbsent = Operation.CompareAndSet(RecordVersion.None, value: null);
-        for (var clock = Stopwatch.StartNew(); ; )
-        {
-            // The random probe key is truncated to the key size limit, so it may match an existing key. A match is harmless,
-            // because the probe is conditional on the key being absent and therefore never changes an existing value.
-            var name = $"firecloud restore {Guid.NewGuid():n}";
-            var key = name[Math.Max(0, name.Length - limits.MaxKeyBytes)..];
-            var result = await client.RunAsync(key, deleteIfAbsent, RequestTimeout, cancellationToken).ConfigureAwait(false);
-            if (result.Kind == ResultKind.Done && result.Chosen > floor)
-                return;
-            cancellationToken.ThrowIfCancellationRequested();
-            if (clock.Elapsed > AdoptionTimeout)
-                throw CreateError(epoch, result.Message);
-            await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
+            cluster = await ClusterView.FetchAsync(client, map, cell, cancellationToken).ConfigureAwait(false);
         }
     }
 }

@@ -1,5 +1,6 @@
 using System.CommandLine;
 using System.Globalization;
+using System.Text.Json.Nodes;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Host.Shared;
@@ -36,7 +37,12 @@ internal static class BackupCommands
             HelpName = "COUNT",
         };
         var command = CreateCommand("backup", "Back up all keys of a running cluster to a file.", nodes, json, target);
+        var partial = new Option<bool>("--partial")
+        {
+            Description = "If a cell is unavailable, save the shards of the other cells and mark the file as partial.",
+        };
         command.Options.Add(keep);
+        command.Options.Add(partial);
         command.Subcommands.Add(CreateVerifyCommand(json));
         command.Validators.Add(result =>
         {
@@ -58,7 +64,14 @@ internal static class BackupCommands
                 RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
                 {
                     var name = parseResult.GetValue(target)!;
-                    var summary = await BackUpAsync(client, name, parseResult.GetValue(keep), progress, cancellationToken);
+                    var summary = await BackUpAsync(
+                        client,
+                        name,
+                        parseResult.GetValue(keep),
+                        parseResult.GetValue(partial),
+                        progress,
+                        cancellationToken
+                    );
                     return () =>
                         name == BackupStreams.Name
                             ? ExitCodes.Success
@@ -72,6 +85,7 @@ internal static class BackupCommands
         FirecloudClient client,
         string target,
         int? keep,
+        bool allowsPartial,
         IProgress<BackupProgress>? progress,
         CancellationToken cancellationToken
     )
@@ -81,6 +95,12 @@ internal static class BackupCommands
         var summary = await (
             target == BackupStreams.Name ? BackupStreams.WriteAsync(WriteAsync, cancellationToken) : WriteAsync(target)
         );
+        if (summary.Header.IsPartial)
+        {
+            if (target == BackupStreams.Name)
+                Printer.PrintError(DescribeMissing(summary.Header));
+            return summary; // The full backups are still needed, and their alert must still fire.
+        }
         if (keep is { } count)
             BackupDirectory.Prune(summary, count, Printer.PrintError, cancellationToken);
         // The time is stored last, so that a backup that is damaged or was not delivered does not silence the alert.
@@ -88,7 +108,8 @@ internal static class BackupCommands
             Printer.PrintError($"The backup is complete, but the metrics may not show it. {failure.Message}");
         return summary;
 
-        Task<BackupSummary> WriteAsync(string path) => FirecloudBackup.WriteAsync(client, path, progress, cancellationToken);
+        Task<BackupSummary> WriteAsync(string path) =>
+            FirecloudBackup.WriteAsync(client, path, allowsPartial, progress, cancellationToken);
     }
 
     private static Command CreateVerifyCommand(Option<bool> json)
@@ -134,7 +155,8 @@ internal static class BackupCommands
         var force = new Option<bool>("--force")
         {
             Description =
-                "Restore even if the cluster is not empty. Keys that are in the backup are overwritten, and other keys are kept.",
+                "Restore even if the cluster is not empty. Keys that are in the backup are overwritten, and other keys are kept. "
+                + "With --cell, accept a backup of another cluster.",
         };
         var command = CreateCommand(
             "restore",
@@ -143,8 +165,21 @@ internal static class BackupCommands
             json,
             file
         );
+        var cell = new Option<int?>("--cell")
+        {
+            Description = "Restore only the shards of this cell, which must have lost its data, and let the cell resume.",
+            HelpName = "CELL",
+        };
+        var partial = new Option<bool>("--partial") { Description = "Accept a partial backup that lacks some of the shards." };
         command.Options.Add(force);
+        command.Options.Add(cell);
+        command.Options.Add(partial);
         var ignoreVersions = AddIgnoreVersions(command);
+        command.Validators.Add(result =>
+        {
+            if (result.GetResult(cell) is not null && result.GetValue(ignoreVersions))
+                result.AddError("A lost cell always advances its epoch. Omit --ignore-versions.");
+        });
         command.SetAction(
             (parseResult, cancellationToken) =>
                 RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
@@ -152,14 +187,21 @@ internal static class BackupCommands
                     var summary = await BackupStreams.ReadAsync(
                         parseResult.GetValue(file)!,
                         path =>
-                            FirecloudBackup.RestoreAsync(
-                                client,
-                                path,
-                                parseResult.GetValue(force),
-                                parseResult.GetValue(ignoreVersions),
-                                progress,
-                                cancellationToken
-                            ),
+                            parseResult.GetValue(cell) is { } lost
+                                ? new CellRestore(client, lost)
+                                {
+                                    AllowsOtherCluster = parseResult.GetValue(force),
+                                    AllowsPartial = parseResult.GetValue(partial),
+                                }.RunAsync(path, progress, cancellationToken)
+                                : FirecloudBackup.RestoreAllAsync(
+                                    client,
+                                    path,
+                                    parseResult.GetValue(force),
+                                    parseResult.GetValue(ignoreVersions),
+                                    parseResult.GetValue(partial),
+                                    progress,
+                                    cancellationToken
+                                ),
                         cancellationToken
                     );
                     return () =>
@@ -367,14 +409,25 @@ internal static class BackupCommands
         Printer.PrintResult(
             json,
             ExitCodes.Success,
-            text,
+            summary.Header.IsPartial ? $"{text}\n{DescribeMissing(summary.Header)}" : text,
             ("file", summary.File),
             ("cluster", summary.Header.ClusterId.ToString("x16", CultureInfo.InvariantCulture)),
             ("begun", FormatTime(summary.Header.Begun)),
             ("ended", FormatTime(summary.Ended)),
             ("keys", summary.Records),
-            ("bytes", summary.Bytes)
+            ("bytes", summary.Bytes),
+            ("missingShards", new JsonArray([.. summary.Header.MissingShards.Select(shard => (JsonNode)shard)]))
         );
+
+    private static string DescribeMissing(BackupHeader header)
+    {
+        var runs = header
+            .MissingShards.Index()
+            .GroupBy(shard => shard.Item - shard.Index, shard => shard.Item)
+            .Select(run => run.First() == run.Last() ? $"{run.First()}" : $"{run.First()}-{run.Last()}");
+        return $"The backup is partial and lacks {header.MissingShards.Count} of {header.Shards} shards: "
+            + $"{string.Join(", ", runs)}.";
+    }
 
     private static string FormatSize(BackupSummary summary) =>
         $"{Printer.FormatCount(summary.Records, "key")} ({Printer.FormatCount(summary.Bytes, "byte")})";

@@ -60,7 +60,7 @@ internal static class BackupDirectory
             {
                 using (var reader = new BackupReader(file))
                 {
-                    if (reader.Header.ClusterId != clusterId)
+                    if (reader.Header.ClusterId != clusterId || reader.Header.IsPartial)
                         continue;
                 }
                 if (kept < keep)

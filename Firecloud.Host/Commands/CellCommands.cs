@@ -47,6 +47,10 @@ internal static class CellCommands
             if (result.Tokens is [{ Value: var text }] && !ushort.TryParse(text, CultureInfo.InvariantCulture, out _))
                 result.AddError($"'{text}' is not a valid cell number. Specify 0 to {ushort.MaxValue}.");
         });
+        var onlyCell = new Option<bool>("--only-cell")
+        {
+            Description = "Confirm that the cluster has no cell other than cell 0, not even one that is down.",
+        };
         var mode = ChoiceArgument.Create("MODE", "The new mode", [.. Modes.Keys]);
         Option[] changeOptions = [MemberCommands.DryRun, MemberCommands.NoWait, ChangeTracker.WaitOption];
         return new Command(
@@ -68,6 +72,17 @@ internal static class CellCommands
                 number,
                 changeOptions,
                 (r, cluster) => PlanRemoval(cluster, r.GetValue(number))
+            ),
+            Define(
+                "accept-loss",
+                "Let a cell that has lost its data serve its shards without that data.",
+                number,
+                [onlyCell, MemberCommands.DryRun],
+                (r, _) =>
+                    new CellRequest(r.GetValue(onlyCell) ? CellCommand.ResumeAlone : CellCommand.AcceptLoss)
+                    {
+                        Cell = r.GetValue(number),
+                    }
             ),
             Define(
                 "balancer",
@@ -128,9 +143,10 @@ internal static class CellCommands
         if (plan is null)
             return CellTable.Print(cluster, json);
         var request = plan(parseResult, cluster) with { IsDryRun = parseResult.GetValue(MemberCommands.DryRun) };
-        var cellZero = new CellSelector(client, [cluster.Reference.Address, .. nodes], _ => 0);
-        var (reply, _) = await cellZero.ExecuteAsync(
-            await cellZero.FindServingNodeAsync(cancellationToken),
+        var cell = request.Command == CellCommand.AcceptLoss ? request.Cell : 0;
+        var selector = new CellSelector(client, [cluster.Reference.Address, .. nodes], _ => cell);
+        var (reply, _) = await selector.ExecuteAsync(
+            await selector.FindServingNodeAsync(cancellationToken),
             (node, timeout) => client.Nodes.ExecuteCommandAsync(node, request, timeout, cancellationToken),
             cancellationToken
         );
@@ -138,7 +154,7 @@ internal static class CellCommands
             return Printer.PrintFailure("refused", reply.Message, json, ExitCodes.Refused);
         if (
             reply.Committed is not { } committed
-            || request.Command == CellCommand.SetBalancer
+            || request.Command is not (CellCommand.Add or CellCommand.Drain)
             || parseResult.GetValue(MemberCommands.NoWait)
         )
         {
@@ -159,7 +175,7 @@ internal static class CellCommands
         CancellationToken cancellationToken
     )
     {
-        var (map, isRemoval) = (committed.Configuration.Placement!.Map, request.Command == CellCommand.Drain);
+        var (map, isRemoval) = (committed.Configuration.Placement.Map, request.Command == CellCommand.Drain);
         var progress = new CellProgress(isRemoval ? request.Cell : map.Cells[^1].Id, isRemoval, committed);
         IReadOnlyList<string> seeds = [.. map.Cells[0].Members.Select(member => member.ToString())];
         string? printed = null;

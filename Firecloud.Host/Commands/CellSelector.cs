@@ -71,5 +71,5 @@ internal sealed class CellSelector(FirecloudClient client, IReadOnlyList<string>
     }
 
     private bool IsSuitable(NodeStatus status) =>
-        status.Serving && (status.ScaleOut is not { } map || (selectCell(map) ?? map.Cell) == map.Cell);
+        status.Serving && (status.ScaleOut is not { HasGrown: true } map || (selectCell(map) ?? map.Cell) == map.Cell);
 }

@@ -23,7 +23,7 @@ internal static class CellTable
 
     /// <summary>Returns a line with the number, the state and the shards of a cell.</summary>
     public static string FormatHeading(SurveyedCell cell) =>
-        $"cell {cell.Id}: {cell.Status.State}, {(cell.IsServing ? "serving" : "not serving")}, "
+        $"cell {cell.Id}: {cell.Status.State}, {(cell is { IsServing: true, Diagnosis: null } ? "serving" : "not serving")}, "
         + Printer.FormatCount(cell.Status.Shards, "shard")
         + (cell.Status.Importing > 0 ? $", importing {cell.Status.Importing}" : "")
         + (cell.Status.Exporting > 0 ? $", exporting {cell.Status.Exporting}" : "");
@@ -43,6 +43,8 @@ internal static class CellTable
     private static IEnumerable<string> FormatCell(CellOverview cluster, SurveyedCell cell)
     {
         yield return FormatHeading(cell);
+        if (cell.Diagnosis is { } diagnosis)
+            yield return $"  {diagnosis}";
         var zones = CellPlanner.GetZones(cell.Status, cluster.Inventory);
         foreach (var (node, (zone, votes)) in cell.Nodes.Zip(zones))
         {
@@ -61,7 +63,7 @@ internal static class CellTable
         {
             ["id"] = cell.Id,
             ["state"] = cell.Status.State,
-            ["serving"] = cell.IsServing,
+            ["serving"] = cell is { IsServing: true, Diagnosis: null },
             ["fault"] = cell.Fault,
             ["members"] = new JsonArray([.. cell.Status.Members.Select(member => (JsonNode)member)]),
             ["votes"] = new JsonArray([.. cell.Status.Votes.Select(votes => (JsonNode)votes)]),

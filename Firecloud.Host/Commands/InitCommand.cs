@@ -159,8 +159,11 @@ internal static class InitCommand
                   members = [{{string.Join(", ", members.Select(m => $"\"{m}\""))}}]
                   votes = [{{string.Join(", ", votes)}}]
                   storage.data-dir = {{ClientSystem.Quote(data)}}
+                  # If a firewall separates the nodes, set the UDP port of the control plane and open it.
+                  # control.port = 8908
                   # The users for HTTP and the Redis protocol. The password of admin is in the file admin-password, which the node does not read.
-                  security.users = ["admin {{hash}} admin"]
+                  # The user clients defines the rights of the secret that `firecloud client-secret` prints.
+                  security.users = ["admin {{hash}} admin", "clients - write"]
                   # The listen address for the web UI, metrics and health probes. To allow remote access, use *:{{httpPort}} and configure security.tls.
                   http.listen = "127.0.0.1:{{httpPort}}"
                 }

@@ -261,14 +261,14 @@ internal static class MemberCommands
                 ExitCodes.Success,
                 "",
                 [
-                    .. status.ScaleOut is { } map ? [("cell", map.Cell)] : Array.Empty<(string, JsonNode?)>(),
+                    .. status.ScaleOut is { HasGrown: true } map ? [("cell", map.Cell)] : Array.Empty<(string, JsonNode?)>(),
                     ("epoch", status.Epoch),
                     ("members", new JsonArray([.. members])),
                     ("change", status.Change),
                 ]
             );
         }
-        var cell = status.ScaleOut is null ? "" : $"cell {status.ScaleOut.Cell}; ";
+        var cell = status.ScaleOut is not { HasGrown: true } ? "" : $"cell {status.ScaleOut.Cell}; ";
         Console.WriteLine($"{cell}epoch {status.Epoch}; reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}");
         foreach (var member in status.Members)
         {

@@ -67,9 +67,9 @@ internal static class StatusTable
     private static IEnumerable<string> FormatRow(NodeStatus status, IReadOnlyList<MemberStatus> members)
     {
         yield return status.Address.EscapeMarkup();
-        yield return status.Serving
-            ? $"[green]{status.State.EscapeMarkup()}, serving[/]"
-            : $"[red]{status.State.EscapeMarkup()}, not serving[/]";
+        yield return status.SuspensionReason is not null ? $"[red]{status.State.EscapeMarkup()}, suspended[/]"
+        : status.Serving ? $"[green]{status.State.EscapeMarkup()}, serving[/]"
+        : $"[red]{status.State.EscapeMarkup()}, not serving[/]";
         yield return $"{status.VotesReachable} (quorum: {status.VotesNeeded})";
         yield return status.Counters.TryGetValue("keys", out var keys) ? $"{keys}" : "";
         var ownCell = status.ScaleOut?.Cells.FirstOrDefault(cell => cell.Id == status.ScaleOut.Cell);

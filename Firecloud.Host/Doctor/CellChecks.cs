@@ -10,7 +10,11 @@ internal static class CellChecks
     {
         foreach (var cell in cluster.Cells)
         {
-            if (!cell.IsServing)
+            if (cell.Diagnosis is { } diagnosis)
+            {
+                yield return Report(cell, diagnosis, "See docs/operations/runbook.md before you change the cell.");
+            }
+            else if (!cell.IsServing)
             {
                 yield return Report(
                     cell,
@@ -50,6 +54,7 @@ internal static class CellChecks
         var obstacle =
             !cell.IsMoving ? null
             : !cell.IsServing ? "the cell is not serving requests"
+            : cell.Diagnosis is not null ? cell.Fault
             : cell.Status.Importing > 0 && cell.Statuses.Any(s => s.Store is { Full: true }) ? "the disk of a member is full"
             : FindIsolatedNodes(cluster, cell).Length > 0 ? "the cell is unreachable from members of other cells"
             : null;
@@ -86,7 +91,7 @@ internal static class CellChecks
                 "The balancer pauses between moves, and moves shards only between healthy cells. Check again with 'firecloud cell list'."
             );
         }
-        if (cluster.BalancerMode != "running")
+        if (cluster.BalancerMode is not (null or "running"))
         {
             yield return new Finding(
                 address,

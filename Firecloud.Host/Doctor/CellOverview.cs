@@ -15,6 +15,9 @@ internal sealed record SurveyedCell(CellStatus Status, IReadOnlyList<NodeProbeRe
 
     public bool IsServing => Statuses.Any(s => s.Serving);
 
+    /// <summary>Gets the reason why the cell is suspended or contradicts the map of another cell, or null.</summary>
+    public string? Diagnosis { get; init; }
+
     public bool IsMoving => Status.Importing + Status.Exporting > 0;
 
     /// <summary>Gets a value indicating whether a member is down while the cell still has the quorum to replace it.</summary>
@@ -26,6 +29,7 @@ internal sealed record SurveyedCell(CellStatus Status, IReadOnlyList<NodeProbeRe
     /// <summary>Gets the reason why the cell is not fully healthy as a clause, or null if the cell is healthy.</summary>
     public string? Fault =>
         (IsServing ? null : "none of its members is serving requests")
+        ?? (Diagnosis is null ? null : "it is suspended or contradicts the cluster map")
         ?? Nodes.Select(DescribeFault).FirstOrDefault(fault => fault is not null)
         ?? (Statuses.Any(s => s.Change is not null) ? "a membership change is in progress" : null);
 
@@ -49,8 +53,8 @@ internal sealed record SurveyedCell(CellStatus Status, IReadOnlyList<NodeProbeRe
 /// <param name="Cells">The cells that have not been removed, in ascending order of their numbers.</param>
 internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<SurveyedCell> Cells)
 {
-    /// <summary>Gets the mode of the balancer, or null if the cluster has no map.</summary>
-    public string? BalancerMode => Reference.ScaleOut?.Balancer;
+    /// <summary>Gets the mode of the balancer, or null if the cluster has never grown.</summary>
+    public string? BalancerMode => Reference.ScaleOut is { HasGrown: true } cells ? cells.Balancer : null;
 
     /// <summary>
     /// Gets the status of the control plane, preferably from the balancer's node. Null if no node has joined it.
@@ -83,30 +87,41 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
         }
     }
 
-    /// <summary>Creates the overview of the cluster to which a node belongs. A cluster without a map has only cell 0.</summary>
+    /// <summary>Creates the overview of the cluster to which a node belongs.</summary>
     /// <param name="home">The status of a member.</param>
     /// <param name="results">The results for all contacted addresses, which may include nodes of other clusters.</param>
     public static CellOverview Create(NodeStatus home, IReadOnlyList<NodeProbeResult> results)
     {
         var known = GetListedMembers(home).ToHashSet(StringComparer.OrdinalIgnoreCase);
-        var reference = results
+        var statuses = results
             .Select(result => result.Status)
             .OfType<NodeStatus>()
             .Where(s => known.Overlaps(GetListedMembers(s)))
             .DefaultIfEmpty(home)
-            .MaxBy(s => (s.Serving, s.ScaleOut?.Cell == 0, s.Epoch, s.Revision))!;
+            .ToArray();
+        // A cell 0 that has lost its state lists only itself, and must not hide the other cells.
+        var cluster = statuses
+            .GroupBy(s => s.ScaleOut?.ClusterId)
+            .MaxBy(g => (g.Max(s => s.ScaleOut?.Cells.Count), g.Key is not null))!;
+        var faults = cluster
+            .SelectMany(s => s.ScaleOut?.Cells.Where(cell => cell.Fault is not null) ?? [])
+            .ToLookup(cell => cell.Id, cell => cell.Fault);
+        var reference = cluster.MaxBy(s => (s.SuspensionReason is null, s.Serving, s.ScaleOut?.Cell == 0, s.Epoch, s.Revision))!;
         return new CellOverview(
             reference,
             [
-                .. (reference.ScaleOut?.Cells ?? [DescribeOnlyCell(home)]).Select(cell => new SurveyedCell(
+                .. reference.ScaleOut!.Cells.Select(cell => new SurveyedCell(
                     cell,
                     [.. cell.Members.Select(address => NodeProbeResult.Find(results, address))]
-                )),
+                )
+                {
+                    Diagnosis = faults[cell.Id].FirstOrDefault(),
+                }),
             ]
         );
     }
 
-    /// <summary>Returns the addresses of the members of all cells in a node's map, or none if the node has no map.</summary>
+    /// <summary>Returns the addresses of the members of all cells in a node's map.</summary>
     public static IEnumerable<string> GetListedMembers(NodeStatus status) =>
         status.ScaleOut?.Cells.SelectMany(cell => cell.Members) ?? [];
 
@@ -150,16 +165,4 @@ internal sealed record CellOverview(NodeStatus Reference, IReadOnlyList<Surveyed
         if (Decision is { } decision)
             yield return decision;
     }
-
-    private static CellStatus DescribeOnlyCell(NodeStatus status) =>
-        new(
-            0,
-            "active",
-            [.. status.Members.Select(m => m.Address)],
-            [.. status.Members.Select(m => m.Votes)],
-            [.. status.Members.Where(m => m is { Reachable: true, Voting: true }).Select(m => m.Address)],
-            status.Shards,
-            0,
-            0
-        );
 }

@@ -51,6 +51,11 @@ internal static class ClusterChecks
                 s => $"users with the checksum {s.UsersChecksum}",
                 "Copy the same firecloud.security.users entries, with the same hashes, to every node."
             ),
+            .. FindMismatches(
+                responding,
+                s => $"client secrets with the checksum {s.ClientSecretsChecksum}",
+                "Copy the same client-secrets entries and files to every node. Derived client secrets differ until every node has the same member secrets."
+            ),
             .. responding
                 .Where(n => n.Status!.ReloadError is not null)
                 .Select(n => new Finding(

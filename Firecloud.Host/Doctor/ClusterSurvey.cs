@@ -26,7 +26,7 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
     /// <summary>Gets the status from which <see cref="Members"/> was taken, or null if no node responded.</summary>
     public NodeStatus? Newest { get; init; }
 
-    /// <summary>Gets the cells, or null if the cluster has no cluster map or the survey ended early.</summary>
+    /// <summary>Gets the cells, or null if the cluster has never grown or the survey ended early.</summary>
     public CellOverview? Cells { get; init; }
 
     /// <summary>Gets the statuses of the nodes that responded.</summary>
@@ -106,9 +106,11 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
             .OrderBy(r => r.Node, AddressComparer)
             .GroupBy(r => r.Status!.Cluster)
             .MaxBy(g => (g.Key is not null, g.Count(r => seeds.Contains(r.Node, AddressComparer)), g.Count()));
-        var newest = cluster?.Select(r => r.Status!).MaxBy(s => (s.Epoch, s.Revision, s.ScaleOut is not null));
+        var newest = cluster?.Select(r => r.Status!).MaxBy(s => (s.Epoch, s.Revision, s.ScaleOut is { HasGrown: true }));
         var members = newest?.Members ?? [];
         var cells = newest?.ScaleOut is null ? null : CellOverview.Create(newest, results);
+        if (cells?.Reference is { ScaleOut.HasGrown: false, SuspensionReason: null })
+            cells = null;
         var listed = cells?.Cells.SelectMany(cell => cell.Status.Members) ?? [];
         var addresses = listed.Concat(members.Select(m => m.Address)).Concat(seeds).Distinct(AddressComparer);
         return new ClusterSurvey([.. addresses.Select(a => NodeProbeResult.Find(results, a))], members)

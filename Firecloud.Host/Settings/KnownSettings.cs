@@ -1,4 +1,3 @@
-using Akka.Cluster;
 using Akka.Configuration;
 using Akka.Remote;
 using Firecloud.Actors.Settings;
@@ -25,9 +24,6 @@ internal static class KnownSettings
     private static readonly Lazy<Config> AkkaDefaults = new(() =>
         AkkaOverUdp
             .Config.WithFallback(
-                ConfigurationFactory.FromResource("Akka.Cluster.Configuration.Cluster.conf", typeof(Cluster).Assembly)
-            )
-            .WithFallback(
                 ConfigurationFactory.FromResource("Akka.Remote.Configuration.Remote.conf", typeof(RemoteSettings).Assembly)
             )
             .WithFallback(ConfigurationFactory.Default())

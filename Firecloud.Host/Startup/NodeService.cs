@@ -22,6 +22,8 @@ internal sealed class NodeService(
     ConfigSource? source = null
 ) : IHostedService, IAsyncDisposable
 {
+    private static readonly TimeSpan ControlPlaneDelay = TimeSpan.FromSeconds(3);
+
     private readonly ILogger _log = loggers.CreateLogger("node");
     private ActorSystem? _system;
     private FirecloudNode? _node;
@@ -89,8 +91,16 @@ internal sealed class NodeService(
         if (system.WhenTerminated.IsCompleted)
             return servers;
         LogStartup(node.Settings, servers.Resp, servers.HttpEndPoint);
-        _ = WarmUp.RunAsync(node);
+        _ = WarmUpAndStartControlPlaneAsync(node);
         return servers;
+    }
+
+    // Starting the control system takes CPU time, which the first requests and other nodes on this machine need more urgently.
+    private static async Task WarmUpAndStartControlPlaneAsync(FirecloudNode node)
+    {
+        await WarmUp.RunAsync(node);
+        await Task.Delay(ControlPlaneDelay);
+        node.StartControlPlane();
     }
 
     private void LogStartup(NodeSettings settings, RespServer? resp, IPEndPoint? http)

@@ -24,7 +24,9 @@ internal static class WarmUp
     /// </summary>
     public static async Task RunAsync(FirecloudNode node)
     {
-        var key = ReservedKeys.Create($"first {node.Settings.Self}");
+        var placement = node.Configuration.Placement;
+        var shard = placement.Map.GetShards(placement.Cell).FirstOrDefault();
+        var key = ReservedKeys.CreateInShard((uint)shard, [.. "first "u8, (byte)node.Settings.Self]);
         var value = "1"u8.ToArray();
         Operation[] operations =
         [
@@ -71,7 +73,7 @@ internal static class WarmUp
     }
 
     private static bool IsInOwnCell(Configuration configuration, Key key) =>
-        configuration.Placement?.Serves(key, key.Shard(configuration.Shards)) != false;
+        configuration.Placement.Serves(key, key.Shard(configuration.Shards));
 
     private static Task<OperationResult> SubmitAsync(FirecloudNode node, Key key, Operation operation)
     {

@@ -33,6 +33,7 @@ public sealed class DeployFilesTests
             );
             Assert.Equal($"firecloud-{node}.firecloud:8808", $"{settings.Address}");
             Assert.Equal(int.Parse(Text(StatefulSetSpec["replicas"]), null), settings.Configuration.Members.Count);
+            Assert.Equal(GetContainerPort("control"), settings.Control.Port);
             Assert.Equal(AccessLevel.None, settings.Access.Anonymous.Level);
             Assert.Equal(
                 [GetContainerPort("redis"), GetContainerPort("http")],

@@ -27,6 +27,7 @@ public sealed class CellCommandTests(ITestOutputHelper output) : IAsyncLifetime
     public async Task Commands_add_and_remove_a_cell_through_a_node_of_any_cell()
     {
         _cluster = await InProcessCluster.StartAsync(settings: TestSpares.Settings, spares: 4);
+        await _cluster.DeclareClusterIdAsync();
         await using var spares = new TestSpares(_cluster);
         foreach (var node in TestCells.GetNodes(1))
             spares.Start(node, $"firecloud.zone = {"aabc"[node - 4]}");

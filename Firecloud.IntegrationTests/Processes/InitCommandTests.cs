@@ -30,7 +30,9 @@ public sealed class InitCommandTests : IDisposable
             var settings = NodeSettings.From(ConfigFiles.Read(Path.Combine(directory, host, "firecloud.conf")));
             Assert.Equal((node, address, 3), (settings.Self, $"{settings.Address}", settings.Configuration.Votes.Quorum));
             var password = (await File.ReadAllTextAsync(Path.Combine(directory, host, "admin-password"))).Trim();
-            var admin = Assert.Single(settings.Security.Users);
+            Assert.Equal(["admin", "clients"], settings.Security.Users.Select(user => user.Name));
+            var (admin, clients) = (settings.Security.Users[0], settings.Security.Users[1]);
+            Assert.Equal((AccessLevel.Write, 0), (clients.Level, clients.Passwords.Count));
             Assert.Equal(
                 ("admin", AccessLevel.Admin, AccessLevel.None),
                 (admin.Name, admin.Level, settings.Access.Anonymous.Level)

@@ -95,8 +95,7 @@ public sealed class StartFailsClosedTests : IDisposable
     {
         const string Secret = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]";
         var node =
-            $"firecloud {{ members = [\"127.0.0.1:{FreePorts.Udp(1)[0]}\"], votes = [1], node = 0, storage.kind = memory }}\n"
-            + "firecloud.cluster = off";
+            $"firecloud {{ members = [\"127.0.0.1:{FreePorts.Udp(1)[0]}\"], votes = [1], node = 0, storage.kind = memory }}";
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
         builder.Services.AddAkka("firecloud", akka =>
             _ = isFirst

@@ -29,8 +29,9 @@ public sealed class CommandTableTests
         Assert.All(CommandTable.Supported, spec =>
         {
             Assert.True(
-                new object?[] { spec.Plan, spec.Run }.Count(handler => handler is not null) == (spec.RunsWhen is null ? 1 : 2),
-                $"{spec.Name} must set exactly one of Plan and Run, or both if it runs across cells."
+                new object?[] { spec.Plan, spec.PlanInSteps, spec.Run }.Count(handler => handler is not null)
+                    == (spec.RunsWhen is null ? 1 : 2),
+                $"{spec.Name} must set exactly one handler, or both Plan and Run if it has RunsWhen."
             );
             Assert.EndsWith(".", spec.Summary.TrimEnd('`'), StringComparison.Ordinal);
             Assert.Equal(spec.Name, spec.Name.ToUpperInvariant());

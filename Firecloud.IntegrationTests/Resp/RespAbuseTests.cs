@@ -119,7 +119,7 @@ public sealed class RespAbuseTests(RespAbuseTests.Target target, ITestOutputHelp
                 ])
             );
             Assert.All(reads, response =>
-                Assert.StartsWith("-ERR MGET: The transaction would read", response, StringComparison.Ordinal)
+                Assert.StartsWith("-ERR MGET: The command would read", response, StringComparison.Ordinal)
             );
             foreach (var command in new[] { "EXISTS", "DEL" })
             {

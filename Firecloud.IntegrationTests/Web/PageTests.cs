@@ -56,6 +56,7 @@ public sealed class PageTests : IAsyncLifetime
         Assert.False(await page.IsVisibleAsync("#cells"));
         await _cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));
         await WaitForTextAsync(page, "#cells", "256");
+        await WaitForTextAsync(page, "#cells", "healthy");
         await WaitForTextAsync(page, "#balancer", "Spares: none.");
 
         await _cluster.PartitionAsync([0], [2]);

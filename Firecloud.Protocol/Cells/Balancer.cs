@@ -62,7 +62,12 @@ internal static class Balancer
             {
                 notes.Add(
                     $"{missing[0]} of cell {cell.Id} is not responding, "
-                        + "and will be replaced if it remains unreachable for the time in firecloud.control.replace-after."
+                        + (
+                            ChooseSpare(survey, cell, missing[0], spares).Obstacle is { } reason
+                                ? $"and cannot be replaced, because {reason}"
+                            : survey.Map.Balancer.Mode != BalancerMode.Running ? "and is not replaced until the balancer runs."
+                            : "and will be replaced if it remains unreachable for the time in firecloud.control.replace-after."
+                        )
                 );
                 continue;
             }
@@ -179,6 +184,10 @@ internal static class Balancer
         if (!statuses.Any() && !survey.Map.HasData(cell.Id))
             return $"Cell {cell.Id} starts when all of its members are running. If one of them has failed, "
                 + $"run 'firecloud cell remove {cell.Id}' and add a cell again.";
+        if (statuses.Select(status => status.SuspensionReason).OfType<string>().FirstOrDefault() is { } reason)
+            return reason;
+        if (cell.Incarnation == 0)
+            return $"Cell {cell.Id} is starting.";
         if (cell.Members.FirstOrDefault(member => !statuses.Any(s => s.Address == $"{member}" && IsHealthy(s))) is { } unhealthy)
             return $"Cell {cell.Id} cannot send or receive shards until {unhealthy} is voting, "
                 + "reaches all members and has no membership change in progress.";

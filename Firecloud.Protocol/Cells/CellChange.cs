@@ -19,9 +19,15 @@ internal static class CellChange
     public static PlannedChange Plan(ConfigurationRecord record, CellRequest request, ulong clusterId, Rules? rules = null)
     {
         var configuration = record.Configuration;
-        var (own, map) = configuration.Placement ?? new Placement(0, ClusterMap.Create(clusterId, 0, configuration));
+        var (own, map) = configuration.Placement;
+        if (own == 0 && map.ClusterId == 0)
+            map = map with { ClusterId = clusterId };
         if (own == 0 && clusterId == 0)
             return Refuse("This node has not joined a cluster yet. Try again when 'firecloud status' shows it as voting.");
+        if (request.Command is CellCommand.AcceptLoss or CellCommand.StartRestore or CellCommand.ResumeAlone)
+            return Resume(record, request, rules ?? Rules.Protocol);
+        if (configuration.Placement.SuspensionReason is { } reason)
+            return Refuse(reason);
         var (next, message) = request.Command switch
         {
             CellCommand.Enable => (map, "The cluster accepts spare nodes."),
@@ -32,6 +38,41 @@ internal static class CellChange
             _ => (map with { Balancer = (map.Balancer.Revision + 1, request.Mode) }, Describe(request.Mode)),
         };
         return next is null ? Refuse(message) : new PlannedChange(MapChange.Apply(record, next, rules), message);
+    }
+
+    /// <summary>
+    /// Returns the refusal of an addition while some members of cell 0 could not tell the loss of all their stores from a new
+    /// cluster, or null if there are no such members.
+    /// </summary>
+    /// <param name="next">The configuration that results from the addition.</param>
+    /// <param name="declaring">The members whose settings contain the ID of the cluster.</param>
+    public static PlannedChange? RequireDeclaredClusterId(Configuration next, MemberSet declaring) =>
+        next.Votes.AllMembers - declaring is { IsEmpty: false } missing
+            ? Refuse(
+                $"Add the line firecloud.cluster-id = \"{next.Placement.Map.ClusterId:x}\" to the configuration file of every "
+                    + "member of cell 0, and repeat the command. No restart is needed. Without it, members that lose their data "
+                    + $"would start a second cluster. Not confirmed by: {string.Join(", ", missing.Select(m => next.Members[m]))}."
+            )
+            : null;
+
+    private static PlannedChange Resume(ConfigurationRecord record, CellRequest request, Rules rules)
+    {
+        var (own, restores) = (record.Configuration.Placement, request.Command == CellCommand.StartRestore);
+        if (request.Cell != own.Cell)
+            return Refuse($"This node is a member of cell {own.Cell}. Send the command to a member of cell {request.Cell}.");
+        if (!own.IsSuspended)
+            return Refuse($"Cell {own.Cell} has not lost its data.");
+        if (request.Command == CellCommand.ResumeAlone)
+            return own.Cell != 0 || own.OtherCells.Any()
+                ? Refuse($"Cell {own.Cell} is not the only cell. {own.SuspensionReason}")
+                : new(CellResumption.ResumeAlone(record, rules), "Cell 0 resumes as the only cell.");
+        if ((!own.HasLostState && !own.AwaitsRestore) || (restores && own.Status == PlacementStatus.Outdated))
+            return Refuse(own.SuspensionReason!);
+        var next = own with { Status = own.HasLostState ? PlacementStatus.Merging : own.Status, AwaitsRestore = restores };
+        return new(
+            MapChange.Apply(record, next, rules),
+            $"Cell {own.Cell} {(restores ? "accepts a restore" : "resumes")} as soon as it has the maps of all other cells."
+        );
     }
 
     private static PlannedChange Refuse(string reason) => new(null, $"{reason} Nothing was changed.");
@@ -48,7 +89,7 @@ internal static class CellChange
         if (map.Cells.Count(cell => cell.State == CellState.Active) >= map.Shards.Count)
             return (null, $"The cluster has {map.Shards.Count} shards (firecloud.shards), so another cell would receive none.");
         var configuration = new Configuration(members, new Votes(NewCellVotes), map.Shards.Count);
-        var cell = new Cell(map.Cells[^1].Id + 1, CellState.Active, configuration);
+        var cell = new Cell(map.Cells[^1].Id + 1, CellState.Active, configuration) { Incarnation = 0 };
         return (
             map.With(cell),
             $"The new cell {cell.Id} has these members and votes: {MemberChange.FormatMembers(configuration)}."
@@ -74,6 +115,8 @@ internal static class CellChange
                 null,
                 $"Cell {target} cannot receive the shards, because it is the source or is draining. Choose another cell."
             );
+        if (cell.Incarnation == 0)
+            return (null, $"Cell {target} has not started yet. It starts when its members and all other cells are running.");
         if (map.IsMoving(own))
             return (null, $"Cell {own} takes part in an unfinished move. Wait until that move has finished.");
         if (shards.Count == 0)

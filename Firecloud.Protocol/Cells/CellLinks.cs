@@ -36,22 +36,17 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     public Action? Changed { get; set; }
 
     /// <inheritdoc cref="CellRouter.Placement"/>
-    public Placement? Placement => gateway.Router.Placement;
+    public Placement Placement => gateway.Router.Placement;
 
     /// <summary>Gets a value indicating whether requests are waiting for a batch window.</summary>
     public bool HasUnsent => _links.Count > 0 && _links.Values.Any(link => Array.Exists(link.Route.Outbox, o => o.Count > 0));
 
-    /// <summary>Returns a snapshot of the map and of the responsive members, or null if the cluster has no map.</summary>
-    public CellView? CreateView() =>
-        Placement is null
-            ? null
-            : new CellView(
-                Placement,
-                _links.Values.ToDictionary(
-                    link => link.Cell,
-                    IReadOnlyList<Member> (link) => [.. link.Route.Responsive.Select(m => link.Members[m])]
-                )
-            );
+    /// <summary>Returns a snapshot of the map and of the responsive members.</summary>
+    public CellView CreateView() =>
+        new(Placement, _links.Values.ToDictionary(link => link.Cell, link => link.GetResponsive()))
+        {
+            Faults = _links.Values.ToDictionary(link => link.Cell, link => link.Fault),
+        };
 
     /// <summary>Gets a value indicating whether the home cell has been removed from the cluster.</summary>
     public bool IsHomeRemoved { get; private set; }
@@ -67,7 +62,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     /// <returns>False if the responder does not belong to another cell of this cluster.</returns>
     public bool TryHandleReusedAddress(ConfigurationReply reply)
     {
-        if (Placement is not { } known || reply.Placement is not { } sender || sender.Cell == known.Cell)
+        if (Placement is not { Map.ClusterId: not 0 } known || reply.Placement is not { } sender || sender.Cell == known.Cell)
             return false;
         if (sender.Map.IsOfSameCluster(known.Map))
             Merge(sender.Map);
@@ -76,17 +71,18 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
 
     /// <summary>Returns true if another cell still responds, but a node does not report a map of that cell's cluster.</summary>
     public bool IsContradictedByOtherCell(ConfigurationReply reply) =>
-        FindResponsive() is not null && reply.Placement?.Map.IsOfSameCluster(Placement!.Map) != true;
+        FindResponsive() is not null && reply.Placement?.Map.IsOfSameCluster(Placement.Map) != true;
 
     /// <summary>Returns true if the map lists a node as a member of another cell.</summary>
     public bool Contains(Member node) => _byAddress.ContainsKey((node.Host, node.Port));
 
     /// <summary>Handles the placement that a member of the home cell has reported or installed.</summary>
-    public void OnHomePlacement(Placement? home)
+    public void OnHomePlacement(Placement home)
     {
-        if (home is not { Map.ClusterId: not 0 })
+        // A map without a cluster ID lists only its own cell. It cannot be merged, and never replaces the map of a cluster.
+        if (ReferenceEquals(home, Placement) || (home.Map.ClusterId == 0 && Placement.Map.ClusterId != 0))
             return;
-        if (Placement is { } known && known.Map.IsOfSameCluster(home.Map))
+        if (home.Map.ClusterId != 0 && Placement.Map.IsOfSameCluster(home.Map))
             Merge(home.Map);
         else if (home.Map.Shards.Count == gateway.Router.Home.Configuration.Shards)
             Install(home);
@@ -152,7 +148,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         var refreshed = ++_rounds % RoundsPerRefresh == 0 ? _rounds / RoundsPerRefresh % _byAddress.Count : -1;
         foreach (var (link, member) in _byAddress.Values)
         {
-            if (refreshed-- == 0 || !link.Serving.Contains(member))
+            if (refreshed-- == 0 || !link.Serving.Contains(member) || !link.Faulty.IsEmpty)
                 SendHeartbeat(link, member);
         }
         foreach (var link in _links.Values)
@@ -180,10 +176,15 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
 
     private void OnConfiguration(Link link, int member, ConfigurationReply reply)
     {
-        var isOfCluster = reply.Placement is { } sender && sender.Map.IsOfSameCluster(Placement!.Map);
+        var isOfCluster = reply.Placement is { } sender && sender.Map.IsOfSameCluster(Placement.Map);
         var isExpected = isOfCluster && reply.Placement!.Cell == link.Cell && reply.From == member;
+        // Members that return with their disks after the loss of these disks was accepted have outdated records.
+        isExpected =
+            isExpected
+            && (reply.Placement!.IsSuspended || reply.Placement.Incarnation >= Placement.Map.FindCell(link.Cell)!.Incarnation);
         link.View.OnResponseReceived(member);
         link.Verified = isExpected ? link.Verified.With(member) : link.Verified.Without(member);
+        link.SetFault(member, CellComparison.FindFault(Placement.Map, link.Cell, reply.Placement));
         link.Voting = reply.Ready ? link.Voting.With(member) : link.Voting.Without(member);
         UpdateRoute(link);
         if (isOfCluster)
@@ -192,7 +193,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
 
     private void Merge(ClusterMap map)
     {
-        var merged = Placement!.Map.Merge(map);
+        var merged = Placement.Map.Merge(map);
         if (!ReferenceEquals(merged, Placement.Map))
             Install(Placement with { Map = merged });
     }
@@ -248,7 +249,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
 
     private void UpdateRoute(Link link)
     {
-        var view = (link.Usable, link.View.Suspected);
+        var view = (link.Usable, link.View.Suspected, link.Fault);
         if (view == link.PublishedView)
             return;
         link.PublishedView = view;
@@ -264,6 +265,11 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
 
     private sealed class Link(int cell, Configuration configuration, CellRoute route)
     {
+        private IReadOnlyList<Member> _responsive = [];
+
+        private readonly string?[] _faults = new string?[configuration.Members.Count];
+        private MemberSet _faulty;
+
         public int Cell => cell;
 
         public Configuration Configuration => configuration;
@@ -284,6 +290,20 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         // If no voting member is reachable, another member forwards the request or returns the reason for refusing it.
         public MemberSet Usable => Serving.IsEmpty ? View.Reachable & Verified : Serving;
 
-        public (MemberSet Usable, MemberSet Suspected)? PublishedView { get; set; }
+        public (MemberSet Usable, MemberSet Suspected, string? Fault)? PublishedView { get; set; }
+
+        public IReadOnlyList<Member> GetResponsive()
+        {
+            Member[] current = [.. route.Responsive.Select(member => Members[member])];
+            return _responsive.SequenceEqual(current) ? _responsive : _responsive = current;
+        }
+
+        public MemberSet Faulty => _faulty & View.Reachable;
+
+        // A minority with a fault may only lag behind its cell.
+        public string? Fault => configuration.Votes.IsQuorum(Faulty) ? _faults[Faulty.First()] : null;
+
+        public void SetFault(int member, string? fault) =>
+            (_faults[member], _faulty) = (fault, fault is null ? _faulty.Without(member) : _faulty.With(member));
     }
 }

@@ -9,22 +9,24 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Cells;
 
-/// <summary>Exchanges the map with the other cells, and removes the cells that have been drained.</summary>
+/// <summary>Exchanges the map with the other cells, resumes a suspended cell, and removes the drained cells.</summary>
 /// <param name="reconfigurator">The reconfigurator of the local node, which commits the merged maps.</param>
+/// <param name="boot">A random number that differs between runs of the node.</param>
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
-internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = null)
+internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rules? rules = null)
 {
     private const int RetryIntervalMs = 100;
     private const int MaxFastRetries = 50;
     private const int SlowRetryIntervalMs = 1000;
     private const uint MaxCounter = Epochs.MaxRestored + (1 << 30);
 
-    // A cell that is up to date is contacted again after this time, because a forced recovery can make it lose a map.
-    private const int RefreshIntervalMs = 30_000;
+    // A cell that is up to date is contacted again after this time, because it may have lost its map.
+    private const int RefreshIntervalMs = 20_000;
 
+    private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly Dictionary<int, Peer> _peers = [];
     private bool _isUpdating;
-    private long _nextRemovalMs = long.MinValue;
+    private long _nextStepMs = long.MinValue;
 
     /// <summary>Gets the requests that the host must send to the nodes' master actors. The host clears the list.</summary>
     public List<(Member To, MapUpdate Update)> Outbox { get; } = [];
@@ -34,7 +36,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = 
     /// </summary>
     public bool IsBusy { get; private set; }
 
-    private Placement? Placement => reconfigurator.LatestRecord.Configuration.Placement;
+    private Placement Placement => reconfigurator.LatestRecord.Configuration.Placement;
 
     /// <summary>Sends the map to each cell that has not confirmed it. Only the preferred member of the cell does so.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
@@ -43,21 +45,31 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = 
         IsBusy = false;
         if (Placement is not { Map.ClusterId: not 0 } own)
             return;
-        foreach (var cell in own.Map.LiveCells.Where(cell => cell.Id != own.Cell))
+        foreach (var cell in own.OtherCells)
         {
             if (!_peers.TryGetValue(cell.Id, out var peer))
                 peer = _peers[cell.Id] = new Peer();
-            peer.Observe(own.Map, nowMs);
+            peer.Observe(own.Map, GetNonce(reconfigurator.LatestRecord), nowMs);
             // The other members also tick frequently after a change, so that they take over promptly if the preferred one fails.
             IsBusy |= !peer.IsUpToDate && nowMs - peer.ChangedMs < MaxFastRetries * RetryIntervalMs;
             if (reconfigurator.IsPreferredMember && nowMs >= peer.NextSendMs)
                 Send(own, cell, peer, nowMs);
         }
-        if (own.Cell != 0 || !reconfigurator.IsPreferredMember || nowMs < _nextRemovalMs || RemoveDrainedCell(own.Map) is null)
+        if (!reconfigurator.IsPreferredMember || PlanNextStep(reconfigurator.LatestRecord) is null)
             return;
-        // Without a quorum, the update is refused at once, and the host calls this method again after every result.
-        _nextRemovalMs = nowMs + RetryIntervalMs;
-        Update(placement => RemoveDrainedCell(placement.Map), () => { });
+        IsBusy = true;
+        if (nowMs < _nextStepMs || _isUpdating)
+            return;
+        // Without a quorum, the update is refused immediately, and the host calls this method again after every result.
+        _nextStepMs = nowMs + RetryIntervalMs;
+        Update(PlanNextStep, () => { });
+    }
+
+    /// <summary>Sends the map to a cell until it responds, because its members may have restarted without their state.</summary>
+    public void OnReachabilityChanged(int cell)
+    {
+        if (_peers.TryGetValue(cell, out var peer))
+            (peer.NextSendMs, peer.IsAwaitingResponse) = (long.MinValue, true);
     }
 
     /// <summary>Merges the map of another cell into the local cell's record.</summary>
@@ -65,28 +77,37 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = 
     /// <param name="respond">A callback that sends the response. It is not invoked if the merge fails.</param>
     public void OnUpdate(MapUpdate update, Action<MapUpdate> respond)
     {
-        var map = update.Sender.Map;
-        if (Placement is not { } own || Merge(own, map) is not { } merged)
+        var (own, sender) = (Placement, update.Sender);
+        if (Merge(own, sender) is not { } merged)
             return;
-        if (update.IsResponse && _peers.TryGetValue(update.Sender.Cell, out var peer))
-            peer.OnConfirmed(map);
-        if (ReferenceEquals(merged, own.Map))
+        if (update.IsResponse && _peers.TryGetValue(sender.Cell, out var peer))
+            peer.OnConfirmed(update);
+        // The local record may be outdated, so a suspended cell receives only one that was read after its request.
+        if (ReferenceEquals(merged, own.Map) && (update.IsResponse || update.Nonce == 0))
             Respond();
         else
-            Update(placement => Merge(placement, map), Respond);
+            Update(record => Apply(record, Merge(record.Configuration.Placement, sender)), Respond);
 
         void Respond()
         {
             if (!update.IsResponse)
-                respond(new MapUpdate(Placement!, IsResponse: true));
+                respond(update with { Sender = Placement, IsResponse = true });
         }
     }
 
     // Returns null if the map must be ignored. A new cell belongs to the first cluster whose map lists its members.
-    private static ClusterMap? Merge(Placement own, ClusterMap map)
+    private static ClusterMap? Merge(Placement own, Placement sender)
     {
+        var (map, claimed) = (sender.Map, sender.Map.FindCell(sender.Cell)!.Configuration);
+        // If cell 0 forgets a cell that has not started, it can give the same number to other nodes.
+        if (
+            own.Map.FindCell(sender.Cell)?.Configuration is { } known
+            && known.Epoch == claimed.Epoch
+            && !known.Members.Any(member => claimed.Members.Any(member.HasSameAddress))
+        )
+            return null;
         var isFirstMap =
-            own.Map.ClusterId == 0
+            !own.Map.IsComplete
             && map.FindCell(own.Cell) is { } listed
             && listed.Members.Any(member => own.Map.FindCell(member) is not null);
         var current = isFirstMap ? own.Map with { ClusterId = map.ClusterId } : own.Map;
@@ -96,8 +117,31 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = 
     // No cluster reaches these numbers. After a merge of such a map, the next change would overflow them.
     private static bool HasSafeCounters(ClusterMap map) =>
         map.Balancer.Revision <= MaxCounter
-        && map.Shards.All(shard => shard.Epoch <= MaxCounter)
+        && map.Shards.All(shard => shard.LastEpoch <= MaxCounter)
         && map.Cells.All(cell => cell.Id <= int.MaxValue / 2 && cell.Configuration.Epoch <= MaxCounter);
+
+    // Every step of a suspended cell starts an epoch, so the responses for one step never count for another.
+    private ulong GetNonce(ConfigurationRecord record) =>
+        record.Configuration.Placement.Status == PlacementStatus.Active ? 0 : (boot >> 1) + record.Configuration.Epoch;
+
+    private ConfigurationRecord? Apply(ConfigurationRecord record, ClusterMap? map) =>
+        map is null ? null
+        : ReferenceEquals(map, record.Configuration.Placement.Map) ? record
+        : MapChange.Apply(record, map, _rules);
+
+    private ConfigurationRecord? PlanNextStep(ConfigurationRecord record)
+    {
+        var own = record.Configuration.Placement;
+        if (own.Status == PlacementStatus.Active)
+            return own.Cell == 0 ? Apply(record, RemoveDrainedCell(own.Map)) : null;
+        var mayAdvance = !_rules.Suspension.AwaitsOperator(own) && own.OtherCells.Any() && own.OtherCells.All(HasExchanged);
+        return mayAdvance ? CellResumption.Advance(record, _rules) : null;
+
+        bool HasExchanged(Cell other) =>
+            _peers.TryGetValue(other.Id, out var peer)
+            && peer.ConfirmedNonce == GetNonce(record)
+            && own.Map.Includes(peer.Confirmed!);
+    }
 
     // A draining cell can be removed when no cell can move a shard to it any more. This holds if every cell with data has
     // confirmed that the cell is draining, and the given map includes all moves that those cells had started by then.
@@ -107,7 +151,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = 
             cell.State == CellState.Draining
             && !map.HasData(cell.Id)
             && (
-                !(rules ?? Rules.Protocol).Moves.AwaitsDrainConfirmations
+                !_rules.Moves.AwaitsDrainConfirmations
                 || map.LiveCells.All(other => other.Id == 0 || !map.HasData(other.Id) || HasConfirmed(other, cell))
             )
         );
@@ -119,7 +163,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = 
             && map.Includes(confirmed);
     }
 
-    private void Update(Func<Placement, ClusterMap?> change, Action onCommitted)
+    private void Update(Func<ConfigurationRecord, ConfigurationRecord?> change, Action onCommitted)
     {
         if (_isUpdating)
             return; // The other cell repeats its request.
@@ -138,22 +182,21 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = 
         if (peer.IsAwaitingResponse)
             peer.Member++;
         var members = cell.Members.ToArray();
-        Outbox.Add((members[peer.Member %= members.Length], new MapUpdate(own, IsResponse: false)));
+        Outbox.Add((members[peer.Member %= members.Length], new MapUpdate(own, IsResponse: false) { Nonce = peer.Nonce }));
         var isRecent = nowMs - peer.ChangedMs < MaxFastRetries * RetryIntervalMs;
         peer.IsAwaitingResponse = true;
-        peer.NextSendMs =
-            nowMs
-            + (
-                peer.IsUpToDate ? RefreshIntervalMs
-                : isRecent ? RetryIntervalMs
-                : SlowRetryIntervalMs
-            );
+        peer.NextSendMs = nowMs + (isRecent ? RetryIntervalMs : SlowRetryIntervalMs);
     }
 
     private sealed class Peer
     {
         private ClusterMap? _own;
-        private ClusterMap? _compared;
+        private bool _hasNewResponse;
+
+        // The nonce that the cell must repeat, and the last such nonce that it has repeated.
+        public ulong Nonce { get; private set; }
+
+        public ulong ConfirmedNonce { get; private set; }
 
         // The newest map that the cell is known to have committed.
         public ClusterMap? Confirmed { get; private set; }
@@ -169,16 +212,22 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, Rules? rules = 
 
         public bool IsAwaitingResponse { get; set; }
 
-        public void OnConfirmed(ClusterMap map) => (Confirmed, IsAwaitingResponse) = (Confirmed?.Merge(map) ?? map, false);
-
-        public void Observe(ClusterMap own, long nowMs)
+        public void OnConfirmed(MapUpdate response)
         {
-            if (ReferenceEquals(own, _own) && ReferenceEquals(Confirmed, _compared))
+            Confirmed = Confirmed?.Merge(response.Sender.Map) ?? response.Sender.Map;
+            (IsAwaitingResponse, _hasNewResponse) = (false, true);
+            if (response.Nonce == Nonce)
+                ConfirmedNonce = Nonce;
+        }
+
+        public void Observe(ClusterMap own, ulong nonce, long nowMs)
+        {
+            if (ReferenceEquals(own, _own) && nonce == Nonce && !_hasNewResponse)
                 return;
-            var (isChanged, wasUpToDate) = (_own is null || !_own.Includes(own), IsUpToDate);
-            (_own, _compared) = (own, Confirmed);
-            IsUpToDate = Confirmed is not null && Confirmed.Includes(own) && own.Includes(Confirmed);
-            if (IsUpToDate)
+            var (isChanged, wasUpToDate) = (_own is null || !_own.Includes(own) || nonce != Nonce, IsUpToDate);
+            (_own, Nonce, _hasNewResponse) = (own, nonce, false);
+            IsUpToDate = Confirmed is not null && ConfirmedNonce == nonce && Confirmed.Includes(own) && own.Includes(Confirmed);
+            if (IsUpToDate && !IsAwaitingResponse)
                 NextSendMs = nowMs + RefreshIntervalMs;
             else if (isChanged || wasUpToDate)
                 (ChangedMs, NextSendMs) = (nowMs, nowMs);

@@ -33,6 +33,7 @@ internal sealed class ClusterBootstrap
     private readonly ulong _newClusterId;
     private readonly string _emptyStoreReason;
     private readonly ulong[] _storeIds;
+    private readonly ulong[] _declaredClusterIds = new ulong[Votes.MaxMembers];
     private readonly bool[] _isEmpty;
     private MemberSet _responded;
     private MemberSet _membersWithLostStore;
@@ -114,6 +115,17 @@ internal sealed class ClusterBootstrap
     /// <summary>Gets a value indicating whether the cluster's membership has changed since the bootstrap.</summary>
     public bool HasMembershipChanged { get; init; }
 
+    /// <summary>Gets or sets the value of the setting <c>firecloud.cluster-id</c>, or 0 if it is not set.</summary>
+    public ulong DeclaredClusterId
+    {
+        get => _declaredClusterIds[_self];
+        set => _declaredClusterIds[_self] = value;
+    }
+
+    /// <summary>Gets the members that have declared the same cluster ID as this node.</summary>
+    public MemberSet DeclaringMembers =>
+        DeclaredClusterId == 0 ? [] : [.. OccupiedSlots.Where(i => _declaredClusterIds[i] == DeclaredClusterId)];
+
     /// <summary>Gets the ID of the local store.</summary>
     public ulong StoreId => _storeId;
 
@@ -182,6 +194,8 @@ internal sealed class ClusterBootstrap
     {
         if (State != NodeState.Waiting)
             return "This node already belongs to a cluster. Nothing was changed.";
+        if (DescribeMissingDeclaration() is { } reason)
+            return $"{reason} Nothing was changed.";
         _storeIds[_self] = _storeId;
         Join(_newClusterId, [.. _storeIds]);
         return null;
@@ -209,6 +223,7 @@ internal sealed class ClusterBootstrap
         )
         {
             ReplacesLostStore = _replacesLostStore && ClusterId == 0,
+            DeclaredClusterId = DeclaredClusterId,
             NewestBatch = _freshness.GetNewestBatch(heartbeat.From, heartbeat.StoreId),
             Incarnation = _freshness.GetIncarnation(heartbeat.From),
         };
@@ -231,6 +246,7 @@ internal sealed class ClusterBootstrap
             return;
         _diskFullMembers = response.IsDiskFull ? _diskFullMembers.With(member) : _diskFullMembers.Without(member);
         _storeIds[member] = response.StoreId;
+        _declaredClusterIds[member] = response.DeclaredClusterId;
         _isEmpty[member] = response.ClusterId == 0;
         _membersWithLostStore = response.ReplacesLostStore
             ? _membersWithLostStore.With(member)
@@ -238,7 +254,7 @@ internal sealed class ClusterBootstrap
         _responded = _responded.With(member);
         CheckStoreFreshness(response);
         TryStartVoting();
-        if (State != NodeState.Waiting)
+        if (State != NodeState.Waiting || DescribeMissingDeclaration() is not null)
             return;
         if (response.ClusterId != 0)
             Join(response.ClusterId, response.InitialStoreIds);
@@ -254,12 +270,16 @@ internal sealed class ClusterBootstrap
     public string? GetNotVotingReason(Func<int, string> getMemberName) =>
         State switch
         {
-            NodeState.StoreFailed => $"This node has stopped voting: {_failure} It forwards requests to the other members. "
-                + "Fix the reported problem, then restart the node.",
-            NodeState.Recovering =>
-                $"This node has lost its state (it {_emptyStoreReason}), so it does not vote until it has recovered. "
+            NodeState.StoreFailed => AdminDetails.Append(
+                "This node has stopped voting. It forwards requests to the other members. "
+                    + "Fix the problem that its log reports, then restart the node.",
+                _failure
+            ),
+            NodeState.Recovering => AppendEmptyStoreReason(
+                "This node has lost its state, so it does not vote until it has recovered. "
                     + "It forwards requests to the other members. "
-                    + _progress,
+                    + _progress
+            ),
             NodeState.Joining => "The store is saving the identity of the newly bootstrapped cluster.",
             NodeState.VerifyingStore => DescribeMismatches(getMemberName) ?? DescribeStoreVerification(getMemberName),
             _ => DescribeMismatches(getMemberName) ?? (State == NodeState.Voting ? null : DescribeBootstrapWait(getMemberName)),
@@ -285,10 +305,20 @@ internal sealed class ClusterBootstrap
     {
         var lost = OccupiedSlots.Where(i => i != _self && _membersWithLostStore.Contains(i)).Select(getMemberName).ToList();
         if (_replacesLostStore)
-            lost.Insert(0, $"this node (it {_emptyStoreReason})");
-        return $"A new cluster will not start automatically, because {string.Join(", ", lost)} lost the data of an earlier cluster. "
+            lost.Insert(0, "this node");
+        var message =
+            $"A new cluster will not start automatically, because {string.Join(", ", lost)} lost the data of an earlier cluster. "
             + "Start the members that still have their data, so that the others can recover from them. To discard all data and start an empty cluster, run 'firecloud bootstrap'.";
+        return _replacesLostStore ? AppendEmptyStoreReason(message) : message;
     }
+
+    private string AppendEmptyStoreReason(string message) => AdminDetails.Append(message, $"this node {_emptyStoreReason}");
+
+    // An empty node joins only with the declaration of the other members. Otherwise, replacing members one by one could lose it.
+    private string? DescribeMissingDeclaration() =>
+        Array.Find(_declaredClusterIds, id => id != 0 && id != DeclaredClusterId) is not 0 and var other
+            ? $"Another member has the setting firecloud.cluster-id = \"{other:x}\". Give all members the same setting."
+            : null;
 
     private string DescribeBootstrapWait(Func<int, string> getMemberName)
     {
@@ -297,6 +327,8 @@ internal sealed class ClusterBootstrap
             return $"This node is not a member of the cluster that it contacted ({ForeignClusterMembers}). It waits until it is added with 'firecloud member add', 'replace' or 'address'. "
                 + "The member index that it receives must match its firecloud.node setting.";
         }
+        if (DescribeMissingDeclaration() is { } reason)
+            return reason;
         if (_replacesLostStore || !_membersWithLostStore.IsEmpty)
             return DescribeLostStores(getMemberName);
         var missing = OccupiedSlots.Where(i => i != _self && !_isEmpty[i]).Select(getMemberName).ToList();

@@ -15,16 +15,27 @@ internal static class MapChange
     /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
     public static ConfigurationRecord Apply(ConfigurationRecord record, ClusterMap map, Rules? rules = null)
     {
-        var configuration = record.Configuration;
-        var previous = configuration.Placement ?? new Placement(0, ClusterMap.Create(map.ClusterId, 0, configuration));
+        var previous = record.Configuration.Placement;
         var placement = previous with { Map = map };
-        // After a forced recovery, another cell can report members that this cell has forgotten. Its own record overrules them.
-        if (map.FindCell(placement.Cell)!.Configuration.Epoch < configuration.Epoch)
+        // These members have returned with their disks after the cell had continued without them.
+        if (previous.Status == PlacementStatus.Active && placement.Incarnation > previous.Incarnation)
+            placement = placement with { Status = PlacementStatus.Outdated };
+        return Apply(record, placement, rules);
+    }
+
+    /// <summary>Returns the successor of a record with another placement. A new status also starts a new epoch.</summary>
+    public static ConfigurationRecord Apply(ConfigurationRecord record, Placement placement, Rules? rules = null)
+    {
+        var configuration = record.Configuration;
+        // Another cell can report members that this cell has forgotten. Its own record overrules them in a later epoch.
+        var listedEpoch = placement.Map.FindCell(placement.Cell)!.Configuration.Epoch;
+        if (listedEpoch < configuration.Epoch)
             placement = placement.WithMembersOf(configuration);
-        var next = record with { Configuration = configuration.WithPlacement(placement), Revision = record.Revision + 1 };
-        if (placement.HasSameRoles(previous))
+        var epoch = placement.IsEmptyOrOutdated ? configuration.Epoch : Math.Max(configuration.Epoch, listedEpoch);
+        var next = record.WithPlacement(placement) with { Revision = record.Revision + 1 };
+        if (epoch == configuration.Epoch && placement.HasSameRoles(configuration.Placement))
             return next;
         var highestArrival = Enumerable.Range(0, configuration.Shards).Max(placement.GetArrivalEpoch);
-        return next.WithEpoch((rules ?? Rules.Protocol).Moves.GetNextEpoch(configuration.Epoch, highestArrival));
+        return next.WithEpoch((rules ?? Rules.Protocol).Moves.GetNextEpoch(epoch, highestArrival));
     }
 }

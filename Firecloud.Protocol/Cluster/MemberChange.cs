@@ -230,7 +230,9 @@ internal static class MemberChange
     private static PlannedChange Reject(string reason) => new(null, $"{reason} Nothing was changed.");
 
     private static Cell? FindCell(ConfigurationRecord record, string address) =>
-        ParseAddress(address) is { } node ? record.Configuration.Placement?.Map.FindCell(node) : null;
+        record.Configuration.Placement.HasOtherCells && ParseAddress(address) is { } node
+            ? record.Configuration.Placement.Map.FindCell(node)
+            : null;
 
     private static Member? ParseAddress(string text)
     {

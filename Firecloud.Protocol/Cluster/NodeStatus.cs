@@ -121,7 +121,7 @@ internal sealed record NodeStatus
     /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
     public string? Change { get; init; }
 
-    /// <summary>Gets the status of the cells and of the control plane, or null if the cluster has no cluster map.</summary>
+    /// <summary>Gets the status of the cells and of the control plane.</summary>
     public ScaleOutStatus? ScaleOut { get; init; }
 
     /// <summary>Gets the node's state, such as "waiting", "voting" or "recovering".</summary>
@@ -132,8 +132,14 @@ internal sealed record NodeStatus
     /// </summary>
     public string? NotVotingReason { get; init; }
 
+    /// <summary>Gets the reason why the node's cell refuses requests even with a quorum, or null if it does not.</summary>
+    public string? SuspensionReason { get; init; }
+
     /// <summary>Gets a checksum that is equal on nodes with the same users.</summary>
     public uint UsersChecksum { get; init; }
+
+    /// <summary>Gets a checksum that is equal on nodes with the same client secrets.</summary>
+    public uint ClientSecretsChecksum { get; init; }
 
     /// <summary>Gets the reason why the last reload of the credentials failed, or null if it succeeded.</summary>
     public string? ReloadError { get; init; }
@@ -205,9 +211,6 @@ internal sealed record NodeStatus
 
     /// <summary>Gets the time since the node started, in milliseconds.</summary>
     public long UptimeMs { get; init; }
-
-    /// <summary>Gets the address and status of each Akka.Cluster member. The list is informational only.</summary>
-    public IReadOnlyList<string> AkkaCluster { get; init; } = [];
 
     /// <summary>Serializes the status as indented UTF-8 JSON.</summary>
     public byte[] ToJson() => JsonSerializer.SerializeToUtf8Bytes(this, StatusJson.Default.NodeStatus);

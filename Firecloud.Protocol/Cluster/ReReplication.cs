@@ -20,10 +20,10 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
     private const int MaxConcurrentGets = 128;
     private const int GetTimeoutMs = 5000;
     private const int RetryIntervalMs = 500;
+    private const int MaxRetryIntervalMs = 4000;
 
     private readonly Scan _scan = new(configuration, rules);
-    private readonly long[] _requestSentMs = new long[configuration.Members.Count];
-    private readonly ulong[] _nonces = new ulong[configuration.Members.Count];
+    private readonly PageRequest?[] _requests = new PageRequest?[configuration.Members.Count];
     private readonly Queue<Key> _keysToRead = new();
     private ulong _lastNonce;
     private int _getsInFlight;
@@ -49,15 +49,18 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
     /// <param name="activeMembers">The reachable voting members.</param>
     public void OnTick(long nowMs, MemberSet activeMembers)
     {
-        for (var member = 0; member < _requestSentMs.Length; member++)
+        for (var member = 0; member < _requests.Length; member++)
         {
             var (isParticipating, isActive) = (_scan.Members.Contains(member), activeMembers.Contains(member));
             if (isActive && !isParticipating)
                 _scan.AddMember(member);
             else if (!isActive && isParticipating)
                 _scan.RemoveMember(member);
-            if (_nonces[member] != 0 && nowMs - _requestSentMs[member] >= RetryIntervalMs)
-                _nonces[member] = 0;
+            if (!isActive)
+                _requests[member] = null;
+            // A retry keeps the nonce, because a slow member's page could otherwise always arrive too late.
+            else if (_requests[member] is { } sent && nowMs - sent.AtMs >= sent.TimeoutMs)
+                Send(member, new PageRequest(sent.Request, nowMs, Math.Min(2 * sent.TimeoutMs, MaxRetryIntervalMs)));
         }
         Advance(nowMs);
     }
@@ -65,9 +68,9 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
     /// <summary>Processes a scan page from a member.</summary>
     public void OnPage(ScanResponse page, long nowMs)
     {
-        if (page.Nonce != _nonces[page.From] || page.Nonce == 0)
+        if (page.Nonce != _requests[page.From]?.Request.Nonce)
             return;
-        _nonces[page.From] = 0;
+        _requests[page.From] = null;
         _scan.AddPage(page);
         Advance(nowMs);
     }
@@ -88,15 +91,19 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
             _getsInFlight++;
             Gets.Add(new ReReplicationGet(this, key));
         }
-        for (var member = 0; member < _nonces.Length && _keysToRead.Count < MaxConcurrentGets; member++)
+        for (var member = 0; member < _requests.Length && _keysToRead.Count < MaxConcurrentGets; member++)
         {
-            if (_nonces[member] != 0 || !_scan.NeedsPage(member))
+            if (_requests[member] is not null || !_scan.NeedsPage(member))
                 continue;
-            (_nonces[member], _requestSentMs[member]) = (++_lastNonce, nowMs);
-            ScanRequests.Add(
-                (member, new ScanRequest(configuration.Epoch, _lastNonce, _scan.GetNextPosition(member), WithValues: false))
-            );
+            var request = new ScanRequest(configuration.Epoch, ++_lastNonce, _scan.GetNextPosition(member), WithValues: false);
+            Send(member, new PageRequest(request, nowMs, RetryIntervalMs));
         }
+    }
+
+    private void Send(int member, PageRequest request)
+    {
+        _requests[member] = request;
+        ScanRequests.Add((member, request.Request));
     }
 
     private void OnGetCompleted(Key key, in OperationResult result)
@@ -111,6 +118,8 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
             GetsAdded?.Invoke(this);
         }
     }
+
+    private sealed record PageRequest(ScanRequest Request, long AtMs, int TimeoutMs);
 
     private sealed class ReReplicationGet(ReReplication reReplication, Key key) : PendingRequest(key, Operation.Get, GetTimeoutMs)
     {

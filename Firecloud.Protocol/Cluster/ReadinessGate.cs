@@ -11,11 +11,14 @@ internal sealed class ReadinessGate
     /// <summary>Returns the reason why the node is not ready, or null if it is ready.</summary>
     public string? GetObstacle(NodeStatus status)
     {
+        var reason = AdminDetails.Remove(status.NotVotingReason); // The probe needs no login.
         if (!status.Serving)
-            return $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}). {status.NotVotingReason}".TrimEnd();
+            return $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}). {reason}".TrimEnd();
         // A node that does not vote can still serve, with the votes of the other members.
         if (status.State != "voting")
-            return $"The node does not vote (state: {status.State}). {status.NotVotingReason}".TrimEnd();
+            return $"The node does not vote (state: {status.State}). {reason}".TrimEnd();
+        if (status.SuspensionReason is { } suspension)
+            return suspension;
         // The first quorum that a node reaches may depend on the member that is stopped next.
         if (status.UptimeMs >= ConnectTimeoutMs || status.Members.All(member => member.Reachable))
             _hasConnected = true;

@@ -29,10 +29,6 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     // The polling interval when no membership change is known to be in progress.
     private const int IdlePollIntervalMs = 10_000;
 
-    // The polling interval while another node carries out a membership change. Polling detects the end of the change if its
-    // notification is lost.
-    private const int FollowerPollIntervalMs = 2_000;
-
     private const int BroadcastIntervalMs = 1_000;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
@@ -49,15 +45,18 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     public List<PendingRequest> Requests { get; } = [];
 
     /// <summary>Gets the scan requests that the hosting actor must send to the members' replicas.</summary>
-    public IReadOnlyList<(int Member, ScanRequest Request)> ScanRequests => _reReplication?.ScanRequests ?? [];
+    public IReadOnlyList<(int Member, ScanRequest Request)> ScanRequests => ReReplication?.ScanRequests ?? [];
 
     /// <summary>
     /// Gets the newest committed configuration record that the local node has not installed yet, or null if there is none.
     /// </summary>
     public ConfigurationRecord? PendingUpdate { get; private set; }
 
-    /// <summary>Gets the re-replication in progress, for status reporting, or null if none is running.</summary>
-    public ReReplication? ReReplication => _reReplication;
+    /// <summary>
+    /// Gets the running re-replication, or null. While another member is preferred, a re-replication pauses and keeps its
+    /// progress, because the preferred member changes often on overloaded machines.
+    /// </summary>
+    public ReReplication? ReReplication => IsPreferredMember ? _reReplication : null;
 
     /// <summary>
     /// Gets the interval between reads of the configuration record during a membership change, in milliseconds.
@@ -81,7 +80,9 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     {
         if (!installed.IsNewerThan(_record))
             return;
-        if (installed.Configuration.Epoch != _record.Configuration.Epoch)
+        // A target that has lost state no longer has the records that were already copied.
+        var hasNewTarget = !GetTargetIncarnations(installed).SequenceEqual(GetTargetIncarnations(_record));
+        if (installed.Configuration.Epoch != _record.Configuration.Epoch || !installed.HasUnfinishedWork || hasNewTarget)
             _reReplication = null;
         _record = installed;
         _lastPollMs = long.MinValue / 2;
@@ -96,15 +97,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     {
         (_nowMs, _activeMembers) = (nowMs, activeMembers);
         if (!IsPreferredMember)
-        {
-            _reReplication = null;
-            // A change of the map need not start an epoch, and heartbeats do not reveal that such a change was missed.
-            var mustPoll = _record.HasUnfinishedWork || _record.Configuration.Placement is not null;
-            var intervalMs = _record.HasUnfinishedWork ? FollowerPollIntervalMs : IdlePollIntervalMs;
-            if (!_isRequestInFlight && mustPoll && nowMs - _lastPollMs >= intervalMs)
-                PollConfiguration();
             return;
-        }
         if (_reReplication is not null)
         {
             _reReplication.OnTick(nowMs, activeMembers);
@@ -160,23 +153,32 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
             }
         );
 
-    /// <summary>Commits a change to the cell's copy of the cluster map.</summary>
-    /// <param name="change">A function that computes the next map from the latest placement, or returns null to give up.</param>
+    /// <summary>Commits a change to the cell's placement.</summary>
+    /// <param name="change">
+    /// A function that computes the next record from the latest one. It returns its argument if nothing changes, or null to
+    /// give up.
+    /// </param>
     /// <param name="onCompleted">A callback that receives true if <see cref="LatestRecord"/> now contains the change.</param>
-    public void UpdateMap(Func<Placement, ClusterMap?> change, Action<bool> onCompleted) =>
+    public void UpdateMap(Func<ConfigurationRecord, ConfigurationRecord?> change, Action<bool> onCompleted) =>
         ReadConfiguration(
             (newest, version) =>
             {
                 if (newest is not null)
                     PublishIfNewer(newest);
-                if (newest?.Configuration.Placement is not { } placement || change(placement) is not { } map)
+                if (newest is null || change(newest) is not { } next)
                     onCompleted(false);
-                else if (ReferenceEquals(map, placement.Map))
+                else if (ReferenceEquals(next, newest))
                     onCompleted(true);
                 else
-                    CommitRecord(newest, version, MapChange.Apply(newest, map, _rules), done => onCompleted(done == true));
+                    CommitRecord(newest, version, next, done => onCompleted(done == true));
             }
         );
+
+    private static IEnumerable<uint> GetTargetIncarnations(ConfigurationRecord record)
+    {
+        var (own, map) = record.Configuration.Placement;
+        return map.Shards.Where(shard => shard.Source?.Cell == own).Select(shard => map.FindCell(shard.Cell)!.Incarnation);
+    }
 
     private void PollConfiguration()
     {
@@ -205,7 +207,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     private void ExecuteNextStep(ConfigurationRecord newest, RecordVersion version)
     {
         var step = ConfigurationPlan.PlanNextStep(newest, _activeMembers, _rules);
-        var exporting = step.Record is null && newest.Configuration.Placement is { IsExporting: true } cell ? cell : null;
+        var exporting =
+            step.Record is null && newest.Configuration.Placement is { IsExporting: true, IsSuspended: false } cell ? cell : null;
         if ((step.RequiresReReplication || exporting is not null) && _reReplication is null)
         {
             _reReplication = new ReReplication(newest.Configuration, _rules) { GetsAdded = CollectRequests };
@@ -253,7 +256,10 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         });
 
     private ConfigurationRecord SelectNewestRecord(byte[]? storedBytes) =>
-        storedBytes is not null && ConfigurationCodec.Decode(storedBytes) is var record && !_record.IsNewerThan(record)
+        storedBytes is not null
+        && ConfigurationCodec.Decode(storedBytes) is var record
+        && !_record.IsNewerThan(record)
+        && !record.PredatesSuspensionOf(_record.Configuration)
             ? record
             : _record;
 

@@ -29,6 +29,12 @@ internal sealed record CellStatus(
     public bool QuorumReachable =>
         2 * Members.Zip(Votes).Where(m => Responsive.Contains(m.First)).Sum(m => m.Second) > Votes.Sum();
 
+    /// <inheritdoc cref="Cell.Incarnation"/>
+    public uint Incarnation { get; init; }
+
+    /// <summary>Gets the reason why the cell is suspended or contradicts the reporting node's map, or null.</summary>
+    public string? Fault { get; init; }
+
     /// <summary>Gets a value indicating whether the cell may receive shards.</summary>
     [JsonIgnore]
     public bool IsActive => State == "active";
@@ -58,7 +64,7 @@ internal sealed record ControlPlaneStatus(
     string? Decision
 );
 
-/// <summary>The part of a node's status that exists only in a cluster with a cluster map.</summary>
+/// <summary>The part of a node's status that describes the cells and the control plane.</summary>
 /// <param name="Cell">The number of the reporting node's cell.</param>
 /// <param name="Cells">The cells that have not been removed.</param>
 /// <param name="Balancer">The mode of the balancer: "running", "dry-run" or "paused".</param>
@@ -74,14 +80,26 @@ internal sealed record ScaleOutStatus(
     ControlPlaneStatus? ControlPlane
 )
 {
+    /// <summary>Gets the hexadecimal cluster ID in the map, or null if the map has none yet.</summary>
+    public string? ClusterId { get; init; }
+
+    /// <summary>Gets a value indicating whether the cluster has had a spare or a second cell.</summary>
+    [JsonIgnore]
+    public bool HasGrown => ClusterId is not null;
+
+    /// <summary>Returns the value of <see cref="ClusterId"/> for a map.</summary>
+    public static string? FormatClusterId(ClusterMap map) => map.ClusterId == 0 ? null : $"{map.ClusterId:x}";
+
     /// <summary>Creates the status of a node.</summary>
     /// <param name="view">The node's view of the cells.</param>
     /// <param name="ownResponsive">The responsive members of the node's own cell.</param>
+    /// <param name="ownFault">The reason why the node's own cell is suspended, or null.</param>
     /// <param name="exportProgress">See <see cref="ExportProgress"/>.</param>
     /// <param name="controlPlane">See <see cref="ControlPlane"/>.</param>
     public static ScaleOutStatus Create(
         CellView view,
         IReadOnlyList<Member> ownResponsive,
+        string? ownFault,
         double? exportProgress,
         ControlPlaneStatus? controlPlane
     )
@@ -93,7 +111,10 @@ internal sealed record ScaleOutStatus(
             BalancerMode.DryRun => "dry-run",
             _ => "running",
         };
-        return new ScaleOutStatus(own, [.. map.LiveCells.Select(Describe)], mode, exportProgress, controlPlane);
+        return new ScaleOutStatus(own, [.. map.LiveCells.Select(Describe)], mode, exportProgress, controlPlane)
+        {
+            ClusterId = FormatClusterId(map),
+        };
 
         CellStatus Describe(Cell cell) =>
             new(
@@ -105,6 +126,10 @@ internal sealed record ScaleOutStatus(
                 map.GetShards(cell.Id).Count(),
                 map.Shards.Count(shard => shard.Cell == cell.Id && shard.Source is not null),
                 map.Shards.Count(shard => shard.Source?.Cell == cell.Id)
-            );
+            )
+            {
+                Incarnation = cell.Incarnation,
+                Fault = cell.Id == own ? ownFault : view.Faults.GetValueOrDefault(cell.Id),
+            };
     }
 }

@@ -52,12 +52,6 @@ internal sealed class Scan(
     /// </summary>
     public double Progress => IsDone ? 1 : _estimatedProgress;
 
-    /// <summary>
-    /// Gets the highest promised ballot that any member has reported. It is an upper bound on the ballots of all writes that
-    /// completed before the scan.
-    /// </summary>
-    public Ballot Promised { get; private set; }
-
     /// <summary>Gets the members that participate in the scan.</summary>
     public MemberSet Members { get; private set; }
 
@@ -65,16 +59,6 @@ internal sealed class Scan(
     /// Gets a value indicating whether the participating members form a quorum. The scan cannot advance without one.
     /// </summary>
     public bool HasQuorum => _rules.Quorums.IsQuorum(configuration.Votes, Members);
-
-    /// <summary>Returns a scan without members that continues at the current position in a later configuration.</summary>
-    public Scan ContinueIn(Configuration later) =>
-        new(later, _rules, Position, order)
-        {
-            Promised = Promised,
-            _mergedCount = _mergedCount,
-            _highestRecordCount = _highestRecordCount,
-            _estimatedProgress = _estimatedProgress,
-        };
 
     /// <summary>Adds a member to the scan, starting at the current position.</summary>
     public void AddMember(int member)
@@ -107,7 +91,6 @@ internal sealed class Scan(
             return false;
         if (_cursors[page.From] is not { } cursor || cursor.NextPosition != page.After)
             return true; // Ignore a late or duplicate page, but do not report it as invalid.
-        Promised = Promised >= page.Promised ? Promised : page.Promised;
         _highestRecordCount = Math.Max(_highestRecordCount, page.RecordCount);
         cursor.Pages.Enqueue(page);
         cursor.NextPosition = page.UpTo;

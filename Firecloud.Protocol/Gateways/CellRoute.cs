@@ -11,7 +11,12 @@ namespace Firecloud.Protocol.Gateways;
 /// <param name="requestWindow">The window that limits the requests in flight to the cell.</param>
 internal sealed class CellRoute(Configuration configuration, int self, ulong gatewayId, int maxBatches, CellWindow requestWindow)
 {
+    private const int FailedAfterMs = 1000;
+
     private readonly BatchWindow[] _windows = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new BatchWindow(maxBatches))];
+
+    // The times of the first and the latest reply in an uninterrupted series that reports that the cell cannot serve.
+    private (long FirstMs, long LastMs)? _refusals;
 
     public Configuration Configuration { get; private set; } = configuration;
 
@@ -92,8 +97,18 @@ internal sealed class CellRoute(Configuration configuration, int self, ulong gat
         return taken;
     }
 
-    public void OnReply(int from, Reply reply)
+    /// <summary>Returns true if the cell has been silent, or has refused all requests, for longer than a failover.</summary>
+    public bool HasFailed(long nowMs) =>
+        Reachable.IsEmpty
+            ? nowMs - LastQuorumMs > FailedAfterMs
+            : _refusals is var (firstMs, lastMs) && lastMs - firstMs > FailedAfterMs && nowMs - lastMs < FailedAfterMs;
+
+    public void OnReply(int from, Reply reply, long nowMs)
     {
+        if (reply.Status == ReplyStatus.Done)
+            (LastDoneMs, _refusals) = (nowMs, null);
+        else if (reply.Status is ReplyStatus.NoQuorum or ReplyStatus.NotReady or ReplyStatus.Suspended)
+            _refusals = (_refusals?.FirstMs ?? nowMs, nowMs);
         Shards.OnReply(from, reply);
         _windows[from].OnResponse(reply.Id.Number, isExecuted: reply.Status == ReplyStatus.Done);
     }

@@ -11,24 +11,17 @@ namespace Firecloud.Protocol.Gateways;
 internal sealed class CellRouter(CellRoute home, Func<Configuration, CellRoute> createRoute)
 {
     private readonly Dictionary<int, CellRoute> _others = [];
-    private RecordVersion _minFloor;
 
     public CellRoute Home => home;
 
-    /// <summary>Gets the number of the home cell and the newest known map, or null if the cluster has no map.</summary>
-    public Placement? Placement { get; private set; }
+    /// <summary>Gets the number of the home cell and the newest known map.</summary>
+    public Placement Placement { get; private set; } = home.Configuration.WithPlacement(null).Placement;
 
     public bool HasSeveralCells => _others.Count > 0;
 
     /// <summary>Returns the route to another cell, and creates it if necessary.</summary>
-    public CellRoute GetRoute(Cell cell)
-    {
-        if (_others.TryGetValue(cell.Id, out var route))
-            return route;
-        route = _others[cell.Id] = createRoute(cell.Configuration);
-        route.Shards.RaiseFloors(_minFloor);
-        return route;
-    }
+    public CellRoute GetRoute(Cell cell) =>
+        _others.TryGetValue(cell.Id, out var route) ? route : _others[cell.Id] = createRoute(cell.Configuration);
 
     public void SetPlacement(Placement placement)
     {
@@ -49,19 +42,28 @@ internal sealed class CellRouter(CellRoute home, Func<Configuration, CellRoute> 
     /// <summary>Returns the route to the cell that must receive the next attempt of a request.</summary>
     public CellRoute Select(PendingRequest pending)
     {
-        if (Placement is not { } placement || pending.Key == ConfigurationRecord.Key)
+        if (!HasSeveralCells || pending.Key == ConfigurationRecord.Key)
             return home;
-        var location = placement.Map.Shards[pending.Shard];
-        // A pull whose move has ended goes to the current cell, which rejects it.
-        var cell = pending.Operation.Kind == OperationKind.Pull ? (location.Source ?? location).Cell : location.Cell;
-        return _others.GetValueOrDefault(cell, home);
+        return _others.GetValueOrDefault(pending.Cell ?? Placement.Map.Shards[pending.Shard].Cell, home);
     }
 
-    /// <inheritdoc cref="Gateway.RaiseFloors"/>
-    public void RaiseFloors(RecordVersion floor)
+    /// <summary>Returns the number of another cell that has failed and stores a key, or null if there is none.</summary>
+    /// <param name="key">The key.</param>
+    /// <param name="includesSource">True to also consider the cell from which the key's shard is moving.</param>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    public int? FindFailedCell(Key key, bool includesSource, long nowMs)
     {
-        _minFloor = RecordVersion.Max(_minFloor, floor);
-        foreach (var route in _others.Values.Append(home))
-            route.Shards.RaiseFloors(floor);
+        for (var location = Placement.Map.Locate(key); location is not null; location = includesSource ? location.Source : null)
+        {
+            if (_others.TryGetValue(location.Cell, out var route) && route.HasFailed(nowMs))
+                return location.Cell;
+        }
+        return null;
     }
+
+    /// <summary>Returns a phrase such as " in cell 1" for an error message, or nothing if the cluster has one cell.</summary>
+    public string DescribeCell(string preposition, CellRoute route) =>
+        !HasSeveralCells ? ""
+        : route == home ? $" {preposition} cell {Placement.Cell}"
+        : string.Concat(_others.Where(other => other.Value == route).Select(other => $" {preposition} cell {other.Key}"));
 }

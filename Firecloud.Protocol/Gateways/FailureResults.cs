@@ -52,30 +52,50 @@ internal static class FailureResults
                 + "Read the key before retrying."
         );
 
-    public static OperationResult NoQuorum(PendingRequest pending, string coordinator, int votes, int requiredVotes)
+    public static OperationResult NoQuorum(PendingRequest pending, CellRouter router, int from, int votes, int requiredVotes)
     {
-        var message = $"No quorum: {coordinator} can reach only {votes} of the {requiredVotes} required votes.";
+        var (cell, coordinator) = (router.DescribeCell("in", pending.Route), pending.Route.GetMemberName(from));
+        var message = $"No quorum{cell}: {coordinator} can reach only {votes} of the {requiredVotes} required votes.";
         return Create(pending, RefusalCode.NoQuorum, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
     }
 
-    public static OperationResult CellUnreachable(PendingRequest pending)
+    public static OperationResult CellUnreachable(PendingRequest pending, CellRouter router)
     {
         var members = string.Join(", ", pending.Route.Configuration.Members.Where(member => member != Member.Vacant));
-        var result = Create(pending, RefusalCode.NoQuorum, $"No quorum: no member of the key's cell responds ({members}).");
-        return result with { VotesNeeded = pending.Route.Configuration.Votes.Quorum };
+        return Unavailable(pending, $"No quorum{router.DescribeCell("in", pending.Route)}: no member responds ({members}).");
     }
 
+    public static OperationResult Unavailable(PendingRequest pending, string message) =>
+        Create(pending, RefusalCode.NoQuorum, message) with
+        {
+            VotesNeeded = pending.Route.Configuration.Votes.Quorum,
+        };
+
+    public static string DescribeTimeout(PendingRequest pending, CellRouter router) =>
+        $"No response arrived{router.DescribeCell("from", pending.Route)} within {pending.TimeoutMs} ms.";
+
     // The quorum of the key's current cell stands in for that of its previous cell if the map does not show the move.
-    public static OperationResult SourceUnavailable(PendingRequest pending, ClusterMap? map)
+    public static OperationResult SourceUnavailable(PendingRequest pending, ClusterMap map)
     {
-        var source = map?.Shards[pending.Shard].Source is { } location ? map.FindCell(location.Cell) : null;
+        var source = map.Shards[pending.Shard].Source is { } location ? map.FindCell(location.Cell) : null;
         var result = Create(
             pending,
             RefusalCode.NoQuorum,
-            "The key is moving to another cell, and its previous cell is unavailable. Run 'firecloud cell list' to find that cell."
+            source is null
+                ? "The key is moving, and its previous cell is unavailable. Run 'firecloud cell list' to find that cell."
+                : $"The key is moving from cell {source.Id}, which is unavailable."
         );
         return result with { VotesNeeded = (source?.Configuration ?? pending.Route.Configuration).Votes.Quorum };
     }
+
+    /// <summary>Returns the refusal of a listing in a cell that is suspended, or null if the cell is not suspended.</summary>
+    public static OperationResult? IfSuspended(Configuration cell) =>
+        cell.Placement.SuspensionReason is { } reason
+            ? OperationResult.Refused(RefusalCode.NoQuorum, reason) with
+            {
+                VotesNeeded = cell.Votes.Quorum,
+            }
+            : null;
 
     public static OperationResult DiskFull(PendingRequest pending, int votes, int requiredVotes)
     {

@@ -111,15 +111,6 @@ internal sealed class Gateway
     /// <summary>Returns the floor of a shard, which is the highest version that the gateway knows to be chosen.</summary>
     public RecordVersion GetFloor(int shard) => _home.Shards.GetFloor(shard);
 
-    /// <summary>
-    /// Sets a minimum version for all shards. Writes that are submitted later receive versions above <paramref name="floor"/>.
-    /// </summary>
-    /// <param name="floor">
-    /// The exclusive lower bound for new versions. The nodes must already know the epoch of this version, and its ballot must not
-    /// be in use by any coordinator.
-    /// </param>
-    public void RaiseFloors(RecordVersion floor) => Router.RaiseFloors(floor);
-
     /// <summary>Starts a request as soon as it fits into the window. See <see cref="GatewayQueue"/>.</summary>
     public void Submit(PendingRequest pending)
     {
@@ -166,12 +157,11 @@ internal sealed class Gateway
 
     public void OnReply(CellRoute route, int from, Reply reply)
     {
-        route.OnReply(from, reply);
+        route.OnReply(from, reply, _nowMs);
         if (!_pending.TryGetValue(reply.Id, out var pending))
             return;
         if (reply.Status == ReplyStatus.Done)
         {
-            route.LastDoneMs = _nowMs;
             if (route != _home && (pending.Operation.IsGet || pending.Operation.IsBlind))
                 RecordValueSize(pending.Key, pending.Operation.IsGet ? reply.Value : pending.Operation.Value);
             OnDone(pending, reply);
@@ -188,11 +178,15 @@ internal sealed class Gateway
                 // The attempt number stays the same, because the attempt was not executed.
                 Send(pending, route.FollowRedirect(pending, from, reply.Ballot));
                 break;
-            case ReplyStatus.Moved when Router.Select(pending) != route:
+            case ReplyStatus.Moved or ReplyStatus.Suspended when Router.Select(pending) != route:
                 Send(pending);
                 break;
             case ReplyStatus.SourceUnavailable when !pending.MayHaveRun:
-                Finish(pending, FailureResults.SourceUnavailable(pending, Router.Placement?.Map));
+                Finish(pending, FailureResults.SourceUnavailable(pending, Router.Placement.Map));
+                break;
+            case ReplyStatus.Suspended:
+            case ReplyStatus.SlotUnavailable when !pending.MayHaveRun:
+                Finish(pending, FailureResults.Unavailable(pending, reply.Reason));
                 break;
             case ReplyStatus.Deposed:
                 // The owner lost the shard after it assigned a version to the first attempt, and no retry can receive a lower
@@ -223,6 +217,7 @@ internal sealed class Gateway
                 OnBusy(pending, from);
                 break;
             case ReplyStatus.Waiting:
+                pending.WaitsUntilDeadline = pending.Operation.Step is not null;
                 pending.RetryAtMs = _nowMs + TransactionLock.MaxWaitMs + _limits.AttemptTimeoutMs;
                 _queue.YieldWindow(pending, _nowMs); // The lock's holder may need the capacity.
                 break;
@@ -264,7 +259,7 @@ internal sealed class Gateway
         foreach (var pending in _pending.Values.ToArray())
         {
             if (pending.DeadlineMs <= nowMs)
-                Abandon(pending, RefusalCode.TimedOut, $"No response arrived within {pending.TimeoutMs} ms.");
+                Abandon(pending, RefusalCode.TimedOut, FailureResults.DescribeTimeout(pending, Router));
             else if (pending.RetryAtMs > nowMs)
                 continue;
             else if (pending.Target < 0)
@@ -288,6 +283,11 @@ internal sealed class Gateway
         pending.Route = Router.Select(pending);
         pending.Attempt = pending.RetryOf is null ? 1 : 2;
         pending.Floor = pending.RetryOf?.Floor ?? RecordVersion.None;
+        if (pending.Fences is { } write)
+        {
+            (pending.Id, pending.Attempt, pending.Floor) = (_rules.AtMostOnce.GetFenceId(write), write.Attempt + 1, write.Floor);
+            (pending.FirstAttemptBallot, pending.MayBeReordered) = (write.FirstAttemptBallot, true);
+        }
         if (_pending.TryAdd(pending.Id, pending))
         {
             Send(pending);
@@ -304,7 +304,11 @@ internal sealed class Gateway
         pending.RetryAtMs += _jitter.Next(_limits.BackoffMs << Math.Min(++pending.BusyRejections, MaxDoublings));
         // An attempt that is still in flight at the deadline has an unknown outcome, so a refusal now is more useful.
         var remainingMs = pending.DeadlineMs - pending.RetryAtMs;
-        if (!pending.MayHaveRun && remainingMs < Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs))
+        if (
+            !pending.MayHaveRun
+            && !pending.WaitsUntilDeadline
+            && remainingMs < Math.Min(pending.TimeoutMs / 2, _limits.AttemptTimeoutMs)
+        )
             Finish(pending, FailureResults.Busy($"{pending.Route.GetMemberName(from)} is overloaded."));
     }
 
@@ -433,7 +437,7 @@ internal sealed class Gateway
             BackOff(pending);
             return;
         }
-        Finish(pending, FailureResults.NoQuorum(pending, route.GetMemberName(from), votes, quorum));
+        Finish(pending, FailureResults.NoQuorum(pending, Router, from, votes, quorum));
     }
 
     private void OnNoCoordinatorAvailable(PendingRequest pending)
@@ -451,7 +455,7 @@ internal sealed class Gateway
         if (!Router.HasSeveralCells)
             return;
         if (!pending.MayHaveRun && _nowMs - route.LastQuorumMs > ConnectGraceMs * TimeoutMultiplier)
-            Finish(pending, FailureResults.CellUnreachable(pending));
+            Finish(pending, FailureResults.CellUnreachable(pending, Router));
         else
             _queue.YieldWindow(pending, _nowMs); // The waiting requests would otherwise be refused as busy, which is misleading.
     }
@@ -478,7 +482,7 @@ internal sealed class Gateway
         if (result.Kind == ResultKind.Refused)
             pending.MarkNotApplied();
         var window = pending.Window;
-        Deliver(pending, result);
+        Deliver(pending, result.Kind == ResultKind.Unknown ? result with { UnknownWrite = pending.ToUnknownWrite() } : result);
         _queue.StartWaiting(window, _nowMs);
     }
 

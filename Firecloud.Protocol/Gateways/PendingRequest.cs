@@ -40,8 +40,14 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
         init => _retryOf = value is { } known ? new(known) : null;
     }
 
+    /// <summary>Gets the write that this request fences, or null. The operation must be <see cref="Operation.Fence"/>.</summary>
+    public UnknownWrite? Fences { get; init; }
+
     /// <summary>Gets or sets the W3C traceparent value of the caller's activity, or null if the request is not traced.</summary>
     internal string? TraceParent { get; set; }
+
+    /// <summary>Gets the cell that must receive the request, or null if the gateway's map selects the cell.</summary>
+    internal virtual int? Cell => null;
 
     /// <summary>
     /// Gets the lower bound (exclusive) for the version that this request writes. The request runs only in the configuration
@@ -107,6 +113,12 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// <summary>Gets or sets the number of times that a busy coordinator rejected the request.</summary>
     internal int BusyRejections { get; set; }
 
+    /// <summary>
+    /// Gets or sets a value indicating whether the request is a step of a transaction that has waited for a lock. It may then use
+    /// its whole timeout, because an unknown outcome of such a step is harmless.
+    /// </summary>
+    internal bool WaitsUntilDeadline { get; set; }
+
     /// <summary>Gets or sets the number of redirects that the current attempt has followed.</summary>
     internal int Hops { get; set; }
 
@@ -147,9 +159,8 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
 
     internal long RetryAtMs { get; set; }
 
-    /// <summary>Returns the number of client requests that a result completes, which the request metrics then count.</summary>
-    /// <param name="result">The result that is about to be passed to <see cref="Complete"/>.</param>
-    internal virtual int CountClientRequests(in OperationResult result) => IsInternal ? 0 : 1;
+    /// <summary>Returns the identity of this write after its last attempt.</summary>
+    internal UnknownWrite ToUnknownWrite() => new(Key, Id, Attempt, FirstAttemptBallot, Floor);
 
     /// <summary>Marks the request as sent. The gateway calls this method before it sends the first attempt.</summary>
     /// <returns>False if another thread has already completed the request. In that case, the request must not be sent.</returns>

@@ -46,13 +46,6 @@ internal sealed class ShardKnowledge(int shards)
         RaiseFloor(announcement.Shard, announcement.Chosen);
     }
 
-    /// <summary>Raises the highest known chosen version of every shard to at least the given version.</summary>
-    public void RaiseFloors(RecordVersion floor)
-    {
-        for (var shard = 0; shard < _floors.Length; shard++)
-            RaiseFloor(shard, floor);
-    }
-
     public void RaiseFloor(int shard, RecordVersion chosen)
     {
         if (_floors[shard] < chosen)

@@ -45,6 +45,9 @@ internal sealed record AdminReply(bool Done, string Message)
     public static AdminReply Denied(string reason) => new(false, reason) { IsDenied = true };
 }
 
+/// <summary>The request with which the control plane starts a pass of a cell's slot cleaner.</summary>
+internal sealed record CleanupRequest;
+
 /// <summary>Requests the status of a node.</summary>
 internal sealed record StatusRequest;
 
@@ -54,7 +57,7 @@ internal sealed record StatusReply(byte[] Json);
 
 /// <summary>Asks a node to forward a request to a member that the client cannot reach, and to return the response.</summary>
 /// <param name="Member">The address of the member, as host:port.</param>
-/// <param name="Request">The encoded <see cref="StatusRequest"/> or <see cref="ScanRequest"/>.</param>
+/// <param name="Request">The encoded <see cref="StatusRequest"/>.</param>
 internal sealed record ForwardRequest(string Member, byte[] Request);
 
 /// <summary>A client's request for the cluster configuration.</summary>
@@ -89,7 +92,7 @@ internal sealed record ConfigurationReply(
     /// <summary>Gets the rights of the client that sent the request.</summary>
     public ClientRights Rights { get; init; } = ClientRights.Unrestricted;
 
-    /// <inheritdoc cref="Configuration.Placement"/>
+    /// <inheritdoc cref="Configuration.StoredPlacement"/>
     public Placement? Placement { get; init; }
 
     /// <summary>

@@ -25,13 +25,22 @@ internal enum CellCommand : byte
 
     /// <summary>Changes the mode of the balancer. Only cell 0 executes this command.</summary>
     SetBalancer = 5,
+
+    /// <summary>Lets a cell that has lost its state resume with the records that it has. Only that cell executes it.</summary>
+    AcceptLoss = 6,
+
+    /// <summary>Prepares a cell that has lost its state for a restore, which <see cref="AcceptLoss"/> ends.</summary>
+    StartRestore = 7,
+
+    /// <summary>Resumes a suspended cell 0 because an operator has confirmed that the cluster has no other cell.</summary>
+    ResumeAlone = 8,
 }
 
 /// <summary>A command that changes the cluster map. The response is an <see cref="AdminReply"/>.</summary>
 /// <param name="Command">The kind of change.</param>
 internal sealed record CellRequest(CellCommand Command)
 {
-    /// <summary>Gets the number of the cell to drain, or of the cell that receives the shards.</summary>
+    /// <summary>Gets the number of the cell to drain or to resume, or of the cell that receives the shards.</summary>
     public int Cell { get; init; }
 
     /// <summary>Gets the members of the cell to add. The first member becomes its master.</summary>
@@ -50,4 +59,10 @@ internal sealed record CellRequest(CellCommand Command)
 /// <summary>Sends a cell's committed map to a member of another cell, which merges it and responds with the result.</summary>
 /// <param name="Sender">The number and the map of the sender's cell.</param>
 /// <param name="IsResponse">True if the message is a response, to which the receiver must not respond.</param>
-internal sealed record MapUpdate(Placement Sender, bool IsResponse);
+internal sealed record MapUpdate(Placement Sender, bool IsResponse)
+{
+    /// <summary>
+    /// Gets the number with which a suspended cell requests a map that is read from a quorum, or 0. The response repeats it.
+    /// </summary>
+    public ulong Nonce { get; init; }
+}

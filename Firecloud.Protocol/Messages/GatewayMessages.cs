@@ -134,7 +134,7 @@ internal enum ReplyStatus : byte
     /// <summary>The request was rejected permanently, because the client lacks the rights. The reply has the reason.</summary>
     Denied = 11,
 
-    /// <summary>The request waits for a transaction's lock and uses no capacity meanwhile. Another reply follows.</summary>
+    /// <summary>The request waits for a lock or a pull and uses no capacity meanwhile. Another reply follows.</summary>
     Waiting = 12,
 
     /// <summary>The request was not executed, because the coordinator's cell does not serve the key's shard.</summary>
@@ -142,6 +142,15 @@ internal enum ReplyStatus : byte
 
     /// <summary>The request was not executed, because the key's record is still in another cell, which is unavailable.</summary>
     SourceUnavailable = 14,
+
+    /// <summary>The attempt was not executed, because the cell is suspended. The reply states the reason.</summary>
+    Suspended = 15,
+
+    /// <summary>
+    /// The request was not executed, because the commit slot of the key's lock is in an unavailable cell. The reply has the
+    /// reason.
+    /// </summary>
+    SlotUnavailable = 16,
 }
 
 /// <summary>A coordinator's reply to one attempt of a request.</summary>
@@ -249,13 +258,17 @@ internal sealed record Reply
             Value = Value,
             ValueKind = ValueKind,
             ValueKnown = ValueKnown,
-            Version = VisibleVersion,
+            Version = ReportsDeletion ? RecordVersion.None : VisibleVersion,
+            LastDeletion = ReportsDeletion ? VisibleVersion : RecordVersion.None,
             Chosen = _assignedVersion is RecordVersion readVersion ? readVersion : Chosen,
             Number = Number,
             ExpiresAt = ExpiresAt,
             LeaseMs = LeaseMs,
             HasExpired = HasExpired,
         };
+
+    // An absent key has no visible version, so the reply to a Lock or Peek uses that field for the last deletion.
+    private bool ReportsDeletion => _assignedVersion is not null && Value is null;
 }
 
 /// <summary>Informs gateways of a shard owner's ballot and of the latest chosen version in the shard.</summary>

@@ -12,6 +12,9 @@ namespace Firecloud.Protocol.Messages;
 /// </param>
 internal sealed record Heartbeat(int From, ulong StoreId, ulong Fingerprint)
 {
+    /// <summary>Gets the revision of the sender's configuration record. The frame carries the epoch.</summary>
+    public uint Revision { get; init; }
+
     /// <summary>Gets the latest write batch that each member is known to have synced to disk, indexed by member.</summary>
     public IReadOnlyList<StoreWatermark> StoreWatermarks { get; init; } = [];
 }
@@ -58,6 +61,9 @@ internal sealed record HeartbeatResponse(
     /// knows. The value is 0 if the responder knows of no such batch.
     /// </summary>
     public ulong NewestBatch { get; init; }
+
+    /// <summary>Gets the value of the responder's setting <c>firecloud.cluster-id</c>, or 0 if it is not set.</summary>
+    public ulong DeclaredClusterId { get; init; }
 
     /// <summary>Gets the requester's incarnation number as the responder knows it (see <see cref="CrashVector"/>).</summary>
     public long Incarnation { get; init; }

@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Protocol.Messages;
 
 /// <summary>A published message, or a part of one that is too large for a single batch.</summary>
@@ -49,3 +51,50 @@ internal sealed record PublishAck(int From, PublishBatchId Id, IReadOnlyList<int
 /// <param name="Boot">The boot ID of the responding member.</param>
 /// <param name="UptimeMs">The time since the responding member started, in milliseconds.</param>
 internal sealed record PublishRejection(int From, PublishBatchId Id, ulong Boot, long UptimeMs);
+
+/// <summary>Specifies what a <see cref="SubscriptionQuery"/> requests.</summary>
+internal enum SubscriptionQueryKind : byte
+{
+    /// <summary>The number of subscribers of each given channel.</summary>
+    Subscribers = 1,
+
+    /// <summary>The names of the channels that have subscribers.</summary>
+    Channels = 2,
+
+    /// <summary>The patterns that have subscribers.</summary>
+    Patterns = 3,
+
+    /// <summary>The patterns to which the given user subscribes.</summary>
+    PatternsOfUser = 4,
+}
+
+/// <summary>Requests a part of the subscriptions at a member. The requester applies the rights of its client.</summary>
+/// <param name="Nonce">The ID of the request, which the response echoes.</param>
+/// <param name="Kind">The kind of the result.</param>
+internal sealed record SubscriptionQuery(ulong Nonce, SubscriptionQueryKind Kind)
+{
+    /// <summary>Gets the name of the user whose patterns are listed.</summary>
+    public string User { get; init; } = "";
+
+    /// <summary>Gets the names to list.</summary>
+    public KeyInterval Interval { get; init; } = KeyInterval.All;
+
+    /// <summary>Gets the channels whose subscribers are counted.</summary>
+    public IReadOnlyList<byte[]> Channels { get; init; } = [];
+}
+
+/// <summary>The response to a <see cref="SubscriptionQuery"/>.</summary>
+/// <param name="From">The index of the responding member.</param>
+/// <param name="Nonce">The nonce of the query.</param>
+/// <param name="Page">The result.</param>
+internal sealed record SubscriptionReport(int From, ulong Nonce, SubscriptionPage Page);
+
+/// <summary>The result of a <see cref="SubscriptionQuery"/> at one node.</summary>
+/// <param name="Counts">The number of subscribers of each channel of the query. Missing numbers are 0.</param>
+/// <param name="Names">The first names of the query's interval, in byte order.</param>
+/// <param name="HasMore">True if further names of the interval follow.</param>
+internal sealed record SubscriptionPage(IReadOnlyList<int> Counts, IReadOnlyList<byte[]> Names, bool HasMore)
+{
+    /// <summary>Gets the result at a node without subscribers.</summary>
+    public static SubscriptionPage Empty { get; } = new([], [], false);
+}

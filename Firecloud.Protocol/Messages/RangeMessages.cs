@@ -25,6 +25,9 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     /// </summary>
     public bool ReadsReservedKeys { get; init; }
 
+    /// <summary>Gets the shards whose keys and cells a partial backup omits. A client needs admin rights for this.</summary>
+    public ShardSet MissingShards { get; init; }
+
     /// <summary>Creates a request that returns only statistics. Its interval contains only the empty key.</summary>
     public static RangeRequest ForStatistics(int timeoutMs) => new(new([], [0]), 1, timeoutMs) { WithStatistics = true };
 }
@@ -49,8 +52,13 @@ internal sealed record RangeResponse(IReadOnlyList<RangeEntry> Entries, KeyInter
 /// <summary>Describes the cells that have served a range read. Together, these cells store every shard.</summary>
 /// <param name="LowestEpoch">The lowest epoch in which a quorum of a cell returned its pages.</param>
 /// <param name="HighestEpoch">The highest such epoch. No write that completed before the read has a higher epoch.</param>
-/// <param name="Records">The sum of the record counts of one replica per cell, including tombstones and reserved keys.</param>
-internal sealed record RangeStatistics(uint LowestEpoch, uint HighestEpoch, long Records);
+/// <param name="Keys">The sum of <see cref="KeyTotals.Keys"/> over one replica per cell.</param>
+/// <param name="Expiring">The sum of <see cref="KeyTotals.Expiring"/> over the same replicas.</param>
+/// <param name="IsCurrent">
+/// True if the replicas of a quorum of each cell had the same values and no locks. The counts then include every write that
+/// completed before the read.
+/// </param>
+internal sealed record RangeStatistics(uint LowestEpoch, uint HighestEpoch, long Keys, long Expiring, bool IsCurrent);
 
 /// <summary>A key and the state that it had at some moment while a <see cref="RangeRequest"/> was in progress.</summary>
 /// <param name="Key">The key.</param>
@@ -125,4 +133,8 @@ internal sealed record RangePage(
     CrashVector CrashVector,
     IReadOnlyList<ScanEntry> Entries,
     bool HasMore
-);
+)
+{
+    /// <summary>Gets the totals of the responder's store at the same moment.</summary>
+    public KeyTotals Totals { get; init; }
+}

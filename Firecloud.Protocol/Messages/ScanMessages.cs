@@ -92,7 +92,6 @@ internal sealed record ScanRequest(uint Epoch, ulong Nonce, ScanPosition After, 
 /// The inclusive end position of the page. The page contains every key that the member stores up to this position, starting after
 /// the requested position.
 /// </param>
-/// <param name="Promised">The highest ballot that the member has promised in any shard.</param>
 /// <param name="Entries">The stored records in scan order, including tombstones.</param>
 internal sealed record ScanResponse(
     int From,
@@ -101,7 +100,6 @@ internal sealed record ScanResponse(
     CrashVector CrashVector,
     ScanPosition After,
     ScanPosition UpTo,
-    Ballot Promised,
     IReadOnlyList<ScanEntry> Entries
 )
 {

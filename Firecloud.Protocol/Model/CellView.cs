@@ -1,6 +1,14 @@
+using System.Collections.ObjectModel;
+
 namespace Firecloud.Protocol.Model;
 
 /// <summary>A snapshot of what a node or a client knows about the cells of its cluster. The snapshot may be outdated.</summary>
 /// <param name="Placement">The home cell and the newest known map.</param>
-/// <param name="Responsive">The responsive members of every other cell, by the number of the cell.</param>
-internal sealed record CellView(Placement Placement, IReadOnlyDictionary<int, IReadOnlyList<Member>> Responsive);
+/// <param name="Responsive">
+/// The responsive members of every other cell, by the number of the cell. Successive snapshots share a list until it changes.
+/// </param>
+internal sealed record CellView(Placement Placement, IReadOnlyDictionary<int, IReadOnlyList<Member>> Responsive)
+{
+    /// <summary>Gets the reason why each other cell is suspended or contradicts the map. A sound cell has null.</summary>
+    public IReadOnlyDictionary<int, string?> Faults { get; init; } = ReadOnlyDictionary<int, string?>.Empty;
+}

@@ -32,9 +32,15 @@ internal enum BalancerMode : byte
 /// <summary>A replica group that serves a subset of the shards.</summary>
 /// <param name="Id">The number of the cell. The first cell of a cluster has the number 0.</param>
 /// <param name="State">The stage in the life of the cell.</param>
-/// <param name="Configuration">The members and votes. Its epoch is the one in which they last changed.</param>
+/// <param name="Configuration">The members and votes. Its epoch is that of the last change or epoch jump.</param>
 internal sealed record Cell(int Id, CellState State, Configuration Configuration)
 {
+    /// <summary>
+    /// Gets the epoch in which the cell last resumed after losing state. The value is 1 if the cell has never lost state, and 0
+    /// until it has started.
+    /// </summary>
+    public uint Incarnation { get; init; } = 1;
+
     /// <summary>Gets the members without the vacant slots.</summary>
     public IEnumerable<Member> Members => Configuration.Members.Where(member => member != Member.Vacant);
 }
@@ -51,19 +57,31 @@ internal sealed record ShardLocation(int Cell, uint Epoch, ShardLocation? Source
     /// <summary>The location of a shard that has never moved.</summary>
     public static readonly ShardLocation Initial = new(0, 0);
 
-    /// <summary>Returns true if this location belongs to a later move, or to a later step of the same move.</summary>
+    /// <summary>
+    /// Gets the epoch in which the cell reclaimed the shard after losing state, or 0. This supersedes any seal that the cell has
+    /// forgotten and that no other cell had merged.
+    /// </summary>
+    public uint ReclaimEpoch { get; init; }
+
+    /// <summary>Gets the epoch of the last seal or reclaim.</summary>
+    public uint LastEpoch => Math.Max(Epoch, ReclaimEpoch);
+
+    /// <summary>Returns true if this location belongs to a later move or reclaim, or to a later step of the same move.</summary>
     public bool IsNewerThan(ShardLocation other) =>
-        Epoch > other.Epoch || (Epoch == other.Epoch && Source is null && other.Source is not null);
+        LastEpoch > other.LastEpoch || (LastEpoch == other.LastEpoch && Source is null && other.Source is not null);
 }
 
 /// <summary>An immutable copy of the cluster's cells and of the locations of its shards.</summary>
-/// <param name="ClusterId">The cluster ID of cell 0, or 0 in a new cell that has not received the map yet.</param>
+/// <param name="ClusterId">The cluster ID of cell 0, or 0 in the default map and in the first map of a new cell.</param>
 /// <param name="Cells">The cells in ascending order of their numbers, including the removed cells.</param>
 /// <param name="Shards">The location of each shard.</param>
 internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IReadOnlyList<ShardLocation> Shards)
 {
     /// <summary>Gets the mode of the balancer, with the number of times that cell 0 has changed it.</summary>
     public (uint Revision, BalancerMode Mode) Balancer { get; init; } = (0, BalancerMode.Running);
+
+    /// <summary>Gets a value indicating whether the map lists cell 0, unlike the first map of a new cell.</summary>
+    public bool IsComplete => FindCell(0) is not null;
 
     /// <summary>Gets the cells that have not been removed.</summary>
     public IEnumerable<Cell> LiveCells => Cells.Where(cell => cell.State != CellState.Removed);
@@ -78,7 +96,7 @@ internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IR
     public static ClusterMap Create(ulong clusterId, int cell, Configuration configuration) =>
         new(
             clusterId,
-            [new Cell(cell, CellState.Active, configuration.WithPlacement(null))],
+            [new Cell(cell, CellState.Active, configuration.WithPlacement(null)) { Incarnation = cell == 0 ? 1u : 0 }],
             [.. Enumerable.Repeat(ShardLocation.Initial, configuration.Shards)]
         );
 
@@ -88,6 +106,9 @@ internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IR
 
     /// <summary>Returns the cell that has a member at the given address, or null if there is none.</summary>
     public Cell? FindCell(Member address) => LiveCells.LastOrDefault(cell => cell.Members.Any(address.HasSameAddress));
+
+    /// <summary>Returns the location of a key's shard.</summary>
+    public ShardLocation Locate(Key key) => Shards[key.Shard(Shards.Count)];
 
     /// <summary>Returns the shards that a cell serves, including those that it is still importing.</summary>
     public IEnumerable<int> GetShards(int cell) => Enumerable.Range(0, Shards.Count).Where(shard => Shards[shard].Cell == cell);
@@ -114,7 +135,7 @@ internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IR
     {
         ShardLocation[] next = [.. Shards];
         foreach (var shard in shards)
-            next[shard] = new ShardLocation(target, epoch, Shards[shard]);
+            next[shard] = new ShardLocation(target, epoch, Shards[shard] with { ReclaimEpoch = 0 });
         return this with { Shards = next };
     }
 
@@ -123,6 +144,19 @@ internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IR
         this with
         {
             Shards = [.. Shards.Select(shard => shard.Source?.Cell == source ? shard with { Source = null } : shard)],
+        };
+
+    /// <summary>Returns a copy in which a cell has reclaimed the movable shards that it serves.</summary>
+    public ClusterMap Reclaim(int cell, uint epoch) =>
+        this with
+        {
+            Shards =
+            [
+                .. Shards.Select(
+                    (at, shard) =>
+                        at.Cell == cell && at.Source is null && shard != PinnedShard ? at with { ReclaimEpoch = epoch } : at
+                ),
+            ],
         };
 
     /// <summary>Returns true if another map describes the same cluster, so that the two maps can be merged.</summary>
@@ -156,6 +190,8 @@ internal sealed record ClusterMap(ulong ClusterId, IReadOnlyList<Cell> Cells, IR
     {
         if (other.State > own.State)
             own = own with { State = other.State };
+        if (other.Incarnation > own.Incarnation)
+            own = own with { Incarnation = other.Incarnation };
         return other.Configuration.Epoch > own.Configuration.Epoch ? own with { Configuration = other.Configuration } : own;
     }
 }

@@ -90,14 +90,19 @@ internal sealed class Configuration
     /// <summary>Gets the epoch, which increases with every change of the members or votes.</summary>
     public uint Epoch { get; }
 
-    /// <summary>Gets the cell of these members and the cluster map, or null if the cluster has never had a spare node.</summary>
-    public Placement? Placement { get; private init; }
+    /// <summary>Gets the cell of these members and the cluster map. By default, they are cell 0 and serve all shards.</summary>
+    public Placement Placement => StoredPlacement ?? (field ??= new Placement(0, ClusterMap.Create(0, 0, this)));
 
-    /// <summary>Returns what these members do with a shard. Without a cluster map, they serve all shards.</summary>
-    public ShardRole GetRole(int shard) => Placement?.GetRole(shard) ?? ShardRole.Serving;
+    /// <summary>Gets the placement as it is encoded. Null stands for the default, which follows from the members.</summary>
+    public Placement? StoredPlacement { get; private init; }
+
+    /// <summary>Returns what these members do with a shard.</summary>
+    public ShardRole GetRole(int shard) => Placement.GetRole(shard);
 
     /// <summary>Returns a copy with the given placement. See <c>MapChange</c> for when this needs a new epoch.</summary>
-    public Configuration WithPlacement(Placement? placement) => new(Members, Votes, Shards, Epoch) { Placement = placement };
+    /// <param name="placement">The placement, or null for the default.</param>
+    public Configuration WithPlacement(Placement? placement) =>
+        new(Members, Votes, Shards, Epoch) { StoredPlacement = placement };
 
     /// <summary>Returns a member's rank in the preference order for owning a shard. Rank 0 is the most preferred.</summary>
     /// <param name="shard">The shard index.</param>
@@ -154,7 +159,7 @@ internal sealed class Configuration
     internal Configuration With(IReadOnlyList<Member> members, IReadOnlyList<int> votes, uint epoch)
     {
         var next = Create(members, votes, Shards, epoch);
-        return Placement is null ? next : next.WithPlacement(Placement.WithMembersOf(next));
+        return next.WithPlacement(StoredPlacement?.WithMembersOf(next));
     }
 
     /// <summary>Creates a configuration that may contain vacant slots.</summary>

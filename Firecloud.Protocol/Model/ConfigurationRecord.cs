@@ -31,7 +31,7 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     public bool IsChangeInProgress => Goal is not null || Unsettled.Count > 0;
 
     /// <summary>Gets a value indicating whether the cell must still change its members or copy shards to another cell.</summary>
-    public bool HasUnfinishedWork => IsChangeInProgress || Configuration.Placement is { IsExporting: true };
+    public bool HasUnfinishedWork => IsChangeInProgress || Configuration.Placement is { IsExporting: true, IsSuspended: false };
 
     /// <summary>Returns true if this record was committed later than <paramref name="other"/>.</summary>
     /// <param name="other">Another record of the same cluster. Null is treated as older than any record.</param>
@@ -40,6 +40,15 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
 
     /// <summary>Returns true if this record was committed later than the record with the given epoch and revision.</summary>
     public bool IsNewerThan(uint epoch, uint revision) => (Configuration.Epoch, Revision).CompareTo((epoch, revision)) > 0;
+
+    /// <summary>
+    /// Returns true if this record dates from before the forced recovery that has suspended a cell. An abandoned member can
+    /// return with such a record in a higher epoch, which must not end the suspension.
+    /// </summary>
+    public bool PredatesSuspensionOf(Configuration installed) =>
+        installed.Placement.Status == PlacementStatus.Merging
+        && Configuration.Placement is { Status: PlacementStatus.Active } placement
+        && placement.Incarnation <= installed.Epoch;
 
     /// <summary>Creates the record for the next epoch with the given members and votes.</summary>
     /// <param name="members">The members of the next epoch, indexed by slot.</param>
@@ -66,6 +75,13 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
         {
             Configuration = Configuration.With(Configuration.Members, Configuration.Votes.ToArray(), epoch),
             Revision = 0,
+        };
+
+    /// <summary>Returns a copy with another placement. See <c>MapChange</c> for when this needs a new epoch.</summary>
+    public ConfigurationRecord WithPlacement(Placement placement) =>
+        this with
+        {
+            Configuration = Configuration.WithPlacement(placement),
         };
 
     /// <summary>

@@ -51,12 +51,19 @@ internal static class HashEdit
     )
     {
         (after, number) = (null, 0);
-        var output = new ArrayBufferWriter<byte>(Math.Max(1, (before?.Length ?? 0) + fields.Length));
+        // Only the fields from the first to the last change are merged. The others are copied as two blocks.
+        var output = new ArrayBufferWriter<byte>(Math.Max(1, fields.Length));
         var old = new HashFields(before);
         var edits = new HashFields(fields);
         var hasOld = old.MoveNext();
+        int? prefixBytes = null;
         while (edits.MoveNext())
         {
+            if (prefixBytes is null)
+            {
+                old.Find(edits.Name);
+                (hasOld, prefixBytes) = (old.RemainingBytes > 0, (before?.Length ?? 0) - old.RemainingBytes);
+            }
             for (; hasOld && old.Name.SequenceCompareTo(edits.Name) < 0; hasOld = old.MoveNext())
                 HashValue.WriteField(output, old.Name, old.Value);
             var fieldExists = hasOld && old.Name.SequenceEqual(edits.Name);
@@ -84,11 +91,11 @@ internal static class HashEdit
             if (fieldExists)
                 hasOld = old.MoveNext();
         }
-        for (; hasOld; hasOld = old.MoveNext())
-            HashValue.WriteField(output, old.Name, old.Value);
         if (change == UpdateChange.HashRemove && number == 0)
             return Outcome.NotMatched;
-        after = output.WrittenCount > 0 ? output.WrittenSpan.ToArray() : null;
+        ReadOnlySpan<byte> stored = before;
+        byte[] merged = [.. stored[..(prefixBytes ?? 0)], .. output.WrittenSpan, .. stored[^old.RemainingBytes..]];
+        after = merged.Length > 0 ? merged : null;
         return Outcome.Applied;
     }
 

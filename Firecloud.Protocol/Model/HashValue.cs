@@ -110,6 +110,10 @@ internal ref struct HashFields(ReadOnlySpan<byte> hash)
     /// <summary>Gets the value of the current field.</summary>
     public readonly ReadOnlySpan<byte> Value => _value;
 
+    /// <summary>Gets the encoded size of the current field and all later ones, in bytes.</summary>
+    public readonly int RemainingBytes =>
+        _remaining.Length + (_isAtField ? HashValue.FieldOverheadBytes + _name.Length + _value.Length : 0);
+
     /// <summary>Advances to the next field. The first call advances to the first field.</summary>
     /// <returns>False if there are no more fields.</returns>
     public bool MoveNext() =>

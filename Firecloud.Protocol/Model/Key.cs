@@ -1,4 +1,3 @@
-using System.IO.Hashing;
 using System.Text;
 
 namespace Firecloud.Protocol.Model;
@@ -20,7 +19,7 @@ internal readonly struct Key : IEquatable<Key>
     {
         Invariant.That(bytes.Length > 0);
         _bytes = bytes;
-        _hash = XxHash3.HashToUInt64(bytes);
+        _hash = KeyHash.Compute(bytes);
     }
 
     /// <summary>Creates a key from the UTF-8 encoding of a string.</summary>
@@ -42,16 +41,15 @@ internal readonly struct Key : IEquatable<Key>
     /// cluster.
     /// </summary>
     /// <param name="shards">The number of shards in the cluster.</param>
-    /// <remarks>
-    /// The hash is 64-bit XXH3 with seed 0, because every node must compute the same result. A client can therefore construct
-    /// many keys that map to the same shard.
-    /// </remarks>
-    public int Shard(int shards) => (int)((_hash >> 32) % (uint)shards);
+    public int Shard(int shards) => (int)(ShardHash % (uint)shards);
+
+    /// <summary>Gets the number that selects the shard. Keys with the same hash tag have the same number.</summary>
+    public uint ShardHash => (uint)(_hash >> 32);
 
     /// <summary>Gets the index of the leaf that contains this key in its shard's Merkle tree.</summary>
     public int Leaf => (int)(_hash >> 8 & (MerkleTree.LeafCount - 1));
 
-    /// <summary>Gets the XXH3 hash from which <see cref="Shard"/> and <see cref="Leaf"/> are derived.</summary>
+    /// <summary>Gets the <see cref="KeyHash"/> from which <see cref="Shard"/> and <see cref="Leaf"/> are derived.</summary>
     internal ulong Hash => _hash;
 
     /// <inheritdoc/>

@@ -12,7 +12,6 @@ internal sealed class KeyTransaction
 {
     private readonly OperationResult _initial;
     private Record _record;
-    private bool _hasWrites;
 
     // The most recent expiration rule that an operation in the transaction set. A relative expiration is measured from the time
     // at which the shard owner applies the write.
@@ -32,18 +31,24 @@ internal sealed class KeyTransaction
     /// <summary>Gets the value and the expiration that the operations have produced so far.</summary>
     public Record Current => _record;
 
-    /// <summary>Gets a value indicating whether <see cref="Current"/> must be written.</summary>
-    public bool HasChanges => _hasWrites && (_record.Value is not null || _initial.Value is not null);
+    /// <summary>
+    /// Gets a value indicating whether <see cref="Current"/> must be written. Creating and deleting a key is a change, because it
+    /// must abort the transactions that watch the key.
+    /// </summary>
+    public bool HasChanges { get; private set; }
+
+    /// <summary>Gets a value indicating whether the key has a value neither before nor after the operations.</summary>
+    public bool StaysAbsent => _initial.Value is null && _record.Value is null;
 
     /// <summary>
-    /// Gets the conditional update that commits the transaction, or null if the transaction changes nothing. If the condition
+    /// Gets the conditional update that commits the transaction, or null if the key's state stays the same. If the condition
     /// fails, the update returns the key's current state, from which the caller can retry the transaction.
     /// </summary>
     public Operation? CommitOperation
     {
         get
         {
-            if (!HasChanges)
+            if (!HasChanges || StaysAbsent)
                 return null;
             var update = new Update
             {
@@ -67,9 +72,9 @@ internal sealed class KeyTransaction
 
     /// <summary>Undoes the operations since a call of <see cref="Save"/>.</summary>
     public void Restore(KeyTransaction saved) =>
-        (_record, _hasWrites, _expiry, _expiryOperation) = (
+        (_record, HasChanges, _expiry, _expiryOperation) = (
             saved._record,
-            saved._hasWrites,
+            saved.HasChanges,
             saved._expiry,
             saved._expiryOperation
         );
@@ -80,19 +85,24 @@ internal sealed class KeyTransaction
     /// </param>
     /// <param name="maxValueBytes">The maximum length of the resulting value, in bytes.</param>
     /// <param name="wallMs">
-    /// The local wall-clock time in Unix milliseconds, which is used to evaluate expirations that the transaction itself sets.
+    /// The owner's wall-clock time in Unix milliseconds, which is used to evaluate expirations that the transaction itself sets.
     /// </param>
     /// <returns>The result that the operation would have returned outside a transaction, but without a version.</returns>
     public OperationResult Run(Operation operation, int maxValueBytes, long wallMs)
     {
         // Treat the value as absent if an earlier operation of this transaction set an expiration time that has already passed.
-        if (_hasWrites && _expiry == ExpiryRule.At && _record.EffectiveExpiresAt != 0 && _record.EffectiveExpiresAt <= wallMs)
+        if (_expiry == ExpiryRule.At && _record.EffectiveExpiresAt != 0 && _record.EffectiveExpiresAt <= wallMs)
             (_record, _expiry) = (Record.None, ExpiryRule.None);
         var before = _record;
-        var decision = operation.IsGet ? Decision.NoChange(Outcome.Applied) : operation.Decide(before, maxValueBytes, wallMs);
+        var decision = operation.IsRead
+            ? Decision.NoChange(Outcome.Applied) with
+            {
+                Number = operation.IsGet ? 0 : wallMs,
+            }
+            : operation.Decide(before, maxValueBytes, wallMs);
         if (decision.Writes)
         {
-            _hasWrites = true;
+            HasChanges |= before.Value is not null || decision.Value is not null;
             _record = CreateRecord(decision.Value, decision.ValueKind, decision.ExpiresAt, decision.LeaseMs);
             UpdateExpiry(operation);
         }

@@ -8,7 +8,7 @@ internal static class LockNames
 {
     public const string EmptyNameError = "The lock name is empty. A lock name must have at least one byte.";
 
-    private static readonly byte[] Prefix = ReservedKeys.Create("lock\0").Bytes;
+    private static ReadOnlySpan<byte> Prefix => "\0firecloud\0lock\0"u8;
 
     /// <summary>Returns the key that stores the lock with the given name. The name is not validated.</summary>
     public static byte[] ToKey(ReadOnlySpan<byte> name) => [.. Prefix, .. name];

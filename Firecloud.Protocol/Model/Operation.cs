@@ -106,6 +106,25 @@ internal sealed record Operation
     /// </summary>
     public bool IsLease { get; init; }
 
+    /// <summary>
+    /// Gets a value indicating whether a put restores a key of a lost cell. <see cref="ExpectedVersion"/> is then the version in
+    /// the backup. See "Restoring one cell" in docs/internals/backups.md.
+    /// </summary>
+    public bool IsRestore { get; init; }
+
+    /// <summary>
+    /// Gets the shards that a partial backup omits. Its gets do not wait for a lock whose commit slot is in one of them. The set
+    /// is stored in <see cref="Expected"/>, so that other operations need no memory for it.
+    /// </summary>
+    public ShardSet MissingShards
+    {
+        get => IsGet ? new ShardSet(Expected) : default;
+        init => Expected = value.Bits;
+    }
+
+    /// <summary>Gets a value indicating whether only an administrator or a member may send the operation.</summary>
+    public bool RequiresAdmin => Kind == OperationKind.Pull || IsRestore || !MissingShards.IsEmpty;
+
     /// <summary>Gets the lease duration in milliseconds, or 0 if the operation sets no lease.</summary>
     internal long LeaseMs => IsLease ? ExpiresAt : 0;
 
@@ -121,7 +140,7 @@ internal sealed record Operation
     /// Gets a value indicating whether the operation is a blind write. A blind write does not depend on the current value, so it
     /// needs only one round trip.
     /// </summary>
-    public bool IsBlind => Kind is OperationKind.Put or OperationKind.Delete && !ReturnsOld;
+    public bool IsBlind => Kind is OperationKind.Put or OperationKind.Delete && !ReturnsOld && !IsRestore;
 
     /// <summary>Gets a value indicating whether the operation always deletes the key when it is applied.</summary>
     public bool DeletesKey =>
@@ -193,6 +212,12 @@ internal sealed record Operation
 
     /// <summary>Gets the operation that reads the value of a key.</summary>
     public static Operation Get { get; } = new() { Kind = OperationKind.Get };
+
+    /// <summary>Gets the operation with which an <see cref="UnknownWrite"/> is fenced. Its condition never holds.</summary>
+    public static Operation Fence { get; } = CompareAndSet(RecordVersion.Unmatchable, null);
+
+    /// <summary>Gets a value indicating whether the operation is a compare-and-set that can never change a value.</summary>
+    public bool IsFence => Kind == OperationKind.CompareVersionAndSet && ExpectedVersion == RecordVersion.Unmatchable;
 
     /// <summary>Creates an operation that reads a key's record in the cell that sealed its shard in the given epoch.</summary>
     public static Operation Pull(uint moveEpoch) => new() { Kind = OperationKind.Pull, Delta = moveEpoch };

@@ -48,6 +48,11 @@ internal enum RefusalCode : byte
 /// <param name="Kind">Whether the operation was executed, was refused or has an unknown outcome.</param>
 internal readonly record struct OperationResult(ResultKind Kind)
 {
+    /// <summary>The result of an operation or a transaction that has taken effect.</summary>
+    public static readonly OperationResult Applied = new(ResultKind.Done) { Outcome = Outcome.Applied };
+
+    private readonly object? _lastDeletion; // Few results have this version, so it is boxed.
+
     /// <summary>Gets the outcome of the operation. Set only if the kind is <see cref="ResultKind.Done"/>.</summary>
     public Outcome Outcome { get; init; }
 
@@ -94,6 +99,18 @@ internal readonly record struct OperationResult(ResultKind Kind)
     /// expiration time, and only until the key's tombstone is purged.
     /// </summary>
     internal bool HasExpired { get; init; }
+
+    /// <summary>
+    /// Gets an upper bound for the version at which an absent key was last deleted. Set only for a Lock or Peek operation.
+    /// </summary>
+    internal RecordVersion LastDeletion
+    {
+        get => _lastDeletion as RecordVersion? ?? RecordVersion.None;
+        init => _lastDeletion = value.IsNone ? null : value;
+    }
+
+    /// <summary>Gets the write that may still take effect, or null unless a gateway has reported an unknown outcome.</summary>
+    internal UnknownWrite? UnknownWrite { get; init; }
 
     /// <summary>Gets the reason for the refusal. Set only if the kind is <see cref="ResultKind.Refused"/>.</summary>
     public RefusalCode Reason { get; init; }

@@ -16,14 +16,79 @@ internal enum ShardRole : byte
     Absent,
 }
 
+/// <summary>Specifies whether a cell can rely on its map. See "Losing state" in docs/internals/cells.md.</summary>
+internal enum PlacementStatus : byte
+{
+    /// <summary>The map shows which shards the cell serves.</summary>
+    Active = 1,
+
+    /// <summary>The cell has started without state. If it turns out to have shards, it waits for an operator.</summary>
+    Empty = 2,
+
+    /// <summary>An operator has accepted a loss of state, and the cell is merging the maps of all other cells.</summary>
+    Merging = 3,
+
+    /// <summary>The cell has skipped to a new epoch, and waits until all other cells have stored that epoch.</summary>
+    Announcing = 4,
+
+    /// <summary>Like <see cref="Empty"/>, but the stores hold records from before a loss, which a restore would keep.</summary>
+    Outdated = 5,
+}
+
 /// <summary>A cell's number and its copy of the cluster map, which together determine its role for each shard.</summary>
 /// <param name="Cell">The number of the cell.</param>
 /// <param name="Map">The cell's copy of the map. The entries of the shards that the cell stores are authoritative.</param>
 /// <remarks>The roles change only together with the epoch. See docs/internals/cells.md.</remarks>
 internal sealed record Placement(int Cell, ClusterMap Map)
 {
+    /// <summary>Gets the status, which changes only together with the epoch.</summary>
+    public PlacementStatus Status { get; init; } = PlacementStatus.Active;
+
+    /// <summary>Gets a value indicating whether the cell stays suspended until its shards have been restored.</summary>
+    public bool AwaitsRestore { get; init; }
+
+    /// <summary>Gets a value indicating whether the cell neither serves nor moves shards.</summary>
+    public bool IsSuspended => Status != PlacementStatus.Active || AwaitsRestore;
+
+    /// <summary>Gets a value indicating whether the cell's stores are not those with which it last served.</summary>
+    public bool IsEmptyOrOutdated => Status is PlacementStatus.Empty or PlacementStatus.Outdated;
+
+    /// <summary>Gets a value indicating whether the cell has shards but not their records.</summary>
+    public bool HasLostState => IsEmptyOrOutdated && Map.HasData(Cell);
+
+    /// <summary>Gets the cells other than this one that have not been removed.</summary>
+    public IEnumerable<Cell> OtherCells => Map.LiveCells.Where(cell => cell.Id != Cell);
+
+    /// <inheritdoc cref="Model.Cell.Incarnation"/>
+    public uint Incarnation => Map.FindCell(Cell)!.Incarnation;
+
+    /// <summary>Gets the reason why the cell is suspended, with the remedy, or null if it is not suspended.</summary>
+    public string? SuspensionReason =>
+        this switch
+        {
+            { IsSuspended: false } => null,
+            { HasLostState: true, Status: PlacementStatus.Outdated } => $"Cell {Cell} has started with outdated stores. "
+                + "Restart its members with their current data directories, or with empty ones for a restore. "
+                + $"To serve the outdated data, including keys that were deleted since, run 'firecloud cell accept-loss {Cell}'.",
+            { HasLostState: true } => $"Cell {Cell} has lost its data. Restore it with 'firecloud restore --cell {Cell} FILE', "
+                + $"or continue without it with 'firecloud cell accept-loss {Cell}'.",
+            { Status: PlacementStatus.Active } => $"Cell {Cell} is being restored. If the restore was interrupted, "
+                + $"repeat 'firecloud restore --cell {Cell} FILE'.",
+            { Cell: 0 } when !OtherCells.Any() => "Cell 0 has lost state and waits for the map of another cell. Start the other "
+                + "cells. If the cluster has none, run 'firecloud cell accept-loss 0 --only-cell'.",
+            _ =>
+                $"Cell {Cell} waits for the maps of all other cells. Run 'firecloud cell list', and start any cell that is down.",
+        };
+
     /// <summary>Gets a value indicating whether the cell must copy the records of a sealed shard to another cell.</summary>
-    public bool IsExporting => Map.Shards.Any(shard => shard.Source?.Cell == Cell);
+    public bool IsExporting => HasOtherCells && Map.Shards.Any(shard => shard.Source?.Cell == Cell);
+
+    /// <summary>Gets a value indicating whether the cluster may ever have had another cell. If not, no shard has moved.</summary>
+    public bool HasOtherCells => Cell != 0 || Map.Cells.Count > 1 || IsSuspended;
+
+    /// <summary>Creates the placement with which the empty members of a cell other than cell 0 start.</summary>
+    public static Placement CreateEmpty(int cell, Configuration configuration) =>
+        new(cell, ClusterMap.Create(0, cell, configuration)) { Status = PlacementStatus.Empty };
 
     public ShardRole GetRole(int shard) =>
         Map.Shards[shard] switch
@@ -34,7 +99,13 @@ internal sealed record Placement(int Cell, ClusterMap Map)
         };
 
     /// <summary>Returns true if the cell executes requests for a key of the given shard.</summary>
-    public bool Serves(Key key, int shard) => Map.Shards[shard].Cell == Cell || key == ConfigurationRecord.Key;
+    public bool Serves(Key key, int shard) => (Map.Shards[shard].Cell == Cell && !IsSuspended) || key == ConfigurationRecord.Key;
+
+    /// <summary>Returns true if the cell has lost a shard, or imports it from a cell that may have lost it.</summary>
+    public bool AcceptsRestore(int shard) =>
+        Status == PlacementStatus.Active
+        && Map.Shards[shard].Cell == Cell
+        && (AwaitsRestore || Map.Shards[shard].Source is not null);
 
     /// <summary>Returns true if the cell's replicas must keep the records of a shard.</summary>
     public bool Stores(int shard) => GetRole(shard) != ShardRole.Absent || shard == Map.PinnedShard;
@@ -51,9 +122,10 @@ internal sealed record Placement(int Cell, ClusterMap Map)
             _ => Map.Shards[shard].Epoch,
         };
 
-    /// <summary>Returns true if the cell has the same role in the same move for every shard in both placements.</summary>
+    /// <summary>Returns true if the cell has the same status, and the same role in the same move for every shard.</summary>
     public bool HasSameRoles(Placement other) =>
-        Enumerable
+        (Status, AwaitsRestore) == (other.Status, other.AwaitsRestore)
+        && Enumerable
             .Range(0, Map.Shards.Count)
             .All(shard =>
                 GetRole(shard) == other.GetRole(shard)
@@ -63,9 +135,14 @@ internal sealed record Placement(int Cell, ClusterMap Map)
     /// <summary>Returns a placement whose map lists the members and votes of the given configuration for this cell.</summary>
     public Placement WithMembersOf(Configuration configuration)
     {
+        // An empty cell changes nothing, because its members may still return with their disks.
+        if (IsEmptyOrOutdated)
+            return this;
+        // The listed epoch bounds the cell's versions, so that the cell can continue above them after losing its state.
         var own = Map.FindCell(Cell)!;
         var isUnchanged =
-            own.Configuration.Members.SequenceEqual(configuration.Members)
+            configuration.Epoch < own.Configuration.Epoch + (Epochs.ForcedRecoveryJump / 2)
+            && own.Configuration.Members.SequenceEqual(configuration.Members)
             && own.Configuration.Votes.HasSameVotes(configuration.Votes);
         return isUnchanged ? this : this with { Map = Map.With(own with { Configuration = configuration.WithPlacement(null) }) };
     }

@@ -1,3 +1,4 @@
+using System.Buffers.Binary;
 using System.Text;
 
 namespace Firecloud.Protocol.Model;
@@ -8,6 +9,9 @@ internal static class ReservedKeys
     public const string Error = "Keys that start with '\\0firecloud\\0' are reserved for internal use. Choose another key.";
 
     private static ReadOnlySpan<byte> Prefix => "\0firecloud\0"u8;
+
+    /// <summary>Gets the prefix of the keys whose next four bytes are their <see cref="Key.ShardHash"/>.</summary>
+    public static ReadOnlySpan<byte> InShardPrefix => "\0firecloud\0shard\0"u8;
 
     /// <summary>Gets the interval that contains exactly the reserved keys.</summary>
     public static KeyInterval Interval { get; } = KeyInterval.ForPrefix(Prefix.ToArray());
@@ -22,4 +26,12 @@ internal static class ReservedKeys
     /// <summary>Creates a key with the reserved prefix.</summary>
     /// <param name="name">The name that follows the prefix.</param>
     public static Key Create(string name) => new([.. Prefix, .. Encoding.UTF8.GetBytes(name)]);
+
+    /// <summary>Creates a reserved key with the given <see cref="Key.ShardHash"/>, which can be the index of a shard.</summary>
+    public static Key CreateInShard(uint shardHash, ReadOnlySpan<byte> name)
+    {
+        byte[] key = [.. InShardPrefix, .. stackalloc byte[sizeof(uint)], .. name];
+        BinaryPrimitives.WriteUInt32BigEndian(key.AsSpan(InShardPrefix.Length), shardHash);
+        return new Key(key);
+    }
 }

@@ -48,14 +48,19 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
         : !TransactionKeys.Contains(key) ? ValidateKeyOrLock(key.Span, operation.Value?.Length ?? 0, allowReservedKeys)
         : operation is { Kind: OperationKind.Get or OperationKind.Put or OperationKind.CompareVersionAndSet, ReturnsOld: false }
         || operation.Kind == OperationKind.Pull
-        || (key == TransactionKeys.RunningBackups && operation is { Update.Change: UpdateChange.Set, ReturnsOld: false })
+        || (TransactionKeys.IsBackupList(key) && operation is { Update.Change: UpdateChange.Set, ReturnsOld: false })
             ? ValidateCommit(operation.Value?.Length ?? 0)
         : ReservedKeys.Error;
 
-    /// <summary>Checks the encoded size of a transaction's writes. A record can already hold two values.</summary>
-    internal string? ValidateCommit(int bytes) =>
-        Math.Max(2 * (long)MaxValueBytes, 64 << 10) is var limit && bytes > limit
-            ? $"The transaction writes {bytes} bytes, including its keys and about 30 bytes for each key, but the limit is {limit} (twice firecloud.limits.value). Split it into smaller ones."
+    /// <summary>
+    /// Gets the maximum encoded size of a transaction's writes, in bytes. A record can already hold two values.
+    /// </summary>
+    internal long MaxCommitBytes => Math.Max(2 * (long)MaxValueBytes, 64 << 10);
+
+    /// <summary>Checks the encoded size of a transaction's writes, in bytes.</summary>
+    internal string? ValidateCommit(long bytes) =>
+        bytes > MaxCommitBytes
+            ? $"The transaction writes {bytes} bytes, including its keys and about 30 bytes for each key, but the limit is {MaxCommitBytes} (twice firecloud.limits.value). Split it into smaller ones."
             : null;
 
     /// <summary>Checks the length of a value, in bytes.</summary>

@@ -7,13 +7,13 @@ internal static class TransactionKeys
 {
     private const int SlotNameBytes = 16;
 
-    private static readonly byte[] SlotPrefix = ReservedKeys.Create("txn\0").Bytes;
+    /// <summary>Gets the prefix of the commit slots. The name of a slot starts with its <see cref="Key.ShardHash"/>.</summary>
+    public static ReadOnlySpan<byte> SlotPrefix => "\0firecloud\0txn\0"u8;
 
-    /// <summary>Gets the key that has a value while a backup runs. A transaction reads it before it commits.</summary>
-    public static Key RunningBackups { get; } = ReservedKeys.Create("backups");
+    private static ReadOnlySpan<byte> BackupListName => "backups"u8;
 
     /// <summary>Gets the interval that contains the keys of all commit slots.</summary>
-    public static KeyInterval Slots { get; } = KeyInterval.ForPrefix(SlotPrefix);
+    public static KeyInterval Slots { get; } = KeyInterval.ForPrefix(SlotPrefix.ToArray());
 
     /// <summary>Returns the key of the commit slot with the given name.</summary>
     public static Key ForSlot(UInt128 name)
@@ -30,6 +30,15 @@ internal static class TransactionKeys
     public static bool IsSlot(ReadOnlySpan<byte> key) =>
         key.Length == SlotPrefix.Length + SlotNameBytes && key.StartsWith(SlotPrefix);
 
-    /// <summary>Returns true if the key is a commit slot or <see cref="RunningBackups"/>.</summary>
-    public static bool Contains(Key key) => key == RunningBackups || IsSlot(key.Span);
+    /// <summary>Returns the key that lists the running backups of a shard. A transaction reads it before it commits.</summary>
+    public static Key ForBackupList(int shard) => ReservedKeys.CreateInShard((uint)shard, BackupListName);
+
+    /// <summary>Returns true if the key lists the running backups of a shard.</summary>
+    public static bool IsBackupList(Key key) =>
+        key.Length == ReservedKeys.InShardPrefix.Length + sizeof(uint) + BackupListName.Length
+        && key.Span.StartsWith(ReservedKeys.InShardPrefix)
+        && key.Span.EndsWith(BackupListName);
+
+    /// <summary>Returns true if the key is a commit slot or a list of running backups.</summary>
+    public static bool Contains(Key key) => IsSlot(key.Span) || IsBackupList(key);
 }

@@ -26,8 +26,11 @@ internal readonly record struct TransactionId(UInt128 Slot, ulong Attempt)
 /// <param name="TimeoutMs">How long other requests wait before the owner resolves the lock, in milliseconds.</param>
 internal sealed record TransactionLock(TransactionId Id, RecordVersion SlotVersion, long Priority, int TimeoutMs)
 {
-    /// <summary>The highest <see cref="TimeoutMs"/>. It leaves time to resolve a lock within one second.</summary>
-    public const int MaxTimeoutMs = 750;
+    /// <summary>The highest <see cref="TimeoutMs"/> with few keys. It leaves time to resolve a lock within one second.</summary>
+    public const int MaxBaseTimeoutMs = 750;
+
+    /// <summary>The highest <see cref="TimeoutMs"/>, which only a transaction with thousands of keys needs.</summary>
+    public const int MaxTimeoutMs = 3000;
 
     /// <summary>The time after which an owner refuses a waiting request as busy, so that its gateway sends it again.</summary>
     public const int MaxWaitMs = 1000;

@@ -6,6 +6,12 @@ internal sealed record TransactionStep
     /// <summary>The <see cref="WaitPriority"/> of a request that waits for any lock, because its sender holds none.</summary>
     public const long AlwaysWaits = 0;
 
+    /// <summary>The <see cref="WaitPriority"/> of a request that receives a conflict instead of waiting for any lock.</summary>
+    public const long NeverWaits = long.MaxValue;
+
+    /// <summary>Gets a Peek operation that waits for any lock, like a get.</summary>
+    public static Operation WaitingPeek { get; } = CreatePeek(AlwaysWaits);
+
     /// <summary>Gets the lock that a Lock operation adds.</summary>
     public TransactionLock? Lock { get; init; }
 

@@ -43,6 +43,7 @@ internal sealed record CoordinatorLimits(GatewayLimits Gateway, ProposerLimits P
 internal sealed class Coordinator
 {
     private const int MaxAnnouncementRecipients = 256;
+    private const int ExpirationGetTimeoutMs = 2000;
 
     /// <summary>
     /// The threshold for detecting a process pause, in milliseconds. A timer tick that is late by more than this indicates a
@@ -64,6 +65,7 @@ internal sealed class Coordinator
     private readonly ForwardedRequests _forwardedRequests;
     private readonly ClientRequestQueue _clientRequests;
     private readonly LockResolver _resolver;
+    private readonly PullTable _pulls;
     private Configuration _configuration;
     private ProposerContext _context;
     private Admission _admission;
@@ -101,6 +103,8 @@ internal sealed class Coordinator
         Gateway = new Gateway(configuration, self, gatewayId ?? boot, limits.Gateway, jitter, _rules);
         _clientRequests = new ClientRequestQueue(limits.Gateway, _rules, Start, r => _admission.RefuseAsBusy(r));
         _resolver = new LockResolver(Gateway, _context.TransactionCounters, _rules);
+        _context.Router = Gateway.Router;
+        _pulls = new PullTable(Gateway, limits.Gateway.MaxPending);
         _gateways = new GatewayTable(limits.MaxGateways);
         _forwardedRequests = new ForwardedRequests(
             limits.Proposer.MaxInFlightCalls,
@@ -144,12 +148,13 @@ internal sealed class Coordinator
         if (configuration.Epoch <= _configuration.Epoch)
             return;
         _configuration = configuration;
+        _pulls.OnEpochChanged();
         Proposer.StepDownAll();
         _admission.CompleteVerifications();
         Proposer = Proposer.CreateForNextEpoch(configuration);
         (_context, _admission) = (Proposer.Context, new Admission(Proposer));
         Gateway.Adopt(configuration);
-        if (configuration.Placement is not null)
+        if (configuration.Placement.HasOtherCells)
             _epochGraceEndMs = _context.NowMs + _limits.Gateway.QuorumGraceMs;
         foreach (var lost in _forwardedRequests.TakeLost(reachable: []))
             QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
@@ -226,7 +231,13 @@ internal sealed class Coordinator
         foreach (var key in request.Tombstones)
             Proposer.Refresh(key, isTombstone: true);
         foreach (var key in request.Expired)
-            Proposer.Expire(key);
+        {
+            if (_configuration.GetRole(key.Shard(_configuration.Shards)) != ShardRole.Exporting)
+                Proposer.Expire(key);
+            else if (request.From == _self)
+                // The target may not have the record yet. A get makes the target pull it and check its expiration.
+                Gateway.Submit(new PendingCall(key, Operation.Get, ExpirationGetTimeoutMs) { IsInternal = true });
+        }
     }
 
     /// <summary>
@@ -284,6 +295,7 @@ internal sealed class Coordinator
     {
         Gateway.OnTick(nowMs);
         Proposer.OnTick(nowMs);
+        _pulls.OnTick(nowMs);
         _forwardedRequests.OnTick(nowMs);
         _clientRequests.OnTick(nowMs);
         _clientRequests.StartWaiting(nowMs);
@@ -317,9 +329,9 @@ internal sealed class Coordinator
     {
         var output = new CoordinatorOutput();
         _admission.CompleteVerifications();
-        _resolver.Resolve(_context.LockWaits.Overdue);
+        _resolver.Resolve(_context.LockWaits.Overdue, _context.WallMs);
         foreach (var pull in Drain(Proposer.Outbox.Pulls))
-            Gateway.Submit(pull);
+            _pulls.Start(pull, _context.NowMs);
         _clientRequests.StartWaiting(_context.NowMs);
         Gateway.StartWaiting(); // A pause between large requests may have ended.
         _clientRequests.StartWaiting(_context.NowMs);

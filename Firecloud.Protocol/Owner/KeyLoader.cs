@@ -27,7 +27,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         call.IsDone = true;
         context.Calls.Remove(call); // The memory of the waiting requests must not count against them below.
         leaseStarts.OnBallotPromised();
-        if (keys.Find(call.Key) is not { } state || state.PendingPrepare != call)
+        if (FindWaiting(call) is not { } state)
             return;
         var (votes, rules) = (context.Configuration.Votes, context.Rules);
         var newest = call.GetNewest(votes, rules).Record;
@@ -52,11 +52,36 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         owner.OnLoaded(state, call.Initiator);
     }
 
+    /// <summary>Returns the key that waits for a Prepare call or its pull, or null if the call is obsolete.</summary>
+    public KeyState? FindWaiting(RecordCall prepare) =>
+        keys.Find(prepare.Key) is { } state && state.PendingPrepare == prepare ? state : null;
+
+    /// <summary>Sends an interim reply to the requests that wait for a pull, so that they leave their windows.</summary>
+    /// <param name="prepare">The Prepare call that the pull follows.</param>
+    /// <param name="notifiedCount">The number of waiting requests that have already received this reply.</param>
+    /// <returns>The number of waiting requests.</returns>
+    public int NotifyWaiting(RecordCall prepare, int notifiedCount)
+    {
+        var requests = FindWaiting(prepare)?.Waiting ?? [];
+        foreach (var waiting in requests.Skip(notifiedCount))
+            context.Outbox.Reply(waiting.Origin, owner.Replies.NotExecuted(waiting.Request, ReplyStatus.Waiting));
+        return requests.Count;
+    }
+
+    /// <summary>Returns the requests that wait for a pull to their gateways. Their retries wait for the same pull.</summary>
+    public void RefuseWaiting(RecordCall prepare, ReplyStatus status)
+    {
+        context.Calls.ReleaseMemory(prepare);
+        prepare.Initiator = null;
+        if (FindWaiting(prepare) is { } state)
+            Refuse(state, status);
+    }
+
     /// <summary>Handles the result of the pull that followed a Prepare call.</summary>
     public void OnPulled(RecordCall prepare, in OperationResult result)
     {
         context.Calls.ReleaseMemory(prepare);
-        if (keys.Find(prepare.Key) is not { } state || state.PendingPrepare != prepare)
+        if (FindWaiting(prepare) is not { } state)
             return;
         state.PendingPrepare = null;
         if (result.Kind != ResultKind.Done || CellCodec.DecodePulled(result.Value) is not var (pulled, purgeWatermark))
@@ -65,12 +90,43 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
             var status = result.Reason is RefusalCode.TimedOut or RefusalCode.Busy
                 ? ReplyStatus.Busy
                 : ReplyStatus.SourceUnavailable;
-            Refuse(state, status);
+            if (status == ReplyStatus.Busy || !TryLoadFromBackup(state, prepare))
+                Refuse(state, status);
             return;
         }
         var rules = context.Rules.Moves;
         Load(state, rules.AdoptPulled(pulled, purgeWatermark), isDecided: !pulled.Exists || !rules.RewritesPulledRecord);
         owner.OnLoaded(state, prepare.Initiator);
+    }
+
+    /// <summary>Writes the value from a backup, unless a newer record has survived. The operation is idempotent.</summary>
+    public void Restore(KeyState state, PendingOperation pending, bool confirmed)
+    {
+        var (placement, latest) = (context.Configuration.Placement, state.Latest!);
+        var wasPulled = latest.Exists && latest.Modified.Ballot.Epoch < placement.Incarnation;
+        if (placement.AwaitsRestore && !(wasPulled && latest.Modified >= pending.Request.Operation.ExpectedVersion))
+            WriteFromBackup(state, pending.Request, latest, pending);
+        else
+            owner.DeferredReplies.Add(state, pending, owner.Replies.WithoutValue(pending.Request, latest.Version), confirmed);
+    }
+
+    // The value from a backup takes the place of the pulled record, so no other request finds the key absent.
+    private bool TryLoadFromBackup(KeyState state, RecordCall prepare)
+    {
+        if (
+            state.Waiting.Select(waiting => waiting.Request).FirstOrDefault(request => request.Operation.IsRestore)
+            is not { } restore
+        )
+            return false;
+        WriteFromBackup(state, restore, Record.Absent(prepare.PurgeWatermark(context.Configuration.Votes, context.Rules)), null);
+        owner.OnLoaded(state, prepare.Initiator);
+        return true;
+    }
+
+    private void WriteFromBackup(KeyState state, Request request, Record previous, PendingOperation? pending)
+    {
+        var decision = request.Operation.Decide(previous, context.Limits.MaxValueBytes, context.WallMs);
+        owner.Accept(state, previous.Apply(owner.NextVersion(), request.Id, decision), pending, decision);
     }
 
     // A pull stores the record, so the gets of the copy would exhaust disks that are already full. The writes that full disks
@@ -84,7 +140,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
             return;
         }
         context.Calls.RetainMemory(prepare);
-        context.Outbox.Pulls.Add(new PendingPull(prepare, context.Configuration.Placement!.GetArrivalEpoch(owner.Shard)));
+        context.Outbox.Pulls.Add(new PendingPull(prepare, context.Configuration.Placement.Map.Shards[owner.Shard]));
     }
 
     private void Refuse(KeyState state, ReplyStatus status)

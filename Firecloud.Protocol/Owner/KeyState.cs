@@ -42,6 +42,9 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// <summary>Gets or sets the requests that are waiting for a transaction's lock, or null if there are none.</summary>
     public LockQueue? LockQueue { get; set; }
 
+    /// <summary>Gets or sets the latest lock with a long timeout for which a request has waited, or null.</summary>
+    public LongLock? LongLock { get; set; }
+
     /// <summary>The key's writes (Accept calls) whose outcome is not known yet, in version order.</summary>
     public SmallList<AcceptCall> InFlight;
 

@@ -21,6 +21,9 @@ internal sealed class LockQueue(TransactionExecutor executor, KeyState state)
     public long ResolveAtMs { get; set; }
 }
 
+/// <summary>The version of a lock, and the time at which it is resolved, on the monotonic clock in milliseconds.</summary>
+internal sealed record LongLock(RecordVersion Version, long ResolveAtMs);
+
 /// <summary>Bounds the number, the memory and the waiting time of the requests that wait for locks at one coordinator.</summary>
 internal sealed class LockWaitTable(ProposerLimits limits)
 {

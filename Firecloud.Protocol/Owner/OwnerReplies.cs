@@ -117,6 +117,11 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
         FromCurrentRecord(request, record, Outcome.Applied) with
         {
             AssignedVersion = readVersion,
+            // Without a known change, the key may have had a tombstone that was purged, which the watermark covers.
+            VisibleVersion =
+                record.Value is not null ? record.VisibleVersion
+                : record.Modified.IsNone ? record.DedupWatermark
+                : record.Modified,
             Number = wallMs,
         };
 

@@ -85,7 +85,12 @@ internal sealed class Proposer
     public void Submit(Request request, IRequestOrigin origin)
     {
         var shard = request.Key.Shard(Configuration.Shards);
-        if ((IsForThisCell(request) ? GetRejectionReason(request) : ReplyStatus.Moved) is { } status)
+        if (!IsForThisCell(request))
+        {
+            Outbox.Reply(origin, NotServed(request, shard));
+            return;
+        }
+        if (GetRejectionReason(request) is { } status)
         {
             Outbox.Reply(origin, NotExecuted(request, shard, status));
             return;
@@ -101,7 +106,10 @@ internal sealed class Proposer
     public bool IsForThisCell(Request request)
     {
         var isPull = request.Operation.Kind == OperationKind.Pull;
-        if (Configuration.Placement is not { } placement)
+        var placement = Configuration.Placement;
+        if (request.Operation.IsRestore)
+            return placement.AcceptsRestore(request.Key.Shard(Configuration.Shards));
+        if (!placement.HasOtherCells)
             return !isPull;
         var shard = request.Key.Shard(Configuration.Shards);
         return isPull
@@ -227,12 +235,28 @@ internal sealed class Proposer
     /// <summary>Returns true if this node currently holds a ballot for the shard.</summary>
     public bool Owns(int shard) => _shards[shard] is { IsOwner: true };
 
+    // A suspended cell still refers a gateway to the cell that its map shows.
+    private Reply NotServed(Request request, int shard)
+    {
+        var (placement, moved) = (Configuration.Placement, NotExecuted(request, shard, ReplyStatus.Moved));
+        var isElsewhere = placement.Map.IsComplete && placement.Map.Shards[shard].Cell != placement.Cell;
+        var reason = placement.SuspensionReason
+            ?? (request.Operation.IsRestore ? $"Cell {placement.Cell} is not being restored." : null);
+        return reason is not null && (!isElsewhere || request.Operation.Kind == OperationKind.Pull)
+            ? moved with
+            {
+                Status = ReplyStatus.Suspended,
+                Reason = reason,
+            }
+            : moved;
+    }
+
     // Returns true if this node should handle a replica's maintenance request for the key. The node must be the current or
     // preferred owner, and must have a quorum and spare capacity.
     private bool ShouldHandleMaintenance(Key key, out ShardOwner owner)
     {
         owner = GetOwner(key.Shard(Configuration.Shards));
-        var isServed = Configuration.Placement?.Serves(key, owner.Shard) != false;
+        var isServed = Configuration.Placement.Serves(key, owner.Shard);
         return isServed && Reachability.IsCurrentOrPreferredOwner(owner) && Reachability.HasQuorum && !Calls.IsHalfFull;
     }
 
@@ -384,7 +408,7 @@ internal sealed class Proposer
         TransactionKeys.IsSlot(request.Key.Span)
             ? CommitRecord.StoresValues(request.Operation.Value)
             : request.Operation.RequiresDiskSpace
-                && request.Key != TransactionKeys.RunningBackups
+                && !TransactionKeys.IsBackupList(request.Key)
                 && request.Key != LastBackup.Key
                 && request.Key != ConfigurationRecord.Key;
 

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
@@ -25,6 +26,7 @@ internal sealed class ProposerContext
         Calls = new QuorumCallTable(configuration, self, limits, Outbox, previous?.Calls);
         Reachability = new Reachability(configuration, self);
         (LastSequence, WallMs) = (previous?.LastSequence ?? 0, previous?.WallMs ?? 0);
+        Router = previous?.Router;
         Leases = previous?.Leases ?? new LeaseClock();
         (LockWaits, TransactionCounters) = (
             new LockWaitTable(limits),
@@ -64,6 +66,9 @@ internal sealed class ProposerContext
     public long WallMs { get; set; }
 
     public LeaseClock Leases { get; }
+
+    /// <summary>Gets or sets the router of the local gateway, which knows the cells that are unavailable.</summary>
+    public CellRouter? Router { get; set; }
 
     public LockWaitTable LockWaits { get; }
 

@@ -127,7 +127,7 @@ internal sealed class QuorumCallTable(
     public void RetainMemory(RecordCall call) => Bytes += call.SizeInBytes;
 
     /// <summary>Releases the memory of a call that was passed to <see cref="RetainMemory"/>.</summary>
-    public void ReleaseMemory(RecordCall call) => Bytes -= call.SizeInBytes;
+    public void ReleaseMemory(RecordCall call) => ReserveMemory(call, -call.SizeInBytes);
 
     /// <summary>
     /// Returns true if the call is still in the table. This includes completed writes that are kept for retransmission.
@@ -185,7 +185,7 @@ internal sealed class QuorumCallTable(
         var backlogCount = 0;
         foreach (var call in _calls.Values)
         {
-            if (call.SentMs > sentUntilMs)
+            if (Math.Max(call.SentMs, call.BackoffEndMs) > sentUntilMs)
                 continue;
             // The response of a member that has since lost its state does not count, so an unfinished call needs a new one.
             var responded = call.IsDone ? call.Tally.Responded : call.Tally.GetCountedMembers(configuration.Votes);
@@ -194,6 +194,9 @@ internal sealed class QuorumCallTable(
                 continue;
             if (call is AcceptCall { IsInBacklog: true } && ++backlogCount > MaxBacklogRetransmitsPerTick)
                 continue;
+            // The interval grows with the age of a call, because a slow member would otherwise receive ever more duplicates.
+            var extraMs = call.IsDone ? 0 : NowMs - call.StartedMs - limits.RetransmitAfterMs;
+            call.BackoffEndMs = NowMs + Math.Clamp(extraMs, 0, 3L * limits.RetransmitAfterMs);
             call.SentMs = call is RecordCall { Owner: null } ? call.SentMs : NowMs;
             for (var i = 0; i < _memberCount; i++)
             {

@@ -34,6 +34,12 @@ internal abstract class QuorumCall(ulong id, int shard, ShardOwner? owner, long 
     /// <summary>Gets or sets the monotonic time at which the call was last sent, in milliseconds.</summary>
     public long SentMs { get; set; } = startedMs;
 
+    /// <summary>Gets the monotonic time at which the call was created, in milliseconds.</summary>
+    public long StartedMs { get; } = startedMs;
+
+    /// <summary>Gets or sets the earliest time from which the next retransmission timeout is measured.</summary>
+    public long BackoffEndMs { get; set; } = startedMs;
+
     public bool IsDone { get; set; }
 
     /// <summary>Gets or sets the members to which the call was sent.</summary>

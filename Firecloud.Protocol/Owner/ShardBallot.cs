@@ -24,9 +24,12 @@ internal sealed class ShardBallot(ProposerContext context, int shard)
 
     /// <summary>
     /// Returns true if a ballot dates from before the shard moved to this cell. Every ballot of this cell is higher, so the round
-    /// of such a ballot is irrelevant. It must be ignored, because this cell cannot verify it.
+    /// of such a ballot is irrelevant. It must be ignored, because this cell cannot verify it. The same applies to a ballot from
+    /// before the cell lost state, but never to one of the current epoch, which in an empty cell is below the listed incarnation.
     /// </summary>
-    public bool IsFromEarlierCell(Ballot ballot) => ballot.Epoch < context.Configuration.Placement?.GetArrivalEpoch(shard);
+    public bool IsFromEarlierCell(Ballot ballot) =>
+        ballot.Epoch < context.Configuration.Placement.GetArrivalEpoch(shard)
+        || (!ballot.IsNone && ballot.Epoch < Math.Min(context.Configuration.Placement.Incarnation, context.Configuration.Epoch));
 
     /// <summary>Records a ballot that was seen for the shard.</summary>
     /// <returns>True if this coordinator owns the shard and its ballot has been superseded.</returns>

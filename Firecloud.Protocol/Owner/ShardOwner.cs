@@ -306,6 +306,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Transactions.Check(state, pendingOperation, confirmed);
         else if (operation.Kind == OperationKind.Finish)
             Transactions.Finish(state, pendingOperation, confirmed);
+        else if (operation.IsRestore)
+            Loader.Restore(state, pendingOperation, confirmed);
         else if (TryReplyToRetry(state, pendingOperation, confirmed))
             return;
         else if (state.Latest!.Lock is not null && Transactions.TryBlock(state, pendingOperation))

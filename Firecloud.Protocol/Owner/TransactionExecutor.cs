@@ -52,6 +52,12 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             owner.DeferredReplies.Add(state, pending, owner.Replies.WithoutValue(pending.Request, latest.Version), confirmed);
             return;
         }
+        if (owner.IsFromEarlierCell(held.Version.Ballot) && state.ChosenUpTo < latest.Version)
+        {
+            // Only a replica that has stored a pulled lock can distinguish its commit from a copy, and log it for the watches.
+            Reply(pending, ReplyStatus.NotReady);
+            return;
+        }
         owner.Accept(state, latest.Unlock(owner.NextVersion(), operation), pending, Unchanged);
         if (operation.Step.Writes)
             state.KnownSinceMs = context.NowMs;
@@ -59,13 +65,27 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             Resume(queue);
     }
 
-    /// <summary>Queues or rejects a request if another transaction has locked its key.</summary>
+    /// <summary>Queues, rejects or completes a request if another transaction has locked its key.</summary>
     /// <returns>False if the request may execute now.</returns>
     public bool TryBlock(KeyState state, PendingOperation pending)
     {
         if (!context.Rules.Transactions.IsBlocked(state.Latest!, pending.Request.Operation))
             return false;
         var held = state.Latest!.Lock!;
+        if (
+            pending.Request.Operation.MissingShards is { IsEmpty: false } missing
+            && missing.Contains(TransactionKeys.ForSlot(held.Id.Slot), context.Configuration.Shards)
+        )
+        {
+            // The value is not checked for expiration, because a tombstone would remove the lock.
+            owner.DeferredReplies.Add(state, pending, owner.Replies.ForRead(pending.Request, state.Latest), confirmed: false);
+            return true;
+        }
+        if (context.WallMs >= held.OverdueAt && TryRejectAsUnavailable(pending, held, includesSource: false))
+        {
+            context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, pending.PrincipalTag));
+            return true;
+        }
         if (TryRejectAsConflict(pending, held))
             return true;
         if (!context.LockWaits.CanAdd(state.LockQueue, pending))
@@ -76,7 +96,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             Reply(pending, ReplyStatus.Busy);
             return true;
         }
-        state.LockQueue ??= new LockQueue(this, state) { ResolveAtMs = context.NowMs + held.TimeoutMs };
+        state.LockQueue ??= new LockQueue(this, state) { ResolveAtMs = GetResolveAtMs(state, held) };
         context.LockWaits.Add(state.LockQueue, pending, context.NowMs);
         context.TransactionCounters.LockWaits++;
         Reply(pending, ReplyStatus.Waiting);
@@ -97,13 +117,24 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             queue.ResolveAtMs = nowMs + held.TimeoutMs;
         }
         context.LockWaits.Take(queue, (pending, arrivedMs) =>
-            nowMs - arrivedMs >= TransactionLock.MaxWaitMs && Reply(pending, ReplyStatus.Busy)
+            nowMs - arrivedMs >= TransactionLock.MaxWaitMs
+            && (TryRejectAsUnavailable(pending, held, includesSource: true) || Reply(pending, ReplyStatus.Busy))
         );
     }
 
     /// <summary>Returns all waiting requests of a key to their gateways, because the shard is lost.</summary>
     public void Abandon(LockQueue queue, ReplyStatus status) =>
         context.LockWaits.Take(queue, (pending, _) => Reply(pending, status));
+
+    // A long timeout outlasts the requests that wait for it, so the key remembers when the first of them arrived.
+    private long GetResolveAtMs(KeyState state, TransactionLock held)
+    {
+        if (held.TimeoutMs <= TransactionLock.MaxBaseTimeoutMs)
+            return context.NowMs + held.TimeoutMs;
+        if (state.LongLock?.Version != held.Version)
+            state.LongLock = new LongLock(held.Version, context.NowMs + held.TimeoutMs);
+        return state.LongLock.ResolveAtMs;
+    }
 
     // Executes the waiting requests until one of them locks the key again. The others must be older than the new holder to keep
     // waiting, unless they hold no locks.
@@ -131,6 +162,18 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
             return false;
         context.TransactionCounters.Conflicts++;
         return ReplyConflict(pending);
+    }
+
+    private bool TryRejectAsUnavailable(PendingOperation pending, TransactionLock held, bool includesSource)
+    {
+        if (context.Router?.FindFailedCell(TransactionKeys.ForSlot(held.Id.Slot), includesSource, context.NowMs) is not { } cell)
+            return false;
+        var reason =
+            $"The key is locked by a transaction across cells, and cell {cell}, which stores its outcome, is unavailable. The "
+            + "lock is removed when that cell returns.";
+        var reply = owner.Replies.NotExecuted(pending.Request, ReplyStatus.SlotUnavailable) with { Reason = reason };
+        context.Outbox.Reply(pending.Origin, reply);
+        return true;
     }
 
     private bool ReplyConflict(PendingOperation pending)

@@ -36,6 +36,12 @@ internal sealed class PublishOutbox(int self, ulong boot, int maxBatchBytes)
     /// <summary>Gets the number of discarded messages, counted once for each member that may have missed them.</summary>
     public long Dropped => _droppedForFormerMembers + AllStreams.Sum(stream => stream.Dropped);
 
+    /// <summary>Gets the other members that are reachable.</summary>
+    public MemberSet Reachable => _reachable & MemberSet.Of([.. _streams.Keys]);
+
+    /// <summary>Gets the members that are reachable and not suspected.</summary>
+    public MemberSet Responsive => _responsive;
+
     private IEnumerable<PublishStream> AllStreams => _streams.Values.SelectMany(byUser => byUser.Values);
 
     /// <summary>Sends the messages to the other members of the local node's cell.</summary>

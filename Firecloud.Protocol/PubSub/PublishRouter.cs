@@ -32,7 +32,7 @@ internal sealed class PublishRouter(int self, ulong boot, int maxBatchBytes, Mes
     public void SetConfiguration(Configuration configuration)
     {
         Home.Outbox.SetConfiguration(configuration);
-        var cells = configuration.Placement?.Map.LiveCells.Where(cell => cell.Id != configuration.Placement.Cell).ToArray() ?? [];
+        var cells = configuration.Placement.Map.LiveCells.Where(cell => cell.Id != configuration.Placement.Cell).ToArray();
         foreach (var removed in _others.Keys.Except(cells.Select(cell => cell.Id)).ToArray())
         {
             _others.Remove(removed, out var exchange);
@@ -78,10 +78,14 @@ internal sealed class PublishRouter(int self, ulong boot, int maxBatchBytes, Mes
 }
 
 /// <summary>The state of the exchange of published messages with one cell.</summary>
-/// <param name="Outbox">The messages that are sent to the cell's members.</param>
-/// <param name="Inbox">The receiver of each <see cref="PublishBatch"/> from the cell's members.</param>
-internal sealed record CellExchange(PublishOutbox Outbox, PublishInbox Inbox)
+/// <param name="outbox">The messages that are sent to the cell's members.</param>
+/// <param name="inbox">The receiver of each <see cref="PublishBatch"/> from the cell's members.</param>
+internal sealed class CellExchange(PublishOutbox outbox, PublishInbox inbox)
 {
+    public PublishOutbox Outbox => outbox;
+
+    public PublishInbox Inbox => inbox;
+
     /// <summary>Gets or sets the members by index. The list is empty for the local node's own cell.</summary>
     public IReadOnlyList<Member> Members { get; set; } = [];
 }

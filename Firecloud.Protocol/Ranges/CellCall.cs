@@ -8,10 +8,11 @@ namespace Firecloud.Protocol.Ranges;
 /// <param name="cell">The cell that must respond.</param>
 /// <param name="request">The request, whose nonce and timeout are replaced for each member.</param>
 /// <param name="startedMs">The time at which the call started, on a monotonic clock in milliseconds.</param>
-internal sealed class CellCall(Cell cell, CellRangeRequest request, long startedMs)
+/// <param name="expectedMs">The duration of the previous call. Earlier hedges would overload a slow cell.</param>
+internal sealed class CellCall(Cell cell, CellRangeRequest request, long startedMs, long expectedMs)
 {
     private const int HedgeDelayMs = 250;
-    private const int MaxHedgeDelayMs = 2000;
+    private const int MaxHedgeDelayMs = 4000;
 
     private readonly List<Member> _asked = []; // The members that have received the request, with the most recent one last.
     private readonly Dictionary<Member, OperationResult> _refusals = [];
@@ -19,6 +20,8 @@ internal sealed class CellCall(Cell cell, CellRangeRequest request, long started
     private long _hadMembersMs = startedMs;
 
     public int Cell => cell.Id;
+
+    public long StartedMs { get; } = startedMs;
 
     public CellRangeRequest Request => request;
 
@@ -46,7 +49,7 @@ internal sealed class CellCall(Cell cell, CellRangeRequest request, long started
             return null;
         random.Shuffle(candidates);
         var next = candidates.MinBy(_asked.LastIndexOf)!;
-        _nextSendMs = nowMs + Math.Min(HedgeDelayMs * (_asked.Count + 1L), MaxHedgeDelayMs);
+        _nextSendMs = nowMs + Math.Min(Math.Max(HedgeDelayMs, 2 * expectedMs) * (_asked.Count + 1L), MaxHedgeDelayMs);
         _asked.Add(next);
         return next;
     }

@@ -55,6 +55,8 @@ internal static class CellMerge
             : new(
                 Math.Min(left.LowestEpoch, right.LowestEpoch),
                 Math.Max(left.HighestEpoch, right.HighestEpoch),
-                left.Records + right.Records
+                left.Keys + right.Keys,
+                left.Expiring + right.Expiring,
+                left.IsCurrent && right.IsCurrent
             );
 }

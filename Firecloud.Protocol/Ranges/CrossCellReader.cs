@@ -14,13 +14,13 @@ namespace Firecloud.Protocol.Ranges;
 
 /// <summary>Reads ranges of keys from all cells and merges the responses.</summary>
 /// <param name="local">The reader of the local cell, which admits the reads and also emits their responses.</param>
-/// <param name="getView">A function that returns the latest view of the cells, or null if no map is known.</param>
+/// <param name="getView">A function that returns the latest view of the cells.</param>
 /// <param name="quorumGraceMs">How long a read waits for a cell without responsive members, in milliseconds.</param>
 /// <param name="random">The source of the first nonce, which must differ between runs of the node.</param>
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class CrossCellReader(
     RangeReader local,
-    Func<CellView?> getView,
+    Func<CellView> getView,
     int quorumGraceMs,
     Random random,
     Rules? rules = null
@@ -41,6 +41,7 @@ internal sealed class CrossCellReader(
     private readonly HashSet<Read> _reads = [];
     private readonly Dictionary<string, PrincipalReads> _byPrincipal = [];
     private readonly Dictionary<ulong, (Read Read, CellCall Call, Member To)> _sent = [];
+    private readonly Dictionary<int, long> _lastCallMs = []; // The duration of the latest call to each cell.
     private ulong _nonce = (ulong)random.NextInt64();
 
     /// <summary>
@@ -78,6 +79,8 @@ internal sealed class CrossCellReader(
     {
         if (!_sent.Remove(response.Nonce, out var sent))
             return;
+        if (sent.Call.Response is null)
+            _lastCallMs[sent.Call.Cell] = nowMs - sent.Call.StartedMs;
         sent.Call.OnResponse(sent.To, response);
         Advance(sent.Read, nowMs);
         StartWaiting(sent.Read.Origin.Flow.Principal, nowMs);
@@ -135,7 +138,7 @@ internal sealed class CrossCellReader(
             CompleteAttempt(read, nowMs);
         else if (nowMs >= read.Origin.DeadlineMs)
             End(read, RangeResponse.Refused(GetTimeoutReason(read, view)));
-        else if (read.IsRunning && nowMs >= read.NextAttemptMs && view is not null)
+        else if (read.IsRunning && nowMs >= read.NextAttemptMs && view.Placement.Map.IsComplete)
             ContinueAttempt(read, view, nowMs);
     }
 
@@ -164,15 +167,16 @@ internal sealed class CrossCellReader(
         EndAttempt(read);
         var (origin, request) = (read.Origin, read.Origin.Request);
         KeyInterval[] scope = [.. origin.Scope.GetParts(request.Interval)];
-        var cells = map.Shards.Concat(map.Shards.Select(shard => shard.Source).OfType<ShardLocation>()).CountBy(s => s.Cell);
+        var needed = map.Shards.Where((_, shard) => !request.MissingShards.Contains(shard)).ToList();
+        var cells = needed.Concat(needed.Select(shard => shard.Source).OfType<ShardLocation>()).CountBy(s => s.Cell);
         foreach (var (cell, shards) in cells)
         {
             // Keys are spread evenly over the shards, so a little more than the cell's share almost always fills the response.
-            var share = Math.Min(1, 1.25 * shards / map.Shards.Count);
+            var share = Math.Min(1, 1.25 * shards / needed.Count);
             var limit = Math.Min(request.Limit, (int)(share * Math.Min(request.Limit, RangeRead.MaxRecords)) + ExtraKeys);
             var maxBytes = Math.Max(MinCellBytes, (int)(share * RangeRead.MaxResponseBytes));
             var cellRequest = new CellRangeRequest(0, request with { Limit = limit }, scope, origin.Flow.Principal, maxBytes);
-            read.Calls.Add(new CellCall(map.FindCell(cell)!, cellRequest, nowMs));
+            read.Calls.Add(new CellCall(map.FindCell(cell)!, cellRequest, nowMs, _lastCallMs.GetValueOrDefault(cell)));
         }
     }
 
@@ -195,7 +199,13 @@ internal sealed class CrossCellReader(
     private void CompleteAttempt(Read read, long nowMs)
     {
         var responses = read.Calls.ConvertAll(call => call.Response!);
-        read.Gap = ShardCoverage.FindGap(responses.SelectMany(response => response.Claims), 0, local.Shards, _rules);
+        read.Gap = ShardCoverage.FindGap(
+            responses.SelectMany(response => response.Claims),
+            0,
+            local.Shards,
+            _rules,
+            read.Origin.Request.MissingShards
+        );
         if (read.Gap is null)
         {
             End(read, CellMerge.Merge(read.Origin.Request, read.Origin.Scope, responses.ConvertAll(r => r.Response), _rules));
@@ -223,12 +233,12 @@ internal sealed class CrossCellReader(
         local.Respond(read.Origin, response);
     }
 
-    private static OperationResult GetTimeoutReason(Read read, CellView? view)
+    private static OperationResult GetTimeoutReason(Read read, CellView view)
     {
-        if (view is not null && read.Gap is null && read.Calls.Find(call => call.Response is null) is { } late)
+        if (read.Gap is null && read.Calls.Find(call => call.Response is null) is { } late)
             return late.GetRefusal(GetMembers(view, late.Cell));
         var reason =
-            view is null ? "the node has not received the cluster map"
+            !view.Placement.Map.IsComplete ? "the node has not received the cluster map"
             : read.Gap is { } shard ? $"shard {shard} is moving to cell {view.Placement.Map.Shards[shard].Cell}"
             : $"this client has more than {MaxRunningPerPrincipal} range reads in progress";
         return OperationResult.Refused(

@@ -17,12 +17,17 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     // A response is sent when any limit is reached, so that its cost is bounded even if the range holds only tombstones.
     public const int MaxRecords = 4096;
     public const int MaxResponseBytes = 160 << 10;
+
+    // During a move, every key of a page can need a get. A round ends early, so that its gets cannot flood the other cell.
+    public const int MaxGetsPerRound = 128;
     private const int MaxRounds = 16;
     private const int EntryOverheadBytes = 24;
 
     private readonly List<RangeEntry> _entries = [];
     private KeyInterval? _remaining = scope.GetFirstPart(request.Interval, request.IsReverse) is null ? null : request.Interval;
+    private RangeStatistics? _statistics;
     private int _rounds;
+    private int _maxPageRecords = ScanServer.MaxRangeEntries;
     private int _requestedRecords;
     private long _bytes;
 
@@ -33,6 +38,9 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     public RangeRequest Request => request;
 
     public RangeScope Scope => scope;
+
+    /// <summary>Gets the operation that reads an undecided key.</summary>
+    public Operation KeyRead => field ??= Operation.Get with { ReturnsExpiry = true, MissingShards = request.MissingShards };
 
     /// <summary>
     /// Gets the request that limits the read to the local cell, or null if the read needs the keys of all cells.
@@ -71,13 +79,13 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     /// <summary>Returns the approximate size of an entry in a response, in bytes.</summary>
     public static long GetSize(in RangeEntry entry) => EntryOverheadBytes + entry.Key.Length + (entry.Value?.Length ?? 0);
 
-    public RangeResponse CreateResponse() => new(_entries, _remaining);
+    public RangeResponse CreateResponse() => new(_entries, _remaining) { Statistics = _statistics };
 
     public RangePageRequest CreatePageRequest(int self, ulong nonce)
     {
         // A small limit needs only a small page. The pages grow if tombstones have prevented earlier rounds from filling it.
         var wanted = (long)(request.Limit - _entries.Count) << (3 * Math.Min(_rounds, 4));
-        var maxRecords = (int)Math.Min(wanted, Math.Min(ScanServer.MaxRangeEntries, MaxRecords - _requestedRecords));
+        var maxRecords = (int)Math.Min(wanted, Math.Min(_maxPageRecords, MaxRecords - _requestedRecords));
         var content = request.WithValues ? RangePageContent.Values : RangePageContent.Keys;
         return new(self, nonce, scope.GetFirstPart(_remaining, request.IsReverse)!, request.IsReverse, maxRecords, content);
     }
@@ -92,24 +100,28 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     {
         var (keys, last) = merged;
         Configuration = round.Configuration;
+        _statistics = request.WithStatistics ? round.GetStatistics() : null;
         _requestedRecords += round.Request.MaxRecords;
         var needed = request.Limit - _entries.Count;
-        if (keys.Count > needed)
-            last = keys[needed - 1].Key;
-        _remainingAfterMerged = last is { } key
-            ? _remaining!.After(key.Span, request.IsReverse)
-            : _remaining!.After(round.Request.Interval, request.IsReverse);
         _merged = new RangeEntry?[Math.Min(keys.Count, needed)];
         var gets = new List<(int, Key)>();
-        for (var i = 0; i < _merged.Length; i++)
+        var i = 0;
+        for (; i < _merged.Length && gets.Count < MaxGetsPerRound; i++)
         {
             var found = keys[i];
+            if (request.MissingShards.Contains(found.Key, Configuration.Shards))
+                continue;
             var isValueMissing = request.WithValues && found.Value is null;
             if (rules.Ranges.IsUndecided(found) || rules.Ranges.MayHaveExpired(found, wallMs) || isValueMissing)
                 gets.Add((i, found.Key));
             else
                 _merged[i] = new(found.Key, found.Version, found.ValueKind, found.Value, found.ExpiresAt, found.LeaseMs);
         }
+        _remainingAfterMerged = (i < keys.Count ? keys[i - 1].Key : last) is { } key
+            ? _remaining!.After(key.Span, request.IsReverse)
+            : _remaining!.After(round.Request.Interval, request.IsReverse);
+        // The rest of the page is discarded, so the next page is no longer than the part that was used.
+        _maxPageRecords = gets.Count == MaxGetsPerRound ? i : Math.Min(2 * _maxPageRecords, ScanServer.MaxRangeEntries);
         PendingGets = gets.Count;
         return gets;
     }

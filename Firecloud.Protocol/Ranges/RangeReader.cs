@@ -9,6 +9,7 @@
 //
 // Pages may be delayed, duplicated or lost.
 using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
@@ -21,11 +22,7 @@ namespace Firecloud.Protocol.Ranges;
 /// <param name="Index">The position of the key in the read's latest round.</param>
 /// <param name="Key">The key to read.</param>
 /// <param name="TimeoutMs">The time until the deadline of the read, in milliseconds.</param>
-internal readonly record struct RangeGet(RangeRead Read, int Index, Key Key, int TimeoutMs)
-{
-    /// <summary>The operation to execute.</summary>
-    public static readonly Operation Operation = Operation.Get with { ReturnsExpiry = true };
-}
+internal readonly record struct RangeGet(RangeRead Read, int Index, Key Key, int TimeoutMs);
 
 /// <summary>Reads ranges of keys from a quorum of replicas.</summary>
 /// <param name="configuration">The cluster configuration.</param>
@@ -83,9 +80,6 @@ internal sealed class RangeReader(
     /// Gets the reads that need other cells. <see cref="CrossCellReader"/> ends each with <see cref="Respond"/>.
     /// </summary>
     public Queue<RangeRead> CrossCellReads { get; } = [];
-
-    /// <summary>Gets a function that returns the number of records in the local replica.</summary>
-    public Func<long> CountRecords { get; init; } = () => 0;
 
     public int Shards => _configuration.Shards;
 
@@ -207,7 +201,7 @@ internal sealed class RangeReader(
                 Merge(read, round, nowMs, wallMs);
                 continue;
             }
-            round.RetryAtMs = nowMs + RetryIntervalMs;
+            round.RetryAtMs = nowMs + Math.Clamp(nowMs - round.StartedMs, RetryIntervalMs, 4 * RetryIntervalMs);
             foreach (var member in _usable - round.Counted)
                 PageRequests.Add((member, round.Request));
         }
@@ -288,7 +282,7 @@ internal sealed class RangeReader(
     private void Continue(RangeRead read, long nowMs)
     {
         if (read.IsFinished)
-            Respond(read, CreateResponse(read));
+            Respond(read, read.CreateResponse());
         else
             Enqueue(read);
         StartRounds(nowMs);
@@ -300,12 +294,14 @@ internal sealed class RangeReader(
         var isIncomplete = read.CellRequest is null && !_hasAllKeys;
         var hasLeftEpoch = read.CellRequest is not null && read.Configuration?.Epoch != _configuration.Epoch;
         if (read.HasProgress && (isIncomplete || (hasLeftEpoch && _rules.Ranges.EndsResponseWithEpoch)))
-            Respond(read, CreateResponse(read));
+            Respond(read, read.CreateResponse());
         else if (isIncomplete)
         {
             _reads.Remove(read);
             CrossCellReads.Enqueue(read);
         }
+        else if (FailureResults.IfSuspended(_configuration) is { } refusal)
+            Stop(read, refusal);
         return !_reads.Contains(read);
     }
 
@@ -351,15 +347,7 @@ internal sealed class RangeReader(
 
     // Ends a read early. The keys of completed rounds are returned, so that the client's retry does not repeat those rounds.
     private void Stop(RangeRead read, in OperationResult refusal) =>
-        Respond(read, read.HasProgress ? CreateResponse(read) : RangeResponse.Refused(refusal));
-
-    private RangeResponse CreateResponse(RangeRead read) =>
-        read is { Request.WithStatistics: true, Configuration.Epoch: var epoch }
-            ? read.CreateResponse() with
-            {
-                Statistics = new RangeStatistics(epoch, epoch, CountRecords()),
-            }
-            : read.CreateResponse();
+        Respond(read, read.HasProgress ? read.CreateResponse() : RangeResponse.Refused(refusal));
 
     private void Emit(RangeRead read, RangeResponse response)
     {

@@ -76,6 +76,16 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
         return (keys, last);
     }
 
+    /// <summary>Returns the statistics of the cell. The pages must form a quorum.</summary>
+    public RangeStatistics GetStatistics()
+    {
+        KeyTotals[] totals = [.. Counted.Select(member => _pages[member]!.Totals)];
+        var isCurrent = totals[0].Locked == 0 && Array.TrueForAll(totals, other => other == totals[0]);
+        // A replica that is far behind has usually missed more new keys than deletes.
+        var largest = totals.MaxBy(other => other.Keys);
+        return new RangeStatistics(configuration.Epoch, configuration.Epoch, largest.Keys, largest.Expiring, isCurrent);
+    }
+
     private bool EndsEarlier(Key end, Key? last) => last is not { } other || rules.Ranges.EndsMerge(Precedes(end, other));
 
     private Key? GetFirstKey(MemberSet members, int[] next)

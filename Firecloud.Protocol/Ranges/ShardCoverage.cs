@@ -12,20 +12,21 @@ internal static class ShardCoverage
         [
             .. Enumerable
                 .Range(0, configuration.Shards)
-                .Select(s => new ShardClaim(s, configuration.GetRole(s), configuration.Placement?.Map.Shards[s].Epoch ?? 0))
+                .Select(s => new ShardClaim(s, configuration.GetRole(s), configuration.Placement.Map.Shards[s].Epoch))
                 .Where(claim => claim.Role != ShardRole.Absent),
         ];
 
     /// <summary>Returns true if the listing of one cell contains every key of the cluster.</summary>
     public static bool IsComplete(Configuration configuration, Rules rules) =>
-        configuration.Placement is null || FindGap(GetClaims(configuration), 0, configuration.Shards, rules) is null;
+        !configuration.Placement.HasOtherCells || FindGap(GetClaims(configuration), 0, configuration.Shards, rules) is null;
 
     /// <summary>Returns the first shard that the claims do not cover, or null if they cover all given shards.</summary>
     /// <param name="claims">The claims of all listings.</param>
     /// <param name="start">The first shard to check.</param>
     /// <param name="end">The shard after the last one to check.</param>
     /// <param name="rules">The protocol rules.</param>
-    public static int? FindGap(IEnumerable<ShardClaim> claims, int start, int end, Rules rules)
+    /// <param name="omitted">The shards that need not be covered.</param>
+    public static int? FindGap(IEnumerable<ShardClaim> claims, int start, int end, Rules rules, ShardSet omitted = default)
     {
         var found = new (bool IsServed, uint? Imported, uint? Exported)[end];
         foreach (var (shard, role, moveEpoch) in claims.Where(claim => claim.Shard < end))
@@ -39,7 +40,10 @@ internal static class ShardCoverage
         }
         for (var shard = start; shard < end; shard++)
         {
-            if (!rules.Ranges.CoversShard(found[shard].IsServed, found[shard].Imported, found[shard].Exported))
+            if (
+                !omitted.Contains(shard)
+                && !rules.Ranges.CoversShard(found[shard].IsServed, found[shard].Imported, found[shard].Exported)
+            )
                 return shard;
         }
         return null;

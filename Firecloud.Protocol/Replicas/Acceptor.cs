@@ -34,7 +34,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     internal Func<Key, Record, bool>? StoreUnaccepted { get; init; }
 
     /// <summary>Gets the callback that is invoked for each newly accepted record. See <see cref="ChangeLog.Add"/>.</summary>
-    internal Action<Key, Record>? OnAccepted { get; init; }
+    internal Action<Key, Record, RecordMetadata>? OnAccepted { get; init; }
 
     /// <summary>
     /// Splits a batch into the operations that can complete now and those that must wait for the store's next sync.
@@ -132,7 +132,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
         if (shouldStore)
         {
             store.Replace(item.Shard, item.Key, local, new StoredRecord(record, IsUnaccepted: false));
-            OnAccepted?.Invoke(item.Key, record);
+            OnAccepted?.Invoke(item.Key, record, local);
         }
         return CreateOkResponse(item);
     }

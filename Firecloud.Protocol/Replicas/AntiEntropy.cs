@@ -57,7 +57,7 @@ internal sealed class AntiEntropy(
     /// Gets the callback that is invoked for each record that anti-entropy or read repair stores. See
     /// <see cref="ChangeLog.Add"/>.
     /// </summary>
-    public Action<Key, Record>? OnCopied { get; init; }
+    public Action<Key, Record, RecordMetadata>? OnCopied { get; init; }
 
     /// <summary>Gets the messages to send to the other members' replicas.</summary>
     public List<(int Member, object Message)> Outbox { get; } = [];
@@ -258,7 +258,7 @@ internal sealed class AntiEntropy(
             store.RaisePromised(shard, record.Version.Ballot);
         store.Replace(shard, key, local, new StoredRecord(record, IsUnaccepted: true));
         CopiedRecords++;
-        OnCopied?.Invoke(key, record);
+        OnCopied?.Invoke(key, record, local);
         return true;
     }
 
@@ -274,7 +274,7 @@ internal sealed class AntiEntropy(
     }
 
     // The replicas erase a shard that has moved away at different times, so they must not copy its records from each other.
-    private bool IsStored(int shard) => configuration.Placement?.Stores(shard) != false;
+    private bool IsStored(int shard) => configuration.Placement.Stores(shard);
 
     private bool CanStoreUnaccepted(in RecordMetadata local, RecordVersion version, Key key) =>
         !_rules.Purging.IsTooOldToCopy(local.Version, version, store.GetPurgeWatermark(key.Shard(configuration.Shards)));

@@ -61,10 +61,23 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
     /// <summary>Gets a value indicating whether a pending poll request is ready for a response.</summary>
     public bool HasDueResponses { get; private set; }
 
-    /// <summary>Logs a record that the replica has accepted or has copied from another member.</summary>
-    public void Add(Key key, Record record)
+    /// <summary>Logs a record that the replica has accepted or has copied from another member, if it may be a change.</summary>
+    /// <param name="key">The key.</param>
+    /// <param name="record">The stored record.</param>
+    /// <param name="before">The metadata of the record that was replaced.</param>
+    public void Add(Key key, Record record, RecordMetadata before = default)
     {
-        if (_placement is not null && IsCopyFromOtherCell(key, record, _placement))
+        // A move rewrites every record without changing it. A lock from the previous cell is logged, because its transaction may
+        // still commit a value whose version dates from that cell. The watch's read waits for that decision. The record that
+        // replaces a lock is no copy either. A watch that started after the lock was logged depends on that entry.
+        var arrivalEpoch = _placement is { HasOtherCells: true } cell
+            ? cell.GetArrivalEpoch(key.Shard(cell.Map.Shards.Count))
+            : 0;
+        var isLockFromOtherCell = record.Lock?.Version.Ballot.Epoch < arrivalEpoch;
+        // A failed condition on an expired value stores a tombstone with the version of that value.
+        var removesValue = before.HasValue && record.Value is null;
+        var isCopyFromOtherCell = record.Modified.Ballot.Epoch < arrivalEpoch && !before.IsLocked && !removesValue;
+        if (!isLockFromOtherCell && (isCopyFromOtherCell || KeepsState(record, before)))
             return;
         _changes.Add(new Change(key, record.Version));
         var max = _nowMs - _lastPolledMs < FullRetentionAfterPollMs ? limits.MaxEntries : limits.LookBack;
@@ -95,8 +108,8 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
     /// <summary>
     /// Discards all pending poll requests after an epoch change. The members send new requests in the new epoch.
     /// </summary>
-    /// <param name="placement">The cell's placement in the new epoch, or null if the cluster has no map.</param>
-    public void StartEpoch(Placement? placement)
+    /// <param name="placement">The cell's placement in the new epoch.</param>
+    public void StartEpoch(Placement placement)
     {
         _placement = placement;
         Array.Clear(_pendingRequests);
@@ -117,10 +130,12 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
         }
     }
 
-    // A move rewrites every record without changing it. A locked record is logged, because its transaction may still commit a
-    // value whose version dates from the previous cell. The watch's read waits for that decision.
-    private static bool IsCopyFromOtherCell(Key key, Record record, Placement placement) =>
-        record.Lock is null && record.Modified.Ballot.Epoch < placement.GetArrivalEpoch(key.Shard(placement.Map.Shards.Count));
+    // Returns true if a record gives the key the state that it already had at this replica, as a lock, an unlock without a write
+    // and a delete of an absent key do. An unaccepted record of an earlier ballot does not count, because a watcher's read may
+    // have overlooked it, and it takes effect only when it is written again.
+    private static bool KeepsState(Record record, in RecordMetadata before) =>
+        (!before.IsUnaccepted || before.Version.Ballot == record.Version.Ballot)
+        && (record.Value is null ? !before.HasValue : before.HasValue && before.Modified == record.Modified);
 
     private bool IsDue(ChangesRequest request) =>
         request.RespondImmediately

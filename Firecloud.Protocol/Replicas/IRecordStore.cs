@@ -31,6 +31,9 @@ internal interface IRecordStore
     /// <summary>Gets the number of stored keys, including tombstones.</summary>
     long Count { get; }
 
+    /// <summary>Gets the totals over the keys of users. The cost must not depend on the number of keys.</summary>
+    KeyTotals Totals { get; }
+
     /// <summary>Returns the record of a key, or <see cref="StoredRecord.None"/> if the key has no record.</summary>
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to look up.</param>
@@ -138,10 +141,11 @@ internal interface IRecordStore
     /// <param name="maxCount">The maximum number of tombstones to return.</param>
     IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> GetTombstones(int maxCount);
 
-    /// <summary>Returns a sample of the keys whose values have expired by the given time. See <c>Proposer.Expire</c>.</summary>
+    /// <summary>Returns the keys whose values have expired by the given time, oldest first. See <c>Proposer.Expire</c>.</summary>
     /// <param name="untilMs">The cutoff time, in milliseconds since the Unix epoch.</param>
     /// <param name="maxCount">The maximum number of keys to return.</param>
-    IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount);
+    /// <param name="after">The <see cref="Record.DueAt"/> time and the key after which the result starts, or null.</param>
+    IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount, (long At, Key Key)? after = null);
 
     /// <summary>
     /// Returns true if the key's record is durable, so that it can be sent in a response without waiting for a sync.

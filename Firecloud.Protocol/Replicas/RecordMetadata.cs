@@ -23,9 +23,35 @@ internal readonly record struct RecordMetadata(RecordVersion Version, ulong Dige
     /// </summary>
     public bool IsUnaccepted { get; init; }
 
-    public bool IsTombstone { get; init; }
+    /// <inheritdoc cref="Record.Modified"/>
+    public RecordVersion Modified { get; init; }
+
+    public bool HasValue { get; init; }
+
+    /// <summary>Gets a value indicating whether the record has a value that expires.</summary>
+    public bool HasExpiry { get; init; }
+
+    /// <summary>Gets a value indicating whether a transaction has locked the key.</summary>
+    public bool IsLocked { get; init; }
+
+    public bool IsTombstone => Exists && !HasValue && !IsLocked;
 
     public bool Exists => !Version.IsNone;
+
+    /// <summary>Returns the totals of a store after this record has replaced another one.</summary>
+    public KeyTotals UpdateTotals(in KeyTotals totals, Key key, in RecordMetadata before)
+    {
+        return ReservedKeys.Contains(key)
+            ? totals
+            : new KeyTotals(
+                totals.Keys + GetChange(before.HasValue, HasValue),
+                totals.Expiring + GetChange(before.HasExpiry, HasExpiry),
+                totals.Locked + GetChange(before.IsLocked, IsLocked),
+                totals.Digest ^ (before.HasValue ? before.Digest : 0) ^ (HasValue ? Digest : 0)
+            );
+
+        static int GetChange(bool was, bool isNow) => (isNow ? 1 : 0) - (was ? 1 : 0);
+    }
 
     public static RecordMetadata From(Key key, in StoredRecord stored) =>
         stored.Record is { Exists: true } record
@@ -34,7 +60,10 @@ internal readonly record struct RecordMetadata(RecordVersion Version, ulong Dige
                 Expires = record.DueAt,
                 ValueBytes = (record.Value?.Length ?? 0) + (record.Previous?.Length ?? 0),
                 IsUnaccepted = stored.IsUnaccepted,
-                IsTombstone = record.IsTombstone,
+                Modified = record.Modified,
+                HasValue = record.Value is not null,
+                HasExpiry = record.EffectiveExpiresAt != 0,
+                IsLocked = record.Lock is not null,
             }
             : default;
 }

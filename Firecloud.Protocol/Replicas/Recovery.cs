@@ -255,9 +255,10 @@ internal sealed class Recovery
         );
         var state =
             $"Recovering: {RecordsCopied} records copied, {_startedShards - _activeShards.Count} of {_configuration.Shards} shards complete.";
+        var missing = missingMembers.Length > 0 ? missingMembers : "none";
         return IsForced || votes.IsQuorum(ready)
             ? state
-            : $"{state} Recovery needs the state of other members with {votes.Quorum} votes. Unresponsive or without state: {missingMembers}. "
+            : $"{state} Recovery needs the state of other members with {votes.Quorum} votes. Unresponsive or without state: {missing}. "
                 + "Restart those members, or discard the data that only they hold with 'firecloud recover --force'.";
     }
 
@@ -402,6 +403,10 @@ internal sealed class Recovery
 
     private void Finish()
     {
+        // An abandoned member may know a later incarnation from an interrupted recovery, which would invalidate every vote of
+        // this replica. The epochs that a forced recovery skips provide a higher number that no other recovery uses.
+        if (IsForced)
+            Incarnation = _rules.Recovery.NextIncarnation(Incarnation, _configuration.Epoch + Epochs.ForcedRecoveryJump - 1);
         _store.CrashVector = _store.CrashVector.Merge(_knownCrashVector).WithIncarnation(_self, Incarnation);
         IsDone = true;
     }

@@ -13,12 +13,14 @@ internal sealed class RefreshScanner(IRecordStore store, int self, int keysPerSc
     private readonly ExpirationScanner _expirations = new(store, keysPerScan);
 
     /// <summary>Runs the scans that are due, and returns the request for the owners, or null if no key needs an owner.</summary>
+    /// <param name="configuration">The installed configuration.</param>
     /// <param name="tooOld">The keys whose records anti-entropy did not copy, because they may predate a purge.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     /// <param name="wallMs">The node's wall-clock time, in milliseconds since the Unix epoch.</param>
-    public RefreshRequest? Scan(IReadOnlyCollection<Key> tooOld, long nowMs, long wallMs)
+    public RefreshRequest? Scan(Configuration configuration, IReadOnlyCollection<Key> tooOld, long nowMs, long wallMs)
     {
-        var (tombstones, expired) = (_tombstones.FindOldTombstones(nowMs), _expirations.FindExpiredKeys(nowMs, wallMs));
+        var tombstones = _tombstones.FindOldTombstones(nowMs);
+        var expired = _expirations.FindExpiredKeys(configuration, nowMs, wallMs);
         return tooOld.Count + tombstones.Count + expired.Count == 0
             ? null
             : new RefreshRequest(self, [.. tooOld], tombstones) { Expired = expired };

@@ -37,9 +37,10 @@ internal sealed class Replica
     private AntiEntropy _antiEntropy = null!;
     private StateTransferServer _stateServer = null!;
     private StateTransferQueue _stateQueue = null!;
+    private RangePageQueue _pageQueue = null!;
     private ReplicaOutbox _immediate = null!; // The messages that do not depend on unsynced state.
     private ReplicaOutbox _afterSync = null!; // The messages that must wait for the next sync.
-    private ShardEraser? _eraser; // Null if the cluster has no map or the store is incomplete.
+    private ShardEraser? _eraser; // Null if the cluster has one cell or the store is incomplete.
 
     private ReplicaView _view = ReplicaView.None;
     private ConfigurationRecord? _pendingConfiguration; // A new configuration record that is waiting for the next sync.
@@ -112,7 +113,7 @@ internal sealed class Replica
     public AntiEntropy AntiEntropy => _antiEntropy;
 
     /// <summary>Gets a value indicating whether <see cref="Flush"/> has messages to return or a sync to request.</summary>
-    public bool HasOutput => !_immediate.IsEmpty || (!_isSyncing && MustSync);
+    public bool HasOutput => !_immediate.IsEmpty || (!_pageQueue.IsEmpty && CanVote) || (!_isSyncing && MustSync);
 
     private bool MustSync =>
         !_afterSync.IsEmpty
@@ -221,10 +222,12 @@ internal sealed class Replica
         _afterSync.Add(ReplicaReceiver.Host, _self, new ScanPageResult(replyTo, page));
     }
 
-    /// <summary>Handles a request for one page of a range. The requester can be the local node.</summary>
-    public void OnRangePageRequest(RangePageRequest request)
+    /// <summary>Queues any member's request for a page of a range. Each <see cref="Flush"/> serves one request.</summary>
+    public void OnRangePageRequest(RangePageRequest request) => _pageQueue.Add(request);
+
+    private void ServeRangePage()
     {
-        if (!CanVote)
+        if (_pageQueue.Take() is not { } request || !CanVote)
             return;
         var page = ScanServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules);
         var mustWait =
@@ -240,12 +243,7 @@ internal sealed class Replica
     /// </summary>
     public void OnConfigurationCommitted(ConfigurationRecord record)
     {
-        // Ignore an outdated configuration. Also compare the epochs, because a new store has no saved configuration to compare
-        // with.
-        if (!record.IsNewerThan(_store.Configuration) || record.Configuration.Epoch < Epoch)
-            return;
-        // An empty store has no cluster ID yet, and another cell may list the same address in the same slot.
-        if (_configuration.Placement is { } own && own.Cell != (record.Configuration.Placement?.Cell ?? 0))
+        if (!ConfigurationSuccessors.MayFollow(record, _configuration, _store))
             return;
         // A node that has never been a member, or whose address has changed, ignores configurations until one of them includes
         // it.
@@ -271,7 +269,14 @@ internal sealed class Replica
         _antiEntropy.SetReachable(CanVote && !DiskSpace.IsFull ? view.Usable : []);
         _stateServer.ReleaseTransfers(view.Voting);
         if (view.State == NodeState.Joining && !_store.Identity.IsComplete)
+        {
             MarkStoreComplete(new ClusterIdentitySynced());
+            if (
+                _store.Configuration is null
+                && ConfigurationSuccessors.AfterBootstrap(_configuration, view.DeclaredClusterId, _rules) is { } first
+            )
+                OnConfigurationCommitted(first);
+        }
         // Start a recovery only if the store still lacks data. The reported node state lags, and may be Recovering after the
         // recovery has finished.
         if (view.State == NodeState.Recovering && Recovery is null && !_store.Identity.IsComplete)
@@ -299,7 +304,7 @@ internal sealed class Replica
         if (CanVote)
         {
             _antiEntropy.OnTick(nowMs);
-            var refresh = _refreshScanner.Scan(_antiEntropy.TooOldKeys, nowMs, wallMs);
+            var refresh = _refreshScanner.Scan(_configuration, _antiEntropy.TooOldKeys, nowMs, wallMs);
             foreach (var (owner, request) in refresh?.SplitByOwner(GetPreferredOwner) ?? [])
                 _afterSync.Add(ReplicaReceiver.Coordinator, owner, request);
             _antiEntropy.TooOldKeys.Clear();
@@ -318,6 +323,7 @@ internal sealed class Replica
     /// <returns>The output, which is the same reused instance on every call.</returns>
     public ReplicaOutput Flush()
     {
+        ServeRangePage();
         _output.Immediate.Clear();
         _output.AfterSync.Clear();
         _immediate.MoveTo(_output.Immediate);
@@ -383,7 +389,7 @@ internal sealed class Replica
             Placement = configuration.Placement,
         };
         _stateServer = new StateTransferServer(_store, configuration, _self, _limits.FrameSize, _rules);
-        _stateQueue = new StateTransferQueue();
+        (_stateQueue, _pageQueue) = (new StateTransferQueue(), new RangePageQueue());
         _immediate = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
         _afterSync = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
         StartErasing();
@@ -392,7 +398,8 @@ internal sealed class Replica
     // An arriving shard is normally empty, so the first step ends before the replica has to vote.
     private void StartErasing()
     {
-        _eraser = _store.Identity.IsComplete && _configuration.Placement is { } cell ? new(_store, cell, _rules) : null;
+        var cell = _configuration.Placement;
+        _eraser = _store.Identity.IsComplete && cell.HasOtherCells ? new(_store, cell, _rules) : null;
         _eraser?.Run(maxKeys: 1);
     }
 
@@ -477,16 +484,9 @@ internal sealed class Replica
         MarkStoreComplete(new RecoveryCompleted(completed.RecordsCopied, completed.Incarnation));
         Recovery = null;
         if (completed.IsForced)
-            SkipToLaterEpoch();
-    }
-
-    // Skips to a later epoch after a forced recovery, so that new writes take precedence over any versions that the abandoned
-    // members still hold when they return.
-    private void SkipToLaterEpoch()
-    {
-        var known = _store.Configuration ?? new ConfigurationRecord(_configuration);
-        var epoch = known.Configuration.Epoch + Epochs.ForcedRecoveryJump;
-        _store.Configuration = _pendingConfiguration = known.WithEpoch(epoch) with { Revision = known.Revision };
+            OnConfigurationCommitted(
+                ConfigurationSuccessors.AfterForcedRecovery(_configuration, _store, _view.DeclaredClusterId, _rules)
+            );
     }
 
     private void DrainOutbox(List<(int Member, object Message)> outbox)

@@ -54,6 +54,9 @@ internal sealed record ReplicaView(NodeState State, MemberSet Reachable, MemberS
     /// </summary>
     public IReadOnlyList<ulong> InitialStoreIds { get; init; } = [];
 
+    /// <summary>Gets the value of the node's setting <c>firecloud.cluster-id</c>, or 0 if it is not set.</summary>
+    public ulong DeclaredClusterId { get; init; }
+
     /// <summary>Gets the members that are both reachable and voting.</summary>
     public MemberSet Usable => Reachable & Voting;
 }

@@ -47,16 +47,7 @@ internal static class ScanServer
         var (entries, bytes, shards) = (new List<ScanEntry>(), 0, configuration.Shards);
         var maxEntries = request.Order == ScanOrder.Key ? MaxKeyOrderEntries : MaxLeafOrderEntries;
         var upTo = request.Order == ScanOrder.Key ? ReadInKeyOrder() : ReadInLeafOrder();
-        return new ScanResponse(
-            self,
-            configuration.Epoch,
-            request.Nonce,
-            store.CrashVector,
-            request.After,
-            upTo,
-            GetHighestPromise(store, shards),
-            entries
-        )
+        return new ScanResponse(self, configuration.Epoch, request.Nonce, store.CrashVector, request.After, upTo, entries)
         {
             RecordCount = store.Count,
         };
@@ -134,7 +125,10 @@ internal static class ScanServer
             keyBytes += key.Length + EntryOverheadBytes;
             valueBytes += (stored.Record.Value?.Length ?? 0) + (stored.Record.Previous?.Length ?? 0);
         }
-        return new RangePage(self, configuration.Epoch, request.Nonce, store.CrashVector, entries, hasMore);
+        return new RangePage(self, configuration.Epoch, request.Nonce, store.CrashVector, entries, hasMore)
+        {
+            Totals = store.Totals,
+        };
     }
 
     // Fetches keys in small batches to bound memory usage, because a malicious client can craft many keys that hash to the same
@@ -178,18 +172,5 @@ internal static class ScanServer
             LeaseMs = record.LeaseMs,
             ValueKind = record.ValueKind,
         };
-    }
-
-    // A page in key order covers a part of every shard, including the shards in which it finds no record.
-    private static Ballot GetHighestPromise(IRecordStore store, int shards)
-    {
-        var highest = Ballot.None;
-        for (var shard = 0; shard < shards; shard++)
-        {
-            var promised = store.GetPromised(shard);
-            if (promised > highest)
-                highest = promised;
-        }
-        return highest;
     }
 }

@@ -77,8 +77,20 @@ internal class AtMostOnceRules
     /// Returns true if an earlier attempt of the request may have been evicted from the record's deduplication list. Mutation
     /// tests cover this rule with the mutant RetryIgnoresDedupWatermark.
     /// </summary>
+    /// <remarks>
+    /// A fence changes nothing if it executes twice, and must be stored to supersede a partial write. Mutation tests cover this
+    /// exception with the mutant SkipFenceAfterEviction.
+    /// </remarks>
     public virtual bool MayHaveBeenEvicted(Record latest, Request request) =>
-        latest.DedupWatermark > request.Floor && latest.DedupWatermark.Ballot >= request.FirstAttemptBallot;
+        latest.DedupWatermark > request.Floor
+        && latest.DedupWatermark.Ballot >= request.FirstAttemptBallot
+        && !request.Operation.IsFence;
+
+    /// <summary>
+    /// Returns the request ID of a fence, which must be that of the write. Mutation tests cover this rule with the mutant
+    /// FenceOtherRequest.
+    /// </summary>
+    public virtual RequestId GetFenceId(UnknownWrite write) => write.Id;
 
     /// <summary>
     /// Returns true if no coordinator can execute an attempt of a write, so that the gateway may start the write again as a new

@@ -16,7 +16,9 @@ internal class MoveRules
     /// release. Mutation tests cover this rule with the mutants PullBeforeSeal and PullAfterRelease.
     /// </summary>
     public virtual bool ServesPull(Placement placement, int shard, uint moveEpoch) =>
-        placement.GetRole(shard) == ShardRole.Exporting && placement.Map.Shards[shard].Epoch == moveEpoch;
+        !placement.IsSuspended
+        && placement.GetRole(shard) == ShardRole.Exporting
+        && placement.Map.Shards[shard].Epoch == moveEpoch;
 
     /// <summary>
     /// Returns the replicas whose records a pull compares. Only a quorum is certain to have the latest chosen record. Mutation

@@ -27,7 +27,8 @@ internal class RangeRules
 
     /// <summary>
     /// Returns true if the listings of the cells together contain every key of a shard. During a move, the target lacks the keys
-    /// that it has not pulled, and the source lacks the keys that were created after the seal.
+    /// that it has not pulled, and the source lacks the keys that were created after the seal. Mutation tests cover this rule
+    /// with the mutants ListOnlySource and ListOnlyTarget.
     /// </summary>
     /// <param name="isServed">True if a listing comes from an epoch in which its cell had all records of the shard.</param>
     /// <param name="imported">The epoch of the move in which a listing's cell was importing the shard, or null.</param>

@@ -39,9 +39,13 @@ internal sealed class Rules
 
     public MoveRules Moves { get; init; } = new();
 
+    public SuspensionRules Suspension { get; init; } = new();
+
     public RangeRules Ranges { get; init; } = new();
 
     public TransactionRules Transactions { get; init; } = new();
+
+    public GroupRules Groups { get; init; } = new();
 
     public WatchRules Watches { get; init; } = new();
 }

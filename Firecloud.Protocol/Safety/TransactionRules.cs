@@ -12,6 +12,12 @@ internal class TransactionRules
     public virtual IEnumerable<T[]> GroupKeys<T>(T[] keys) => [keys];
 
     /// <summary>
+    /// Returns the keys to check after an attempt has acquired some of them. The transaction takes effect after its last
+    /// acquisition, so earlier checks prove nothing. Mutation tests cover this rule with the mutant CheckOnlyAddedKeys.
+    /// </summary>
+    public virtual T[] GetKeysToCheck<T>(T[] all, T[] acquired) => all;
+
+    /// <summary>
     /// Returns true if a key must be checked. A locked key must be too, because a blind write can overwrite its lock. Mutation
     /// tests cover this rule with the mutants UncheckedLocks, UncheckedReads and UncheckedReadOnly.
     /// </summary>
@@ -120,4 +126,22 @@ internal class TransactionRules
     /// with the mutant BlindSlotDeletion.
     /// </summary>
     public virtual Operation CreateSlotDeletion(RecordVersion version) => Operation.CompareAndSet(version, null);
+
+    /// <summary>
+    /// Returns the name of a new slot in the shard of a key, so that a transaction needs no other cell than those of its keys.
+    /// Mutation tests cover this rule with the mutant SlotInRandomCell.
+    /// </summary>
+    public virtual UInt128 GetSlotName(Key key, UInt128 random) => ((UInt128)key.ShardHash << 96) | (random << 32 >> 32);
+
+    /// <summary>
+    /// Returns the shard that lists the running backups of a shard. Mutation tests cover this rule with the mutant
+    /// GlobalBackupList.
+    /// </summary>
+    public virtual int GetBackupListShard(int shard) => shard;
+
+    /// <summary>
+    /// Returns true if an owner commits a prepared record. The client repeats all parts
+    /// if the leader has not committed. Mutation tests cover this rule with the mutant CommitWithoutLeader.
+    /// </summary>
+    public virtual bool CommitsPrepared(bool hasLeaderCommitted) => hasLeaderCommitted;
 }

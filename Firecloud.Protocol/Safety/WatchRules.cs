@@ -69,4 +69,28 @@ internal class WatchRules
     /// cover this rule with the mutant ReuseListingFromBeforeWatch.
     /// </summary>
     public virtual bool ListsAfterStart(bool hasListed) => true;
+
+    /// <summary>
+    /// Returns the epoch that a cell's fingerprint contains for one of its shards. It reveals a shard that has left and returned.
+    /// Mutation tests cover this rule with the mutant FingerprintOmitsArrival.
+    /// </summary>
+    public virtual uint GetFingerprintEpoch(ShardLocation location) => location.Epoch;
+
+    /// <summary>
+    /// Returns true if a watch may resume from a token without a gap. The log positions of a cell say nothing about a shard that
+    /// was elsewhere. Mutation tests cover this rule with the mutant ResumeAcrossMove.
+    /// </summary>
+    public virtual bool CanResume(bool hasSameFingerprints) => hasSameFingerprints;
+
+    /// <summary>
+    /// Returns true if a watch must read its keys again because of a cell's fingerprint. Mutation tests cover this rule with the
+    /// mutant IgnoreFingerprintChange.
+    /// </summary>
+    public virtual bool RevealsMove(bool hasFingerprintChanged) => hasFingerprintChanged;
+
+    /// <summary>
+    /// Returns true if a watch may report a cell's change of a key. Only one cell reports a key between two full reads, because
+    /// the responses of two cells are not ordered. Mutation tests cover this rule with the mutant ReportFromBothCells.
+    /// </summary>
+    public virtual bool MayReport(bool servedAtFullRead, bool servesNow) => servedAtFullRead && servesNow;
 }

@@ -5,15 +5,17 @@ namespace Firecloud.Protocol.Transactions;
 /// <summary>The value of a commit slot after a commit. It holds all writes, so that any node can apply them.</summary>
 /// <param name="Attempt">The <see cref="TransactionId.Attempt"/> that has committed.</param>
 /// <param name="Writes">The new states of the written keys.</param>
-/// <param name="Backups">
-/// The value that the transaction read from <see cref="TransactionKeys.RunningBackups"/>, or null if no backup was running.
-/// </param>
+/// <param name="Backups">The list of running backups that the transaction read, or null if no backup was running.</param>
 internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrite> Writes, byte[]? Backups)
 {
+    /// <summary>An upper bound for the encoded size of a write without its key and its value, in bytes.</summary>
+    public const int MaxWriteOverheadBytes = 64;
+
     // The first byte of a slot's value.
     private const byte NoCommit = 0;
     private const byte OnlyDeletes = 1;
     private const byte WithValues = 2;
+    private const byte PreparedFlag = 4;
 
     private const int MinWriteBytes = 6;
     private const int MaxKeyBytes = 128 << 10; // Higher than any configured limit.
@@ -21,11 +23,21 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     /// <summary>The value of a slot that is new or whose attempt was aborted.</summary>
     public static readonly byte[] Empty = [NoCommit];
 
+    /// <summary>Gets the random number that a commit shares with its <see cref="ReadJournal"/> while a backup runs.</summary>
+    public ulong JournalId { get; init; }
+
+    /// <summary>
+    /// Gets the attempt whose outcome this one follows, with its slot version. If it is not null, the record is only prepared,
+    /// and its writes must not be applied.
+    /// </summary>
+    public (TransactionId Id, RecordVersion SlotVersion)? Leader { get; init; }
+
     /// <summary>Returns true if the value of a slot is a commit.</summary>
     public static bool IsCommit(byte[]? slotValue) => slotValue is [OnlyDeletes or WithValues, ..];
 
     /// <summary>Returns true if the value of a slot is a commit that stores values, and so requires free disk space.</summary>
-    public static bool StoresValues(byte[]? slotValue) => slotValue is not (null or [NoCommit] or [OnlyDeletes, ..]);
+    public static bool StoresValues(byte[]? slotValue) =>
+        slotValue is not (null or [NoCommit] or [OnlyDeletes or (OnlyDeletes | PreparedFlag), ..]);
 
     /// <summary>Returns an error if a commit stores a value above the size limit, or null if it does not.</summary>
     public static string? ValidateValues(byte[]? slotValue, SizeLimits limits) =>
@@ -38,15 +50,20 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     /// the settings of a node, because all nodes must agree on the outcome.
     /// </summary>
     /// <param name="slotValue">The value of the slot, or null if the slot does not exist.</param>
-    /// <returns>The commit, or null if the slot holds none.</returns>
+    /// <returns>The commit, which may be only prepared, or null if the slot holds none.</returns>
     public static CommitRecord? Decode(byte[]? slotValue)
     {
-        if (!IsCommit(slotValue))
+        if (slotValue is not [var kindByte, ..] || (kindByte & ~PreparedFlag) is not (OnlyDeletes or WithValues))
             return null;
         try
         {
             var reader = new ByteReader(slotValue.AsSpan(1), Votes.MaxMembers, 0);
-            var (attempt, backups, count) = (reader.ReadVarint(), reader.ReadOptionalBytes(), reader.ReadCount(MinWriteBytes));
+            var (attempt, backups) = (reader.ReadVarint(), reader.ReadOptionalBytes());
+            var journalId = backups is null ? 0 : reader.ReadFixed64();
+            (TransactionId, RecordVersion)? leader = IsCommit(slotValue)
+                ? null
+                : (TransactionId.Read(ref reader), reader.ReadVersion());
+            var count = reader.ReadCount(MinWriteBytes);
             if (count > Transaction.MaxKeys)
                 return null;
             var writes = new TransactionWrite[count];
@@ -56,7 +73,9 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
                 var (kind, expiresAt) = (ValueKindBits.FromNumber(reader.ReadByte()), reader.ReadExpiry(out var leaseMs));
                 writes[i] = new TransactionWrite(key, version, value, kind, expiresAt, leaseMs);
             }
-            return Array.TrueForAll(writes, IsValid) ? new CommitRecord(attempt, writes, backups) : null;
+            return Array.TrueForAll(writes, IsValid)
+                ? new CommitRecord(attempt, writes, backups) { JournalId = journalId, Leader = leader }
+                : null;
         }
         catch (MalformedBytesException)
         {
@@ -71,9 +90,17 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     public byte[] Encode()
     {
         var writer = new ByteWriter(Votes.MaxMembers, 0);
-        writer.WriteByte(Writes.Any(write => write.Value is not null) ? WithValues : OnlyDeletes);
+        var kind = Writes.Any(write => write.Value is not null) ? WithValues : OnlyDeletes;
+        writer.WriteByte(Leader is null ? kind : (byte)(kind | PreparedFlag));
         writer.WriteVarint(Attempt);
         writer.WriteOptionalBytes(Backups);
+        if (Backups is not null)
+            writer.WriteFixed64(JournalId);
+        if (Leader is var (id, slotVersion))
+        {
+            id.Write(writer);
+            writer.WriteVersion(slotVersion);
+        }
         writer.WriteInt32(Writes.Count);
         foreach (var write in Writes)
         {

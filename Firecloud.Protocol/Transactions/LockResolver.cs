@@ -20,24 +20,28 @@ internal readonly record struct OverdueLock(Key Key, TransactionLock Lock, ushor
 /// <param name="rules">The protocol's safety rules.</param>
 internal sealed class LockResolver(Gateway gateway, TransactionCounters counters, Rules rules)
 {
-    // One principal can fill only its own part of the table, so its locks cannot keep other locks from being resolved.
+    // One principal can fill only its own part of the table, so its locks cannot keep other locks from being resolved. It has a
+    // part for each cell, because the fences of the slots in a failed cell stay pending for seconds.
     private const int MaxPendingPerPrincipal = 1024;
     private const int MaxPending = 8 * MaxPendingPerPrincipal;
     private const int TimeoutMs = 5000;
 
-    private readonly Dictionary<ushort, Share> _shares = [];
+    private readonly Dictionary<(ushort Tag, int Cell), Share> _shares = [];
     private int _pending;
 
     /// <summary>Starts to resolve the given locks. The owner reports a lock again if its resolution fails.</summary>
-    public void Resolve(List<OverdueLock> overdue)
+    /// <param name="overdue">The locks. The method clears the list.</param>
+    /// <param name="wallMs">The wall-clock time, in Unix milliseconds.</param>
+    public void Resolve(List<OverdueLock> overdue, long wallMs)
     {
         foreach (var (key, held, tag) in overdue)
         {
-            var share = _shares.GetValueOrDefault(tag) ?? new Share(tag);
+            var cell = gateway.Router.Placement.Map.Locate(TransactionKeys.ForSlot(held.Id.Slot)).Cell;
+            var share = _shares.GetValueOrDefault((tag, cell)) ?? new Share(tag, cell);
             if (share.Fencing.TryGetValue((held.Id, held.SlotVersion), out var keys))
                 keys.Add(key);
             else if (share.Fencing.Count < (_pending < MaxPending ? MaxPendingPerPrincipal : 1))
-                Advance(Run(share, key, held).GetEnumerator(), share.Flow);
+                Advance(Run(share, key, held, wallMs).GetEnumerator(), share.Flow);
         }
         overdue.Clear();
     }
@@ -48,32 +52,33 @@ internal sealed class LockResolver(Gateway gateway, TransactionCounters counters
             phases.Current.Start(gateway.Submit, flow, () => Advance(phases, flow));
     }
 
-    private IEnumerable<Phase> Run(Share share, Key key, TransactionLock held)
+    private IEnumerable<Phase> Run(Share share, Key key, TransactionLock held, long wallMs)
     {
         var keys = share.Fencing[(held.Id, held.SlotVersion)] = [key];
-        (_shares[share.Tag], _pending) = (share, _pending + 1);
-        var fence = new SlotFence(held.Id.Slot, held.SlotVersion);
-        foreach (var phase in fence.Run(() => TimeoutMs, rules.Transactions.FencesOverdueLock))
+        (_shares[share.Id], _pending) = (share, _pending + 1);
+        var fence = new SlotFence(held.Id, held.SlotVersion, rules.Transactions, () => TimeoutMs)
+        {
+            MayAbandonLeader = Math.Abs(wallMs - held.WallMs) >= SlotFence.LeaderGraceMs,
+        };
+        foreach (var phase in fence.Run(rules.Transactions.FencesOverdueLock))
             yield return phase;
         _pending--;
         share.Fencing.Remove((held.Id, held.SlotVersion));
         if (share.Fencing.Count == 0)
-            _shares.Remove(share.Tag);
+            _shares.Remove(share.Id);
         if (!fence.IsDone)
             yield break;
         counters.Resolved++;
-        var commit = CommitRecord.Decode(fence.Value);
-        var hasCommitted = commit is not null && rules.Transactions.IsCommitOf(commit.Attempt, held.Id);
         // Only the overdue keys are finished. A client could otherwise make one lock cost the node a request for every key that
         // it has listed in its slot.
-        var writes = hasCommitted ? commit!.Writes.Where(write => keys.Contains(write.Key)).DistinctBy(write => write.Key) : [];
+        var writes = fence.Commit?.Writes.Where(write => keys.Contains(write.Key)).DistinctBy(write => write.Key) ?? [];
         yield return CommitRecord.CreateFinish(held.Id, keys, new CommitRecord(held.Id.Attempt, [.. writes], null), TimeoutMs);
     }
 
     // The resolutions for which one principal waits. They have their own flow, so the gateway schedules them fairly.
-    private sealed class Share(ushort tag)
+    private sealed class Share(ushort tag, int cell)
     {
-        public ushort Tag => tag;
+        public (ushort Tag, int Cell) Id => (tag, cell);
 
         public Flow Flow { get; } = new($"(transactions {tag})");
 

@@ -14,7 +14,18 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
     /// <summary>The phase in which the host must compute a transaction's writes instead of sending requests.</summary>
     public static readonly Phase Evaluation = new([], 0);
 
+    /// <summary>The phase in which the host must deliver the messages of a <see cref="CommandGroup"/>.</summary>
+    public static readonly Phase Publication = new([], 0);
+
     public IReadOnlyList<(Key Key, Operation Operation)> Requests => requests;
+
+    /// <inheritdoc cref="PendingRequest.Fences"/>
+    public UnknownWrite? Fences { get; private init; }
+
+    /// <summary>
+    /// Gets or sets a function that receives each result as it arrives, on the gateway's thread, and returns the result to keep.
+    /// </summary>
+    public Func<Key, OperationResult, OperationResult>? Filter { get; set; }
 
     public int TimeoutMs { get; } = (int)Math.Clamp(timeoutMs, 1, int.MaxValue);
 
@@ -30,21 +41,27 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
     /// <summary>Gets a value indicating whether every operation was executed.</summary>
     public bool IsDone => Array.TrueForAll(Results, result => result.Kind == ResultKind.Done);
 
-    /// <summary>Submits the requests to a gateway, for a host that runs on the gateway's thread.</summary>
+    /// <summary>Creates the phase after which a write can no longer take effect, if the phase is done.</summary>
+    public static Phase CreateFence(UnknownWrite write, long timeoutMs) =>
+        new([(write.Key, Operation.Fence)], timeoutMs) { Fences = write };
+
+    /// <summary>Submits the requests to a gateway. They must not complete on another thread before this method returns.</summary>
     /// <param name="submit">Passes a request to the gateway.</param>
     /// <param name="flow">The flow to which the requests are charged.</param>
     /// <param name="completed">Runs when all requests have a result.</param>
     public void Start(Action<PendingRequest> submit, Flow flow, Action completed)
     {
         var remaining = requests.Count + 1;
+        Action onResult = OnResult;
         Results = new OperationResult[requests.Count];
         for (var i = 0; i < requests.Count; i++)
             submit(
-                new PhaseRequest(this, i, OnResult)
+                new PhaseRequest(this, i, onResult)
                 {
                     Flow = flow,
                     IsInternal = true,
                     IsUrgent = IsUrgent,
+                    Fences = Fences,
                 }
             );
         OnResult();
@@ -61,7 +78,7 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
     {
         public override void Complete(in OperationResult result)
         {
-            phase.Results[index] = result;
+            phase.Results[index] = phase.Filter is null ? result : phase.Filter(Key, result);
             completed();
         }
     }

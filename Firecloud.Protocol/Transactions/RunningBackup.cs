@@ -1,18 +1,39 @@
 using System.Buffers.Binary;
-using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>One entry in the value of <see cref="TransactionKeys.RunningBackups"/>. See docs/internals/backups.md.</summary>
-/// <param name="Id">The random ID of the backup.</param>
-/// <param name="IsRecording">True while the backup scans the keys, and false while it collects the commits.</param>
-/// <param name="ExpiresAt">The time from which other backups may remove the entry, in Unix milliseconds.</param>
-internal readonly record struct RunningBackup(Guid Id, bool IsRecording, long ExpiresAt)
+/// <summary>Specifies how a backup uses the commits that have read this state. A backup passes the states in order.</summary>
+internal enum BackupState : byte
 {
-    private const int IdBytes = 16;
-    private const int EntryBytes = IdBytes + 1 + sizeof(long);
+    /// <summary>Other shards may not list the backup yet. A commit counts only where it follows a recorded one.</summary>
+    Starting = 1,
 
-    /// <summary>Decodes a list of backups. An absent or invalid value counts as an empty list.</summary>
+    /// <summary>The backup contains the commit.</summary>
+    Recording = 2,
+
+    /// <summary>Other shards may still be recording. A commit counts only if it precedes a recorded one.</summary>
+    Stopping = 3,
+
+    /// <summary>The backup ignores the commit, and reads the earlier ones.</summary>
+    Collecting = 4,
+}
+
+/// <summary>One entry in a shard's list of running backups. See docs/internals/backups.md.</summary>
+/// <param name="Id">The random ID of the backup.</param>
+/// <param name="State">The state of the backup in this shard.</param>
+/// <param name="ExpiresAt">The time from which other backups may remove the entry, in Unix milliseconds.</param>
+/// <param name="Attempt">The number of the attempt that added the entry.</param>
+internal readonly record struct RunningBackup(Guid Id, BackupState State, long ExpiresAt, int Attempt = 0)
+{
+    private const int StateOffset = 16;
+    private const int ExpiryOffset = StateOffset + 1;
+    private const int AttemptOffset = ExpiryOffset + sizeof(long);
+    private const int EntryBytes = AttemptOffset + sizeof(int);
+
+    /// <summary>Gets a value indicating whether the backup may need a commit that has read this entry.</summary>
+    public bool IsJournaling => State is BackupState.Starting or BackupState.Recording or BackupState.Stopping;
+
+    /// <summary>Decodes a list of backups. The result is empty if the value is null or invalid.</summary>
     public static List<RunningBackup> Decode(byte[]? value) =>
         value is null || value.Length % EntryBytes != 0 ? [] : [.. value.Chunk(EntryBytes).Select(entry => DecodeEntry(entry))];
 
@@ -24,23 +45,28 @@ internal readonly record struct RunningBackup(Guid Id, bool IsRecording, long Ex
         {
             var entry = value.AsSpan(i * EntryBytes, EntryBytes);
             backups[i].Id.TryWriteBytes(entry);
-            entry[IdBytes] = backups[i].IsRecording ? (byte)1 : (byte)0;
-            BinaryPrimitives.WriteInt64LittleEndian(entry[(IdBytes + 1)..], backups[i].ExpiresAt);
+            entry[StateOffset] = (byte)backups[i].State;
+            BinaryPrimitives.WriteInt64LittleEndian(entry[ExpiryOffset..], backups[i].ExpiresAt);
+            BinaryPrimitives.WriteInt32LittleEndian(entry[AttemptOffset..], backups[i].Attempt);
         }
         return backups.Count == 0 ? null : value;
     }
 
-    /// <summary>Returns true if a commit belongs to the journal of the backup with the given ID.</summary>
-    public static bool HasRecorded(Guid id, CommitRecord commit) =>
-        Decode(commit.Backups).Exists(backup => backup.Id == id && backup.IsRecording);
+    /// <summary>Returns the entry of a backup in a list, or the default value if the list has none.</summary>
+    public static RunningBackup Find(byte[]? list, Guid id) => Decode(list).Find(backup => backup.Id == id);
 
     /// <summary>Returns true if a running backup may still collect a commit. An invalid list keeps every commit.</summary>
-    /// <param name="runningBackups">The current value of <see cref="TransactionKeys.RunningBackups"/>.</param>
+    /// <param name="list">The current list in the shard of the commit's slot.</param>
     /// <param name="commit">The commit.</param>
-    public static bool AnyNeeds(byte[]? runningBackups, CommitRecord commit) =>
-        runningBackups is not null
-        && (runningBackups.Length % EntryBytes != 0 || Decode(runningBackups).Exists(backup => HasRecorded(backup.Id, commit)));
+    public static bool AnyNeeds(byte[]? list, CommitRecord commit) =>
+        list is not null
+        && (list.Length % EntryBytes != 0 || Decode(list).Exists(backup => Find(commit.Backups, backup.Id).IsJournaling));
 
     private static RunningBackup DecodeEntry(ReadOnlySpan<byte> entry) =>
-        new(new Guid(entry[..IdBytes]), entry[IdBytes] != 0, BinaryPrimitives.ReadInt64LittleEndian(entry[(IdBytes + 1)..]));
+        new(
+            new Guid(entry[..StateOffset]),
+            (BackupState)entry[StateOffset],
+            BinaryPrimitives.ReadInt64LittleEndian(entry[ExpiryOffset..]),
+            BinaryPrimitives.ReadInt32LittleEndian(entry[AttemptOffset..])
+        );
 }

@@ -6,6 +6,9 @@ namespace Firecloud.Protocol.Transactions;
 /// <summary>Deletes commit slots that are no longer used. Deleting a slot that is in use only aborts one attempt.</summary>
 internal static class SlotCleaner
 {
+    /// <summary>The time between two passes over the slots of a cell.</summary>
+    public static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(2 * TransactionContext.MaxSlotAgeMs);
+
     private const int TimeoutMs = 5000;
 
     /// <summary>
@@ -13,14 +16,15 @@ internal static class SlotCleaner
     /// </summary>
     /// <param name="slot">The key of the slot.</param>
     /// <param name="idleVersion">The version that the slot has had for some time.</param>
+    /// <param name="shards">The number of shards in the cluster.</param>
     /// <param name="rules">The protocol's safety rules.</param>
-    public static IEnumerable<Phase> Delete(Key slot, RecordVersion idleVersion, Rules rules)
+    public static IEnumerable<Phase> Delete(Key slot, RecordVersion idleVersion, int shards, Rules rules)
     {
         var read = new Phase([(slot, Operation.Get)], TimeoutMs);
         yield return read;
         if (!read.IsDone || read.Results[0].Version != idleVersion)
             yield break;
-        if (CommitRecord.Decode(read.Results[0].Value) is { } commit && rules.Transactions.FinishesBeforeDeletion)
+        if (CommitRecord.Decode(read.Results[0].Value) is { Leader: null } commit && rules.Transactions.FinishesBeforeDeletion)
         {
             var id = new TransactionId(TransactionKeys.GetSlotName(slot), commit.Attempt);
             var finish = CommitRecord.CreateFinish(id, [], commit, TimeoutMs);
@@ -37,7 +41,7 @@ internal static class SlotCleaner
             }
             if (commit.Backups is not null)
             {
-                var backups = new Phase([(TransactionKeys.RunningBackups, Operation.Get)], TimeoutMs);
+                var backups = new Phase([(TransactionKeys.ForBackupList(slot.Shard(shards)), Operation.Get)], TimeoutMs);
                 yield return backups;
                 if (!backups.IsDone || RunningBackup.AnyNeeds(backups.Results[0].Value, commit))
                     yield break;

@@ -1,45 +1,85 @@
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>Aborts the attempt that uses a commit slot unless it has committed, and then reads the slot.</summary>
-/// <param name="slot">The name of the slot.</param>
+/// <summary>
+/// Aborts the attempt that uses a commit slot unless it has committed, and then reads the slot. A prepared attempt receives the
+/// outcome of its leader.
+/// </summary>
+/// <param name="id">The attempt.</param>
 /// <param name="version">The version that the slot must have for the attempt to commit.</param>
-internal sealed class SlotFence(UInt128 slot, RecordVersion version)
+/// <param name="rules">The protocol's safety rules.</param>
+/// <param name="getTimeoutMs">Returns the timeout of the next phase, in milliseconds.</param>
+internal sealed class SlotFence(TransactionId id, RecordVersion version, TransactionRules rules, Func<long> getTimeoutMs)
 {
+    /// <summary>The age of a lock from which its owner aborts a prepared attempt whose leader is unavailable.</summary>
+    public const int LeaderGraceMs = 2500;
+
+    private const int LeaderTimeoutMs = 500;
+
+    private readonly Key _key = TransactionKeys.ForSlot(id.Slot);
+    private OperationResult _result;
+    private CommitRecord? _record;
+
+    /// <summary>Gets a value indicating whether a prepared attempt is aborted if its leader is unavailable.</summary>
+    public bool MayAbandonLeader { get; init; }
+
     /// <summary>Gets a value indicating whether the attempt's outcome is final and <see cref="Value"/> is valid.</summary>
-    public bool IsDone { get; private set; }
+    public bool IsDone => _result.Kind == ResultKind.Done && !IsPrepared;
 
     /// <summary>Gets the value of the slot after the fence, or null if the slot has been deleted.</summary>
-    public byte[]? Value { get; private set; }
+    public byte[]? Value => _result.Value;
 
-    /// <param name="getTimeoutMs">Returns the timeout of the next phase, in milliseconds.</param>
+    /// <summary>Gets the attempt's commit, or null if the slot does not hold it.</summary>
+    public CommitRecord? Commit => _record is { Leader: null } && rules.IsCommitOf(_record.Attempt, id) ? _record : null;
+
+    private bool IsPrepared => _record is { Leader: not null } && _record.Attempt == id.Attempt;
+
     /// <param name="writes">False to only read the slot, which is a mutation for tests.</param>
-    public IEnumerable<Phase> Run(Func<long> getTimeoutMs, bool writes)
+    public IEnumerable<Phase> Run(bool writes) => Replace(version, writes ? CommitRecord.Empty : null).Concat(FollowLeader());
+
+    private IEnumerable<Phase> FollowLeader()
     {
-        var key = TransactionKeys.ForSlot(slot);
-        var result = new OperationResult(ResultKind.Done);
-        if (writes)
+        if (!IsPrepared)
+            yield break;
+        var (prepared, preparedVersion) = (_record!, _result.Version);
+        var (leaderId, leaderVersion) = prepared.Leader!.Value;
+        var leader = new SlotFence(leaderId, leaderVersion, rules, () => Math.Min(getTimeoutMs(), LeaderTimeoutMs));
+        foreach (var phase in leader.Replace(leaderVersion, CommitRecord.Empty))
+            yield return phase;
+        if (leader._result.Kind != ResultKind.Done && !MayAbandonLeader)
+            yield break;
+        if (rules.CommitsPrepared(leader.Commit is not null))
         {
-            var abort = new Phase([(key, Operation.CompareAndSet(version, CommitRecord.Empty))], getTimeoutMs())
-            {
-                IsUrgent = true,
-            };
-            yield return abort;
-            result = abort.Results[0] is { Outcome: Outcome.Applied } applied
-                ? applied with
-                {
-                    Value = CommitRecord.Empty,
-                    ValueKnown = true,
-                }
-                : abort.Results[0];
+            foreach (var phase in Replace(preparedVersion, (prepared with { Leader = null }).Encode()))
+                yield return phase;
+            // A commit that cannot be stored must not keep its keys locked.
+            if (_result.Reason is not (RefusalCode.DiskFull or RefusalCode.BadRequest))
+                yield break;
         }
-        if (result is { Kind: ResultKind.Done, ValueKnown: false })
+        foreach (var phase in Replace(preparedVersion, CommitRecord.Empty))
+            yield return phase;
+    }
+
+    // Stores a value if the slot has the expected version, and determines what the slot holds afterwards.
+    private IEnumerable<Phase> Replace(RecordVersion expected, byte[]? value)
+    {
+        _result = new OperationResult(ResultKind.Done);
+        if (value is not null)
         {
-            var read = new Phase([(key, Operation.Get)], getTimeoutMs()) { IsUrgent = true };
+            var write = new Phase([(_key, Operation.CompareAndSet(expected, value))], getTimeoutMs()) { IsUrgent = true };
+            yield return write;
+            _result = write.Results[0];
+            if (_result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
+                _result = _result with { Value = value, ValueKnown = true };
+        }
+        if (_result is { Kind: ResultKind.Done, ValueKnown: false })
+        {
+            var read = new Phase([(_key, Operation.Get)], getTimeoutMs()) { IsUrgent = true };
             yield return read;
-            result = read.Results[0];
+            _result = read.Results[0];
         }
-        (IsDone, Value) = (result.Kind == ResultKind.Done, result.Value);
+        _record = CommitRecord.Decode(Value);
     }
 }

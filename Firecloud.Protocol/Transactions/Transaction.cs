@@ -15,7 +15,7 @@ namespace Firecloud.Protocol.Transactions;
 internal sealed class Transaction(TransactionContext context, TransactionKey[] keys, int timeoutMs, long priority)
 {
     /// <summary>The maximum number of keys in a transaction.</summary>
-    public const int MaxKeys = 1024;
+    public const int MaxKeys = 8192;
 
     // A commit starts only while this much time remains, or a quarter of a short timeout. A later commit would risk an unknown
     // outcome.
@@ -24,29 +24,31 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     // After this many failed attempts, all keys are locked, because the checks of the others might keep failing.
     private const int MaxOptimisticAttempts = 2;
 
-    private static readonly OperationResult Done = new(ResultKind.Done) { Outcome = Outcome.Applied };
+    // The rounds of a large transaction take longer, so its lock timeout grows by one millisecond for this many keys.
+    private const int KeysPerTimeoutMs = 4;
 
     private readonly long _deadlineMs = context.NowMs + timeoutMs;
-    private readonly bool _isReadOnly = !Array.Exists(keys, key => key.MayWrite);
+    private readonly List<TransactionKey> _keys = [.. keys];
+    private bool _isReadOnly = !Array.Exists(keys, key => key.MayWrite);
     private int _lockTimeoutMs = context.LockTimeoutMs;
     private bool _mayLockReads = true;
-    private CommitSlot? _slot;
+    private SortedSet<int>? _silentCells; // The cells in which a request has failed without a response.
+    private Key? _backupKey; // A key whose shard must store the slot, because a backup saves only some of the cells.
     private TransactionKey? _blockedKey; // The key at which the last attempt met an older transaction.
 
     // The state of the current attempt.
-    private TransactionLock? _lock;
-    private bool _hasFailed;
-    private byte[]? _backups;
-    private CommitRecord? _commit;
+    private readonly List<TransactionPart> _parts = new(1);
+    private bool _hasGrown;
+    private Dictionary<Key, OperationResult>? _unavailable;
 
     /// <summary>Gets the keys. The host runs operations on them during <see cref="Phase.Evaluation"/>.</summary>
-    public IReadOnlyList<TransactionKey> Keys => keys;
+    public IReadOnlyList<TransactionKey> Keys => _keys;
 
     /// <summary>
     /// Gets the result, or null if there is none yet. The host may return it to the caller at once, but must still run the
     /// remaining phases, which remove the locks.
     /// </summary>
-    public OperationResult? Result { get; private set; }
+    public OperationResult? Result { get; internal set; }
 
     /// <summary>
     /// Gets a value indicating whether the client may lock the keys that it only reads, which needs write rights.
@@ -60,11 +62,16 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// <summary>Gets the number of attempts that have started.</summary>
     public int Attempts { get; private set; }
 
+    /// <summary>Gets or sets a value indicating whether the current attempt can no longer commit.</summary>
+    internal bool HasFailed { get; set; }
+
+    private Committer Committer => field ??= new(this, context, _parts);
+
     private TransactionRules Rules => context.Rules.Transactions;
 
-    private long RemainingMs => _deadlineMs - context.NowMs;
+    internal long RemainingMs => _deadlineMs - context.NowMs;
 
-    private long RemainingUntilCommitMs => RemainingMs - (_isReadOnly ? 0 : Math.Min(timeoutMs / 4, MaxCommitReserveMs));
+    internal long RemainingUntilCommitMs => RemainingMs - (_isReadOnly ? 0 : Math.Min(timeoutMs / 4, MaxCommitReserveMs));
 
     /// <summary>Returns the refusal for too many keys, or null if their number is within the limit.</summary>
     public static OperationResult? ValidateKeyCount(int count) =>
@@ -78,77 +85,141 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     /// <summary>Ends the transaction with the given result and without any write. Call it only during the evaluation.</summary>
     public void Abort(in OperationResult result) => Result = result;
 
+    /// <summary>
+    /// Adds a key to the current attempt, or locks one of its keys that may now be written. Call it only during the evaluation.
+    /// The attempt keeps its locks, acquires the key and checks all keys. Another evaluation then follows instead of the commit.
+    /// </summary>
+    public void Acquire(TransactionKey key)
+    {
+        if (!key.IsAcquired)
+        {
+            _keys.Add(key);
+            GetPart(key.Part).Keys.Add(key);
+        }
+        key.IsAcquired = key.MayBeLocked;
+        key.IsContended |= _mayLockReads && Attempts > MaxOptimisticAttempts;
+        (_isReadOnly, _hasGrown) = (_isReadOnly && !key.MayWrite, true);
+    }
+
     /// <summary>Returns the phases. The evaluation sees a consistent state, and runs again if its commit fails.</summary>
     public IEnumerable<Phase> Run()
     {
         Result = ValidateKeyCount(keys.Length);
         while (Result is null && !TryTimeOut())
         {
-            foreach (var phase in PrepareSlot())
-                yield return phase;
-            if (Result is not null)
-                break;
             foreach (var phase in RunAttempt())
+            {
                 yield return phase;
+                AddSilentCells(phase);
+            }
         }
-        ReturnSlot();
     }
 
-    private IEnumerable<Phase> PrepareSlot()
+    /// <inheritdoc cref="Committer.GetResult"/>
+    public OperationResult GetResult(int part) => Committer.GetResult(part);
+
+    /// <summary>Returns the refusal for a key if the last attempt could not reach it or its slot, and null otherwise.</summary>
+    public OperationResult? FindOutage(Key key) =>
+        _unavailable is not null && _unavailable.TryGetValue(key, out var found) ? found : null;
+
+    private TransactionPart GetPart(int id)
     {
-        if (_slot is not null || !Array.Exists(keys, key => key.NeedsLock))
-            yield break;
-        var slot = context.TakeSlot();
-        while (slot.Version.IsNone && Result is null && _mayLockReads && !TryTimeOut())
+        foreach (var part in _parts)
         {
-            var create = new Phase([(slot.Key, Operation.Put(CommitRecord.Empty))], RemainingUntilCommitMs)
-            {
-                IsCancellable = true,
-            };
-            yield return create;
-            if (create.IsDone)
-                (slot.Version, slot.WrittenMs) = (create.Results[0].Version, context.NowMs);
-            else if (create.Results[0].Reason == RefusalCode.PermissionDenied && _isReadOnly)
-                StopLockingReads();
-            else if (create.Results[0].Kind == ResultKind.Refused)
-                Result = create.Results[0];
-            else
-                slot = context.TakeSlot(); // The put may still arrive, and would then erase a commit.
+            if (part.Id == id)
+                return part;
         }
-        _slot = slot.Version.IsNone ? null : slot;
+        _parts.Add(new TransactionPart(id));
+        return _parts[^1];
+    }
+
+    private IEnumerable<Phase> PrepareSlots()
+    {
+        while (Result is null && TakeSlots() is { } parts && _mayLockReads && !TryTimeOut())
+        {
+            var puts = parts.ConvertAll(part => (part.Slot!.Key, Operation.Put(CommitRecord.Empty)));
+            var create = new Phase(puts, RemainingUntilCommitMs) { IsCancellable = true };
+            yield return create;
+            foreach (var (part, result) in parts.Zip(create.Results))
+            {
+                if (result.Reason == RefusalCode.PermissionDenied && _isReadOnly)
+                    StopLockingReads();
+                else if (HasSucceeded(result, part.Slot!.Key, part))
+                    OnSlotWritten(part, result);
+            }
+        }
+    }
+
+    // Returns the parts whose slots must be created, or null. A slot whose put has failed is replaced, because the put may still
+    // arrive and would then erase a commit.
+    private List<TransactionPart>? TakeSlots()
+    {
+        List<TransactionPart>? uncreated = null;
+        foreach (var part in _parts)
+        {
+            if (part.Slot is { Version.IsNone: false } || !part.Keys.Exists(key => key.NeedsLock))
+                continue;
+            var isForced = _backupKey is not null && part.Keys.Exists(key => key.Key == _backupKey);
+            part.Slot = context.TakeSlot(isForced ? [_backupKey!.Value] : part.GetSlotKeys(context.MultiCellMap));
+            part.ReusesSlot = !part.Slot.Version.IsNone;
+            if (!part.ReusesSlot)
+                (uncreated ??= []).Add(part);
+        }
+        return uncreated;
     }
 
     private IEnumerable<Phase> RunAttempt()
     {
-        (_hasFailed, _commit, _lock) = (false, null, null);
+        (_unavailable, _isReadOnly) = (null, !_keys.Exists(key => key.MayWrite));
+        _parts.Clear();
+        foreach (var key in _keys)
+            GetPart(key.Part).Keys.Add(key);
         Attempts++;
-        if (_slot is not null)
+        do
         {
-            _slot.LastAttempt = Rules.GetNextAttempt(_slot.LastAttempt);
-            _lock = new TransactionLock(
-                new TransactionId(_slot.Name, _slot.LastAttempt),
-                _slot.Version,
-                priority,
-                _lockTimeoutMs
-            );
+            _hasGrown = false;
+            foreach (var phase in PrepareSlots())
+                yield return phase;
+            HasFailed = Result is not null;
+            if (HasFailed)
+                break;
+            _parts.ForEach(PrepareLock);
+            foreach (var phase in ReadAndCheck())
+                yield return phase;
+            if (!HasFailed)
+                yield return Phase.Evaluation;
+        } while (_hasGrown && Result is null && !TryTimeOut());
+        if (!HasFailed && Result is null)
+        {
+            foreach (var phase in Committer.Commit())
+                yield return phase;
         }
-        foreach (var phase in ReadAndCheck())
+        foreach (var phase in Committer.Finish(Result is null ? RemainingMs : Math.Max(timeoutMs, 5000)))
             yield return phase;
-        if (!_hasFailed)
+        ReturnSlots();
+        if (Result is null)
+            PrepareRetry();
+    }
+
+    private void PrepareLock(TransactionPart part)
+    {
+        if (part.Slot is not { Version.IsNone: false } slot)
+            return;
+        if (part.Lock is null)
+            slot.LastAttempt = Rules.GetNextAttempt(slot.LastAttempt);
+        var lockTimeoutMs = Math.Min(_lockTimeoutMs + (_keys.Count / KeysPerTimeoutMs), TransactionLock.MaxTimeoutMs);
+        part.Lock = new TransactionLock(new TransactionId(slot.Name, slot.LastAttempt), slot.Version, priority, lockTimeoutMs);
+    }
+
+    // The added keys were derived from values that may have changed, so only the key to wait for is kept.
+    private void PrepareRetry()
+    {
+        _keys.RemoveRange(keys.Length, _keys.Count - keys.Length);
+        if (_blockedKey is { } blocked && !_keys.Contains(blocked))
+            _keys.Add(blocked);
+        foreach (var key in _keys)
         {
-            yield return Phase.Evaluation;
-            foreach (var phase in Commit())
-                yield return phase;
-        }
-        // The locks must stay while a commit may still arrive. The owners resolve them.
-        if (_lock is not null && Result is not { Kind: ResultKind.Unknown })
-        {
-            foreach (var phase in Finish(_lock.Id))
-                yield return phase;
-        }
-        foreach (var key in keys)
-        {
-            key.MayBeLocked = false;
+            (key.MayBeLocked, key.IsAcquired) = (false, false);
             key.IsContended |= _mayLockReads && Attempts >= MaxOptimisticAttempts;
         }
     }
@@ -163,46 +234,48 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             yield return wait;
             OnRead([blocked], wait);
         }
-        var holdsLock = Array.Exists(keys, key => key.MayBeLocked);
-        foreach (var group in Rules.GroupKeys(keys))
+        var holdsLock = _keys.Exists(key => key.MayBeLocked);
+        var all = _keys.ToArray();
+        foreach (var group in Rules.GroupKeys(all))
         {
-            var unread = Array.FindAll(group, key => !key.MayBeLocked);
-            if (!_hasFailed && unread.Length > 0)
+            var unread = Array.FindAll(group, key => !key.IsAcquired);
+            if (!HasFailed && unread.Length > 0)
             {
-                var read = CreateRead(unread, _lock is null ? TransactionStep.AlwaysWaits : priority, holdsLock);
+                var locks = _parts.Exists(part => part.Lock is not null);
+                var read = CreateRead(unread, locks ? priority : TransactionStep.AlwaysWaits, holdsLock);
                 yield return read;
                 OnRead(unread, read);
             }
-            if (_hasFailed)
+            if (HasFailed)
                 yield break;
-            var toCheck = Array.FindAll(group, key => Rules.MustCheck(key.MayBeLocked, _isReadOnly));
-            var check = CreateCheck(toCheck, readsBackups: !_isReadOnly);
+            var toCheck = Array.FindAll(Rules.GetKeysToCheck(group, unread), key =>
+                Rules.MustCheck(key.MayBeLocked, _isReadOnly)
+            );
+            var lists = GetBackupLists();
+            var check = CreateCheck(toCheck, lists.Select(list => list.Key));
             if (check.Requests.Count == 0)
                 continue;
             yield return check;
             OnChecked(toCheck, check);
+            OnBackupListsRead(lists, check.Results.AsSpan(toCheck.Length));
         }
-        // A backup prefers this commit to the values that it scans. A blind write must therefore not have replaced a lock before
-        // the backup started, which the first check cannot show because it ran concurrently with the read of the backups.
-        if (_hasFailed || _backups is null)
+        // A backup prefers this commit to the values that it scans. No key may therefore have been written before the
+        // backup started, which the first check cannot show because it ran concurrently with the read of the backups.
+        if (HasFailed || _parts.TrueForAll(part => part.Backups is null))
             yield break;
-        var writable = Array.FindAll(keys, key => key.MayWrite);
-        var recheck = CreateCheck(writable, readsBackups: false);
+        var recheck = CreateCheck(all, []);
         yield return recheck;
-        OnChecked(writable, recheck);
+        OnChecked(all, recheck);
     }
 
     private Phase CreateRead(TransactionKey[] toRead, long waitPriority, bool isUrgent)
     {
-        var (peek, toLock) = (
-            TransactionStep.CreatePeek(waitPriority),
-            _lock is null ? null : TransactionStep.CreateLock(_lock, waitPriority)
+        var peek = TransactionStep.CreatePeek(waitPriority);
+        var locks = _parts.ConvertAll(part => part.Lock is null ? null : TransactionStep.CreateLock(part.Lock, waitPriority));
+        var requests = Array.ConvertAll(toRead, key =>
+            (key.Key, key.NeedsLock ? locks[_parts.IndexOf(GetPart(key.Part))]! : peek)
         );
-        return new Phase(Array.ConvertAll(toRead, key => (key.Key, key.NeedsLock ? toLock! : peek)), RemainingUntilCommitMs)
-        {
-            IsUrgent = isUrgent,
-            IsCancellable = true,
-        };
+        return new Phase(requests, RemainingUntilCommitMs) { IsUrgent = isUrgent, IsCancellable = true };
     }
 
     private void OnRead(TransactionKey[] read, Phase phase)
@@ -211,8 +284,9 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         {
             var (key, result) = (read[i], phase.Results[i]);
             key.Reset(result);
+            key.IsAcquired = true;
             key.MayBeLocked = key.NeedsLock && result.Kind != ResultKind.Refused && result.Outcome != Outcome.Conflict;
-            if (HasSucceeded(result) || result.Outcome != Outcome.Conflict)
+            if (HasSucceeded(result, key.Key) || result.Outcome != Outcome.Conflict)
                 continue;
             _blockedKey ??= key;
             key.IsContended = _mayLockReads;
@@ -220,11 +294,11 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     }
 
     // The list of backups is read while the locks are held, so a backup that starts later finds the locks or the writes.
-    private Phase CreateCheck(TransactionKey[] toCheck, bool readsBackups) =>
+    internal Phase CreateCheck(TransactionKey[] toCheck, IEnumerable<Key> backupListsOf) =>
         new(
             [
                 .. toCheck.Select(key => (key.Key, TransactionStep.CreateCheck(key.Read.Chosen))),
-                .. readsBackups ? new[] { (TransactionKeys.RunningBackups, Operation.Get) } : [],
+                .. backupListsOf.Select(key => (context.GetBackupList(key), Operation.Get)),
             ],
             RemainingUntilCommitMs
         )
@@ -238,123 +312,97 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         var hasLostLock = false;
         for (var i = 0; i < checkedKeys.Length; i++)
         {
-            if (HasSucceeded(phase.Results[i]))
+            if (HasSucceeded(phase.Results[i], checkedKeys[i].Key))
                 continue;
             hasLostLock |= checkedKeys[i].MayBeLocked && phase.Results[i].Kind == ResultKind.Done;
             checkedKeys[i].IsContended = _mayLockReads;
         }
-        if (phase.Results.Length > checkedKeys.Length && HasSucceeded(phase.Results[^1]))
-            _backups = phase.Results[^1].Value;
         if (hasLostLock)
             OnAbortedByOwner();
     }
 
-    // Fails the attempt if a step did not succeed. A refusal ends the transaction, which cannot have written anything yet.
-    private bool HasSucceeded(in OperationResult result)
+    // Returns a key from each shard whose list of backups a part must read. The first key of a part is its slot.
+    private List<(TransactionPart Part, Key Key)> GetBackupLists()
     {
+        List<(TransactionPart, Key)> lists = [];
+        foreach (var part in _parts)
+        {
+            if (!part.Keys.Exists(key => key.MayWrite))
+                continue;
+            lists.Add((part, part.Slot!.Key));
+            if (context.MultiCellMap is { } map)
+                lists.AddRange(part.GetKeysOfOtherCells(map).Select(key => (part, key)));
+        }
+        return lists;
+    }
+
+    private void OnBackupListsRead(List<(TransactionPart Part, Key Key)> lists, ReadOnlySpan<OperationResult> results)
+    {
+        for (var i = 0; i < lists.Count; i++)
+        {
+            var (part, key) = lists[i];
+            var isOfSlot = key == part.Slot!.Key;
+            if (!HasSucceeded(results[i], key, isOfSlot ? part : null) || HasFailed)
+                continue;
+            if (isOfSlot)
+                part.Backups = results[i].Value;
+            else if (RunningBackup.Decode(results[i].Value).Exists(other => IsMissedBy(part, other)))
+                (_backupKey, HasFailed) = (key, true);
+        }
+
+        static bool IsMissedBy(TransactionPart part, RunningBackup backup) =>
+            backup.IsJournaling && RunningBackup.Find(part.Backups, backup.Id) == default;
+    }
+
+    // Fails the attempt if a step did not succeed. A refusal ends the transaction, which cannot have written anything yet. The
+    // part is given if all of its keys depend on the step.
+    internal bool HasSucceeded(in OperationResult result, Key key, TransactionPart? part = null)
+    {
+        if (result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
+            return true;
+        HasFailed = true;
+        var isTimeout =
+            result.Reason == RefusalCode.TimedOut || (result.Kind == ResultKind.Unknown && RemainingUntilCommitMs <= 0);
+        var refusal = isTimeout ? CreateTimeout() : result;
         if (result.Kind == ResultKind.Refused)
-            Result ??= result.Reason == RefusalCode.TimedOut ? CreateTimeout() : result;
-        var hasSucceeded = result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
-        _hasFailed |= !hasSucceeded;
-        return hasSucceeded;
+            Result ??= refusal;
+        if (refusal.Reason is RefusalCode.TimedOut or RefusalCode.NoQuorum or RefusalCode.NotReady)
+        {
+            foreach (var affected in part?.Keys.Select(each => each.Key) ?? [key])
+                (_unavailable ??= [])[affected] = refusal;
+        }
+        return false;
     }
 
-    private IEnumerable<Phase> Commit()
+    internal void OnSlotWritten(TransactionPart part, in OperationResult result) =>
+        (part.Slot!.Version, part.Slot.WrittenMs, part.ReusesSlot) = (result.Version, context.NowMs, true);
+
+    // Another node has probably changed a slot, because the attempt held its locks for too long.
+    internal void OnAbortedByOwner()
     {
-        TransactionWrite[] writes = [.. keys.Select(key => key.Write).OfType<TransactionWrite>()];
-        if (writes.Length == 0)
-            Result ??= Done;
-        if (Result is not null || TryTimeOut())
-            yield break;
-        var (slot, commit) = (_slot!, new CommitRecord(_lock!.Id.Attempt, writes, _backups));
-        var value = commit.Encode();
-        if (Validate(writes, value.Length) is { } error)
-        {
-            Result = OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.");
-            yield break;
-        }
-        var phase = new Phase([(slot.Key, Operation.CompareAndSet(slot.Version, value))], RemainingMs) { IsUrgent = true };
-        yield return phase;
-        if (phase.Results[0].Kind == ResultKind.Unknown)
-        {
-            foreach (var next in DetermineOutcome(commit))
-                yield return next;
-        }
-        else if (HasSucceeded(phase.Results[0]))
-        {
-            (_commit, Result, slot.Version, slot.WrittenMs) = (commit, Done, phase.Results[0].Version, context.NowMs);
-        }
-        else if (phase.IsDone)
-        {
-            OnAbortedByOwner();
-        }
+        _parts.ForEach(part => part.ReusesSlot = false);
+        _lockTimeoutMs = Math.Min(2 * _lockTimeoutMs, TransactionLock.MaxBaseTimeoutMs);
     }
-
-    // An invalid write must never commit, because its key would stay unchanged while the others change.
-    private string? Validate(TransactionWrite[] writes, int commitBytes) =>
-        writes
-            .Select(write => (write.Key, Finish: TransactionStep.CreateFinish(default, write)))
-            .Select(request => context.Limits.ValidateRequest(request.Key, request.Finish) ?? request.Finish.ValidationError)
-            .FirstOrDefault(error => error is not null)
-        ?? context.Limits.ValidateCommit(commitBytes);
-
-    private IEnumerable<Phase> DetermineOutcome(CommitRecord commit)
-    {
-        var fence = new SlotFence(_lock!.Id.Slot, _lock.SlotVersion);
-        _slot = null;
-        if (RemainingMs > 0)
-        {
-            foreach (var phase in fence.Run(() => RemainingMs, Rules.FencesUnknownCommit))
-                yield return phase;
-        }
-        if (!fence.IsDone || !Rules.ShowsOutcome(fence.Value))
-        {
-            Result = OperationResult.Unknown(
-                "The commit was sent, but its outcome could not be read. Either all writes of the transaction are applied or none "
-                    + "is. Read the keys before retrying."
-            );
-        }
-        else if (CommitRecord.Decode(fence.Value) is { } found && Rules.IsCommitOf(found.Attempt, _lock.Id))
-        {
-            (_commit, Result) = (commit, Done);
-        }
-    }
-
-    private IEnumerable<Phase> Finish(TransactionId id)
-    {
-        if (_commit?.Backups is not null)
-            _slot = null; // A running backup needs the commit, so the slot must not be overwritten.
-        if (_commit is not null && !Rules.FinishesBeforeReuse)
-            ReturnSlot();
-        var lockedKeys = keys.Where(key => key.MayBeLocked).Select(key => key.Key);
-        var finish = CommitRecord.CreateFinish(id, lockedKeys, _commit, Result is null ? RemainingMs : Math.Max(timeoutMs, 5000));
-        if (finish.Requests.Count == 0)
-            yield break;
-        yield return finish;
-        if (_commit is not null && !finish.IsDone)
-            _slot = null;
-    }
-
-    // Another node has probably changed the slot, because the attempt held its locks for too long.
-    private void OnAbortedByOwner() =>
-        (_slot, _lockTimeoutMs) = (null, Math.Min(2 * _lockTimeoutMs, TransactionLock.MaxTimeoutMs));
 
     // A client that may only read cannot create a slot, so it repeats its reads until they pass the check.
     private void StopLockingReads()
     {
         _mayLockReads = false;
-        foreach (var key in keys)
+        foreach (var key in _keys)
             key.IsContended = false;
     }
 
-    private void ReturnSlot()
+    internal void ReturnSlots()
     {
-        if (_slot is not null)
-            context.ReturnSlot(_slot);
-        _slot = null;
+        foreach (var part in _parts)
+        {
+            if (part.ReusesSlot)
+                context.ReturnSlot(part.Slot!);
+            part.ReusesSlot = false;
+        }
     }
 
-    private bool TryTimeOut()
+    internal bool TryTimeOut()
     {
         if (RemainingUntilCommitMs <= 0)
             Result = CreateTimeout();
@@ -365,6 +413,18 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         OperationResult.Refused(
             RefusalCode.TimedOut,
             $"The transaction did not complete within {timeoutMs} ms (attempts: {Attempts}). Its keys may be in heavy use, or the "
-                + "nodes may be unreachable. Nothing was written, so it is safe to retry."
+                + $"nodes{(_silentCells is null ? "" : $" of cell {string.Join(" or cell ", _silentCells)}")} "
+                + "may be unreachable. Nothing was written, so it is safe to retry."
         );
+
+    private void AddSilentCells(Phase phase)
+    {
+        for (var i = 0; i < phase.Results.Length; i++)
+        {
+            var isSilent =
+                phase.Results[i] is { Kind: ResultKind.Unknown } or { Reason: RefusalCode.TimedOut or RefusalCode.NoQuorum };
+            if (isSilent && context.MultiCellMap is { } map)
+                (_silentCells ??= []).Add(map.Locate(phase.Requests[i].Key).Cell);
+        }
+    }
 }

@@ -5,7 +5,7 @@ using Firecloud.Protocol.Safety;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>A commit slot, which one transaction uses at a time.</summary>
-/// <param name="name">The random name of the slot.</param>
+/// <param name="name">The name of the slot, which consists of a shard hash and 96 random bits.</param>
 internal sealed class CommitSlot(UInt128 name)
 {
     public UInt128 Name => name;
@@ -23,14 +23,23 @@ internal sealed class CommitSlot(UInt128 name)
 
 /// <summary>The environment and the idle commit slots that the transactions of one client share. It is thread-safe.</summary>
 /// <param name="getNowMs">Returns the time of a monotonic clock, in milliseconds.</param>
-/// <param name="createSlotName">Returns a random number that other clients cannot predict.</param>
+/// <param name="createRandom">Returns a random number that other clients cannot predict.</param>
 /// <param name="getLimits">Returns the size limits of the cluster. It is called only after a node has responded.</param>
-internal sealed class TransactionContext(Func<long> getNowMs, Func<UInt128> createSlotName, Func<SizeLimits> getLimits)
+/// <param name="getMap">Returns the newest known cluster map. It may return null until a node has responded.</param>
+internal sealed class TransactionContext(
+    Func<long> getNowMs,
+    Func<UInt128> createRandom,
+    Func<SizeLimits> getLimits,
+    Func<ClusterMap?> getMap
+)
 {
     /// <summary>The time after its last write for which a slot is reused. Nodes delete a slot after twice this time.</summary>
     public const int MaxSlotAgeMs = 30_000;
 
-    private readonly ConcurrentStack<CommitSlot> _idleSlots = new();
+    private const int AnyShard = -1;
+
+    // With several cells, a slot serves only the keys of its own shard, because no move can separate it from them.
+    private readonly ConcurrentDictionary<int, ConcurrentStack<CommitSlot>> _idleSlotsByShard = new();
 
     public Rules Rules { get; init; } = Rules.Protocol;
 
@@ -41,21 +50,42 @@ internal sealed class TransactionContext(Func<long> getNowMs, Func<UInt128> crea
 
     public SizeLimits Limits => getLimits();
 
+    /// <summary>Gets the cluster map if it has several cells, and null otherwise.</summary>
+    public ClusterMap? MultiCellMap => getMap() is { Cells.Count: > 1 } map && map.LiveCells.Skip(1).Any() ? map : null;
+
     /// <summary>Returns the priority of a transaction that starts now. Clock errors affect only who waits for whom.</summary>
     /// <param name="wallMs">The wall-clock time, in Unix milliseconds.</param>
-    public long CreatePriority(long wallMs) => Math.Max(1, (wallMs << 16) | (ushort)createSlotName());
+    public long CreatePriority(long wallMs) => Math.Max(1, (wallMs << 16) | (ushort)createRandom());
 
-    /// <summary>Returns an idle slot, or a new one that has no version and must be written before it is used.</summary>
-    public CommitSlot TakeSlot()
+    /// <summary>Returns a random number that other clients cannot predict.</summary>
+    public ulong CreateJournalId() => (ulong)createRandom();
+
+    /// <summary>Returns the list of running backups in the shard of a key. Call it only after a node has responded.</summary>
+    public Key GetBackupList(Key key) =>
+        TransactionKeys.ForBackupList(Rules.Transactions.GetBackupListShard(key.Shard(getMap()!.Shards.Count)));
+
+    /// <summary>Returns an idle or a new slot that is available whenever all of the given keys are.</summary>
+    public CommitSlot TakeSlot(IReadOnlyList<Key> keys)
     {
-        while (_idleSlots.TryPop(out var slot))
+        var map = MultiCellMap;
+        foreach (var key in keys)
         {
-            if (NowMs - slot.WrittenMs < MaxSlotAgeMs)
-                return slot;
+            var pool = _idleSlotsByShard.GetValueOrDefault(GetPoolIndex(map, key));
+            while (pool is not null && pool.TryPop(out var slot))
+            {
+                if (NowMs - slot.WrittenMs < MaxSlotAgeMs)
+                    return slot;
+            }
         }
-        return new CommitSlot(createSlotName());
+        return CreateSlot(keys[0]);
     }
 
+    /// <summary>Returns a new slot in the shard of a key. It has no version, and must be written before it is used.</summary>
+    public CommitSlot CreateSlot(Key key) => new(Rules.Transactions.GetSlotName(key, createRandom()));
+
     /// <summary>Makes a slot available again. No key may still be locked by the commit that the slot holds.</summary>
-    public void ReturnSlot(CommitSlot slot) => _idleSlots.Push(slot);
+    public void ReturnSlot(CommitSlot slot) =>
+        _idleSlotsByShard.GetOrAdd(GetPoolIndex(MultiCellMap, slot.Key), _ => new()).Push(slot);
+
+    private static int GetPoolIndex(ClusterMap? map, Key key) => map is null ? AnyShard : key.Shard(map.Shards.Count);
 }

@@ -5,13 +5,19 @@ namespace Firecloud.Protocol.Transactions;
 /// <summary>One key of a <see cref="Transaction"/>, with its state in the current attempt.</summary>
 /// <param name="key">The key.</param>
 /// <param name="mayWrite">True if the transaction may write the key.</param>
-internal sealed class TransactionKey(Key key, bool mayWrite)
+internal class TransactionKey(Key key, bool mayWrite)
 {
     private KeyTransaction? _changes;
 
     public Key Key => key;
 
-    public bool MayWrite => mayWrite;
+    public bool MayWrite { get; internal set; } = mayWrite;
+
+    /// <summary>Gets or sets a value indicating whether the host must keep the value that it reads.</summary>
+    public bool NeedsValue { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether the host has replaced the value in <see cref="Read"/>.</summary>
+    public bool IsValueDiscarded { get; set; }
 
     /// <summary>Gets the state of the key at the instant of the transaction, including its version and expiration.</summary>
     public OperationResult Read { get; private set; }
@@ -20,7 +26,14 @@ internal sealed class TransactionKey(Key key, bool mayWrite)
     public RecordVersion NewVersion => Read.Chosen;
 
     /// <summary>Gets the transaction's copy of the key, on which operations are evaluated.</summary>
-    public KeyTransaction Changes => _changes ??= new KeyTransaction(Read);
+    public KeyTransaction Changes
+    {
+        get => _changes ??= new KeyTransaction(Read);
+        internal set => _changes = value;
+    }
+
+    /// <summary>Gets a value indicating whether the operations have changed the key.</summary>
+    public bool HasChanges => _changes is { HasChanges: true };
 
     /// <summary>Gets the owner's time at the read, in Unix milliseconds. Relative expirations count from it.</summary>
     public long WallMs => Read.Number;
@@ -34,18 +47,24 @@ internal sealed class TransactionKey(Key key, bool mayWrite)
     /// <summary>Gets or sets a value indicating whether the key is locked although it is only read.</summary>
     internal bool IsContended { get; set; }
 
-    internal bool NeedsLock => mayWrite || IsContended;
+    /// <summary>Gets the <see cref="TransactionPart.Id"/> of the part that contains the key.</summary>
+    internal int Part { get; init; } = TransactionPart.Whole;
+
+    internal bool NeedsLock => MayWrite || IsContended;
+
+    /// <summary>Gets or sets a value indicating whether the current attempt has read the key, and locked it if needed.</summary>
+    internal bool IsAcquired { get; set; }
 
     /// <summary>Gets or sets a value indicating whether the current attempt's Lock has been or may be applied.</summary>
     internal bool MayBeLocked { get; set; }
 
     /// <summary>Evaluates an operation against the key's state, including the changes of earlier operations.</summary>
-    /// <param name="operation">The operation, which must be a get unless <see cref="MayWrite"/> is true.</param>
+    /// <param name="operation">The operation, which must be a read unless <see cref="MayWrite"/> is true.</param>
     /// <param name="maxValueBytes">The maximum length of the resulting value, in bytes.</param>
     /// <returns>The result, which has no version.</returns>
     public OperationResult Run(Operation operation, int maxValueBytes)
     {
-        Invariant.That(mayWrite || operation.IsGet);
+        Invariant.That(MayWrite || operation.IsRead);
         return Changes.Run(operation, maxValueBytes, WallMs);
     }
 

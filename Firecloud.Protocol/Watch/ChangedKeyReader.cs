@@ -19,6 +19,7 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     // How long to keep retrying reads that find no record of a key, measured from the key's latest change log entry.
     private const long PollAbsentMs = 5000;
     private const int MaxPublishedKeys = 64 * 1024;
+    private const int MaxSearchedKeys = 256;
 
     private readonly Dictionary<Key, PendingKey> _pending = [];
     private readonly Queue<PendingKey> _readQueue = new();
@@ -45,6 +46,9 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// Returns <see cref="RecordVersion.None"/> if the key has no such write.
     /// </summary>
     public RecordVersion GetAbandonedVersion(Key key) => _published.GetValueOrDefault(key).Abandoned;
+
+    /// <summary>Returns false if a channel is known to cover none of the <see cref="PendingKeys"/>.</summary>
+    public bool MayHavePendingKey(WatchChannel channel) => _pending.Count > MaxSearchedKeys || _pending.Keys.Any(channel.Covers);
 
     /// <summary>Schedules a read of the key that a log entry names.</summary>
     /// <returns>The pending key, or null if the logged version has already been reported.</returns>

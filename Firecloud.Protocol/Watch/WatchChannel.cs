@@ -37,6 +37,9 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     /// <summary>Gets the client that first requested the channel. The channel counts against the quota of that client.</summary>
     public Requester OpenedBy { get; init; }
 
+    /// <summary>Gets the watched key, or null if the channel covers a prefix.</summary>
+    public Key? ExactKey => IsExactKey ? new Key(prefix) : null;
+
     public ulong Id { get; private set; } = id;
 
     /// <inheritdoc cref="WatchResponse.Fingerprint"/>

@@ -4,6 +4,7 @@
 // docs/internals/cells.md.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Watch;
 
@@ -11,9 +12,11 @@ namespace Firecloud.Protocol.Watch;
 internal sealed class WatchCoverage
 {
     private readonly Key? _key;
+    private readonly Rules _rules;
     private readonly Dictionary<int, ulong> _reported = []; // The fingerprint in the latest response of each cell.
     private readonly Dictionary<int, WatchToken> _tokens = []; // The tokens that cover the events delivered so far.
     private ClusterMap? _map;
+    private bool _isPartial; // True if some cell had not confirmed its shards at the last full read.
     private Dictionary<int, ulong> _expected; // The fingerprints according to the newest map.
 
     // The map and its fingerprints at the time of the last full read. The fingerprints are empty until there has been one.
@@ -22,24 +25,35 @@ internal sealed class WatchCoverage
     /// <param name="key">The watched key, or null for a watch of a prefix.</param>
     /// <param name="map">The newest known map, or null if the cluster has none.</param>
     /// <param name="resumeAfter">The parts of the resume token, which are empty for a new watch.</param>
-    public WatchCoverage(Key? key, ClusterMap? map, IReadOnlyList<CellToken> resumeAfter)
+    /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
+    public WatchCoverage(Key? key, ClusterMap? map, IReadOnlyList<CellToken> resumeAfter, Rules? rules = null)
     {
-        (_key, _map, _expected) = (key, map, WatchedShards.GetFingerprints(map, key));
-        NeedsFullRead = !AreEqual(_expected, resumeAfter.ToDictionary(part => part.Cell, part => part.Fingerprint));
-        if (NeedsFullRead)
+        (_key, _map, _rules, _expected) = (key, map, rules ?? Rules.Protocol, WatchedShards.GetFingerprints(map, key, rules));
+        var resumed = resumeAfter.ToDictionary(part => part.Cell, part => part.Fingerprint);
+        HasUnreportedGap = resumed.Count == 0 || !_rules.Watches.CanResume(AreEqual(_expected, resumed));
+        if (HasUnreportedGap)
             return;
         _read = (map, _expected);
         _tokens = resumeAfter.ToDictionary(part => part.Cell, part => part.Token);
     }
 
+    /// <summary>Gets a value indicating whether a full read only reports a gap, and lists no keys.</summary>
+    public bool OnlyChanges { get; init; }
+
+    /// <summary>Gets a value indicating whether the watcher has read its keys or has resumed from a token.</summary>
+    public bool HasStarted => _read.Fingerprints.Count > 0;
+
     /// <summary>Gets the numbers of the cells that the watcher must follow.</summary>
     public IReadOnlyCollection<int> Cells => _expected.Keys;
 
     /// <summary>Gets a value indicating whether changes may have been missed since the watcher last read all its keys.</summary>
-    public bool NeedsFullRead { get; private set; }
+    public bool HasUnreportedGap { get; private set; }
+
+    /// <summary>Gets a value indicating whether the watcher must read its keys when <see cref="IsCovered"/> is true.</summary>
+    public bool NeedsFullRead => HasUnreportedGap || _isPartial;
 
     /// <summary>Gets a value indicating whether a watched shard has moved since the watcher last read all its keys.</summary>
-    public bool HasMoved => _read.Fingerprints.Count > 0 && !AreEqual(_expected, _read.Fingerprints);
+    public bool HasMoved => HasStarted && !AreEqual(_expected, _read.Fingerprints);
 
     /// <summary>Gets a value indicating whether every cell has confirmed that it reports the changes of its shards.</summary>
     public bool IsCovered => Cells.All(IsConfirmed);
@@ -55,28 +69,51 @@ internal sealed class WatchCoverage
     {
         if (ReferenceEquals(map, _map))
             return;
-        (_map, _expected) = (map, WatchedShards.GetFingerprints(map, _key));
-        NeedsFullRead |= HasMoved;
+        (_map, _expected) = (map, WatchedShards.GetFingerprints(map, _key, _rules));
+        HasUnreportedGap |= _rules.Watches.RevealsMove(HasMoved);
         foreach (var cell in _reported.Keys.Except(Cells).ToArray())
             _reported.Remove(cell);
     }
 
-    /// <summary>Handles a response of one of the <see cref="Cells"/>.</summary>
+    /// <summary>Passes a response of one of the <see cref="Cells"/> to the watcher's reader for that cell.</summary>
+    /// <returns>The states to report to the application, and the keys that the caller must read itself.</returns>
+    public (WatchedState[] Changes, Key[] KeysToRead) ProcessResponse(
+        int cell,
+        WatchReader reader,
+        WatchResponse response,
+        long arrivedMs,
+        long nowMs,
+        Func<Key, bool>? needsValue = null
+    )
+    {
+        var hasGap = reader.RequiresFullRead(response);
+        var (changes, keysToRead) = reader.ProcessResponse(response, arrivedMs, needsValue);
+        OnResponse(cell, response.Fingerprint, hasGap);
+        // The listing may have to wait for another cell. The new channel must not report older states in the meantime.
+        if (hasGap && !OnlyChanges)
+            reader.OnListed(nowMs);
+        return (
+            [.. changes.Where(change => MayReport(cell, change.Key))],
+            [.. keysToRead.Where(key => MayRead(cell) && MayReport(cell, key))]
+        );
+    }
+
+    /// <summary>Records the fingerprint that one of the <see cref="Cells"/> has reported.</summary>
     /// <param name="cell">The number of the cell.</param>
     /// <param name="fingerprint">The fingerprint in the response.</param>
     /// <param name="hasGap">True if the cell may have omitted changes.</param>
     public void OnResponse(int cell, ulong fingerprint, bool hasGap)
     {
+        var isKnown =
+            (_read.Fingerprints.TryGetValue(cell, out var read) && read == fingerprint)
+            || (_reported.TryGetValue(cell, out var previous) && previous == fingerprint);
         _reported[cell] = fingerprint;
-        NeedsFullRead |= hasGap || !_read.Fingerprints.TryGetValue(cell, out var read) || read != fingerprint;
+        HasUnreportedGap |= hasGap || _rules.Watches.RevealsMove(!isKnown);
     }
 
-    /// <summary>
-    /// Returns true if the watcher may report a cell's change of a key. Only one cell reports a key between two full reads,
-    /// because the responses of two cells are not ordered.
-    /// </summary>
+    /// <inheritdoc cref="WatchRules.MayReport"/>
     public bool MayReport(int cell, Key key) =>
-        _read.Fingerprints.Count > 0 && cell == GetCell(_read.Map, key) && cell == GetCell(_map, key);
+        HasStarted && _rules.Watches.MayReport(cell == GetCell(_read.Map, key), cell == GetCell(_map, key));
 
     /// <summary>
     /// Returns false if a cell has reported a move that the map does not show yet. A read of one of its keys could then wait for
@@ -84,12 +121,19 @@ internal sealed class WatchCoverage
     /// </summary>
     public bool MayRead(int cell) => IsConfirmed(cell) || _reported[cell] == _read.Fingerprints.GetValueOrDefault(cell);
 
-    /// <summary>Records that the watcher starts to read all its keys. <see cref="IsCovered"/> must be true.</summary>
-    public void OnFullRead()
+    /// <summary>
+    /// Records that the watcher starts to read all its keys. A watcher that lists no keys need not wait for
+    /// <see cref="IsCovered"/>, but it then reports another gap when the remaining cells have confirmed their shards.
+    /// </summary>
+    /// <returns>True if the caller must call <see cref="WatchReader.OnListed"/> for every cell after the read.</returns>
+    public bool OnFullRead()
     {
-        Invariant.That(IsCovered);
-        (_read, NeedsFullRead) = ((_map, _expected), false);
+        Invariant.That(IsCovered || OnlyChanges);
+        // After a move, the previous cell of a key may have reported a newer state than its next cell has buffered.
+        var maySeeOlderStates = HasMoved || _isPartial || !OnlyChanges;
+        (_read, HasUnreportedGap, _isPartial) = ((_map, _expected), false, !IsCovered);
         _tokens.Clear();
+        return maySeeOlderStates;
     }
 
     /// <summary>Returns the token that covers the delivered changes of a cell, or null if there is none.</summary>

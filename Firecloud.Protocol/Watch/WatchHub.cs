@@ -246,12 +246,15 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         // missed. A member's log is incomplete if the member restarted after the watchers started.
         if (Votes.IsQuorum(responding) && !CanContinueWithoutGap(WatchQuorumMembers & responding))
             RestartWatchers(nowMs);
-        var isUnavailable =
-            (nowMs - _startedMs >= UnresponsiveAfterMs && !Votes.IsQuorum(responding))
-            || nowMs - _reader.FailingSinceMs >= UnresponsiveAfterMs;
+        var suspension = _configuration.Placement.SuspensionReason;
+        var hasNoQuorum = nowMs - _startedMs >= UnresponsiveAfterMs && !Votes.IsQuorum(responding);
+        // A single key can be unreadable, because a transaction of an unavailable cell has locked it.
+        var areReadsFailing = nowMs - _reader.FailingSinceMs >= UnresponsiveAfterMs;
         foreach (var channel in _channels.All)
         {
-            if (isUnavailable)
+            if (suspension is not null)
+                _channels.RejectAll(channel, suspension);
+            else if (hasNoQuorum || (areReadsFailing && _reader.MayHavePendingKey(channel)))
                 RejectWatchers(channel, responding);
             else
                 RespondToWatchers(channel, nowMs);
@@ -340,8 +343,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     }
 
     private ulong GetFingerprint(WatchChannel channel) =>
-        _configuration.Placement is { } placement
-            ? WatchedShards.GetFingerprint(placement.Map, placement.Cell, channel.IsExactKey ? new Key(channel.Prefix) : null)
+        _configuration.Placement is { HasOtherCells: true } placement
+            ? WatchedShards.GetFingerprint(placement.Map, placement.Cell, channel.ExactKey, _rules)
             : WatchedShards.Unmoved;
 
     private void RespondToWatchers(WatchChannel channel, long nowMs)

@@ -1,6 +1,7 @@
 using System.IO.Hashing;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Watch;
 
@@ -14,30 +15,36 @@ internal static class WatchedShards
     public const ulong Unmoved = 0;
 
     /// <summary>Returns a value that identifies the watched shards that a cell serves, and the moves that brought them.</summary>
-    /// <param name="map">The cluster map, or null if the cluster has none.</param>
+    /// <param name="map">The cluster map, or null if a client has not connected yet.</param>
     /// <param name="cell">The number of the cell.</param>
     /// <param name="key">The watched key, or null for a watch of a prefix, which covers all shards.</param>
-    public static ulong GetFingerprint(ClusterMap? map, int cell, Key? key)
+    /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
+    public static ulong GetFingerprint(ClusterMap? map, int cell, Key? key, Rules? rules = null)
     {
-        if (map is null || (cell == 0 && GetShards(map, key).All(shard => map.Shards[shard] == ShardLocation.Initial)))
+        // A loss of state changes keys without any log entry. A cluster with only one cell reveals it through new logs.
+        var incarnation = map is { Cells.Count: > 1 } ? Math.Max(1, map.FindCell(cell)?.Incarnation ?? 0) : 1;
+        if (map is null || (cell == 0 && incarnation == 1 && GetShards(map, key).All(shard => GetEpoch(shard) == 0)))
             return Unmoved;
         var writer = new ByteWriter(Votes.MaxMembers, map.Shards.Count);
+        writer.WriteVarint(incarnation);
         foreach (var shard in GetShards(map, key).Where(shard => map.Shards[shard].Cell == cell))
         {
             writer.WriteInt32(shard);
-            writer.WriteVarint(map.Shards[shard].Epoch);
+            writer.WriteVarint(GetEpoch(shard));
             // The end of an import counts as a change. Until then, a pull can complete a write that no change log reports.
             writer.WriteByte(map.Shards[shard].Source is null ? (byte)0 : (byte)1);
         }
         return XxHash3.HashToUInt64(writer.WrittenSpan, seed: cell) | 1;
+
+        uint GetEpoch(int shard) => (rules ?? Rules.Protocol).Watches.GetFingerprintEpoch(map!.Shards[shard]);
     }
 
     /// <summary>Returns the fingerprint of every cell that serves a watched shard, by the number of the cell.</summary>
     /// <inheritdoc cref="GetFingerprint"/>
-    public static Dictionary<int, ulong> GetFingerprints(ClusterMap? map, Key? key) =>
+    public static Dictionary<int, ulong> GetFingerprints(ClusterMap? map, Key? key, Rules? rules = null) =>
         (map is null ? [0] : GetShards(map, key).Select(shard => map.Shards[shard].Cell).Distinct()).ToDictionary(
             cell => cell,
-            cell => GetFingerprint(map, cell, key)
+            cell => GetFingerprint(map, cell, key, rules)
         );
 
     /// <summary>Returns the key that a request watches, or null if it watches a prefix.</summary>
@@ -49,7 +56,7 @@ internal static class WatchedShards
     public static bool IsOwnChange(Configuration configuration, in Change change)
     {
         var epoch = change.Version.Ballot.Epoch;
-        if (configuration.Placement is not { } placement || epoch > configuration.Epoch)
+        if (configuration.Placement is not { HasOtherCells: true } placement || epoch > configuration.Epoch)
             return true;
         var location = placement.Map.Shards[change.Key.Shard(configuration.Shards)];
         return location.Cell == placement.Cell && epoch >= location.Epoch;

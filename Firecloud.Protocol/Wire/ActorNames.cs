@@ -20,4 +20,7 @@ internal static class ActorNames
 
     /// <summary>The name of the actor that executes admin commands. Only peers with the members' secret can reach it.</summary>
     public const string Master = "master";
+
+    /// <summary>The actor that deletes idle commit slots.</summary>
+    public const string SlotCleaner = "slot-cleaner";
 }

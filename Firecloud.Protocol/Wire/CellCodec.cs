@@ -10,6 +10,8 @@ internal static class CellCodec
     {
         var map = placement.Map;
         writer.WriteInt32(placement.Cell);
+        writer.WriteByte((byte)placement.Status);
+        WriteFlag(writer, placement.AwaitsRestore);
         writer.WriteFixed64(map.ClusterId);
         writer.WriteVarint(map.Balancer.Revision);
         writer.WriteByte((byte)map.Balancer.Mode);
@@ -20,6 +22,8 @@ internal static class CellCodec
             WriteFlag(writer, shard.Source is not null);
             if (shard.Source is { } source)
                 WriteLocation(source);
+            else
+                writer.WriteVarint(shard.ReclaimEpoch);
         }
         writer.WriteInt32(map.Cells.Count);
         foreach (var cell in map.Cells)
@@ -28,6 +32,7 @@ internal static class CellCodec
             writer.WriteByte((byte)cell.State);
             writer.WriteVarint(cell.Configuration.Epoch);
             ConfigurationCodec.WriteMembers(writer, cell.Configuration);
+            writer.WriteVarint(cell.Incarnation);
         }
 
         void WriteLocation(ShardLocation location)
@@ -42,14 +47,15 @@ internal static class CellCodec
     /// <param name="shardCount">The number of shards that the map must have, or null to accept any number.</param>
     public static Placement ReadPlacement(ref ByteReader reader, int? shardCount = null)
     {
-        var (own, clusterId) = (reader.ReadInt32(), reader.ReadFixed64());
+        var (own, status) = (reader.ReadInt32(), (PlacementStatus)reader.ReadEnum((byte)PlacementStatus.Outdated));
+        var (awaitsRestore, clusterId) = (ReadFlag(ref reader), reader.ReadFixed64());
         var balancer = (reader.ReadEpoch(), (BalancerMode)reader.ReadEnum((byte)BalancerMode.Paused));
         var shards = new ShardLocation[reader.ReadCount(3)];
         for (var i = 0; i < shards.Length; i++)
         {
             var (cell, epoch) = (reader.ReadInt32(), reader.ReadEpoch());
             var source = ReadFlag(ref reader) ? new ShardLocation(reader.ReadInt32(), reader.ReadEpoch()) : null;
-            shards[i] = new ShardLocation(cell, epoch, source);
+            shards[i] = new ShardLocation(cell, epoch, source) { ReclaimEpoch = source is null ? reader.ReadEpoch() : 0 };
         }
         var cells = new Cell[reader.ReadCount(4)];
         for (var i = 0; i < cells.Length; i++)
@@ -59,7 +65,10 @@ internal static class CellCodec
                 (CellState)reader.ReadEnum((byte)CellState.Removed),
                 reader.ReadEpoch()
             );
-            cells[i] = new Cell(id, state, ConfigurationCodec.ReadMembers(ref reader, shards.Length, epoch));
+            cells[i] = new Cell(id, state, ConfigurationCodec.ReadMembers(ref reader, shards.Length, epoch))
+            {
+                Incarnation = reader.ReadEpoch(),
+            };
         }
         var ids = cells.Select(cell => cell.Id).ToHashSet();
         var map = new ClusterMap(clusterId, cells, shards) { Balancer = balancer };
@@ -71,9 +80,9 @@ internal static class CellCodec
             && (clusterId == 0 || cells[0] is { Id: 0, State: CellState.Active })
             && shards[map.PinnedShard] == ShardLocation.Initial
             && shards.Length == (shardCount ?? shards.Length)
-            && shards.All(shard => shard == ShardLocation.Initial || IsValidLocation(shard, ids));
+            && shards.All(shard => shard is { Cell: 0, Epoch: 0, Source: null } || IsValidLocation(shard, ids));
         return isValid
-            ? new Placement(own, map)
+            ? new Placement(own, map) { Status = status, AwaitsRestore = awaitsRestore }
             : throw new MalformedBytesException(
                 "The cluster map has the wrong number of shards, an invalid list of cells or an invalid shard location."
             );
@@ -83,10 +92,11 @@ internal static class CellCodec
     {
         WriteFlag(writer, update.IsResponse);
         Write(writer, update.Sender);
+        writer.WriteVarint(update.Nonce);
     }
 
     public static MapUpdate ReadMapUpdate(ref ByteReader reader) =>
-        new(IsResponse: ReadFlag(ref reader), Sender: ReadPlacement(ref reader));
+        new(IsResponse: ReadFlag(ref reader), Sender: ReadPlacement(ref reader)) { Nonce = reader.ReadVarint() };
 
     public static void Write(ByteWriter writer, CellRequest request)
     {
@@ -107,7 +117,7 @@ internal static class CellCodec
 
     public static CellRequest ReadRequest(ref ByteReader reader)
     {
-        var request = new CellRequest((CellCommand)reader.ReadEnum((byte)CellCommand.SetBalancer))
+        var request = new CellRequest((CellCommand)reader.ReadEnum((byte)CellCommand.ResumeAlone))
         {
             Cell = reader.ReadInt32(),
             Mode = (BalancerMode)reader.ReadEnum((byte)BalancerMode.Paused),

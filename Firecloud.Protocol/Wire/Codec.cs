@@ -195,6 +195,9 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.HeartbeatResponse);
                 NodeCodec.Write(writer, m);
                 break;
+            case CleanupRequest:
+                WriteHeader(MessageKind.CleanupRequest);
+                break;
             case StatusRequest:
                 WriteHeader(MessageKind.StatusRequest);
                 break;
@@ -334,6 +337,14 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.PublishAck);
                 PublishCodec.Write(writer, m);
                 break;
+            case SubscriptionQuery m:
+                WriteHeader(MessageKind.SubscriptionQuery);
+                PublishCodec.Write(writer, m);
+                break;
+            case SubscriptionReport m:
+                WriteHeader(MessageKind.SubscriptionReport);
+                PublishCodec.Write(writer, m);
+                break;
             case PublishRejection m:
                 WriteHeader(MessageKind.PublishRejection);
                 PublishCodec.Write(writer, m);
@@ -394,6 +405,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.RequestReport => GatewayCodec.ReadReport(ref reader),
             MessageKind.Heartbeat => NodeCodec.ReadHeartbeat(ref reader),
             MessageKind.HeartbeatResponse => NodeCodec.ReadHeartbeatResponse(ref reader),
+            MessageKind.CleanupRequest => new CleanupRequest(),
             MessageKind.StatusRequest => new StatusRequest(),
             MessageKind.StatusReply => new StatusReply(reader.ReadBytes()),
             MessageKind.ForwardRequest => new ForwardRequest(reader.ReadString(), reader.ReadBytes()),
@@ -431,6 +443,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.PublishBatch => PublishCodec.ReadBatch(ref reader),
             MessageKind.PublishAck => PublishCodec.ReadAck(ref reader),
             MessageKind.PublishRejection => PublishCodec.ReadRejection(ref reader),
+            MessageKind.SubscriptionQuery => PublishCodec.ReadQuery(ref reader),
+            MessageKind.SubscriptionReport => PublishCodec.ReadReport(ref reader),
             MessageKind.CellRequest => CellCodec.ReadRequest(ref reader),
             MessageKind.MapUpdate => CellCodec.ReadMapUpdate(ref reader),
             MessageKind.ConfigurationUpdate => new ConfigurationUpdate(ConfigurationCodec.Read(ref reader)),

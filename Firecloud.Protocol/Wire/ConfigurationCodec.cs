@@ -43,7 +43,7 @@ internal static class ConfigurationCodec
             for (var i = 0; i < votes.Members; i++)
                 writer.WriteInt32(votes[i]);
         }
-        var placement = record.Configuration.Placement;
+        var placement = record.Configuration.StoredPlacement;
         writer.WriteByte((byte)((record.Goal is null ? 0 : HasGoal) | (placement is null ? 0 : HasPlacement)));
         if (placement is not null)
             CellCodec.Write(writer, placement);

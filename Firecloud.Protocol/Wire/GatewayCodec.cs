@@ -23,8 +23,7 @@ internal static class GatewayCodec
     private const byte IsLease = 16;
     private const byte RequiresString = 32;
     private const byte HasInitialExpiry = 64;
-    private const byte OperationFlags =
-        HasInitialExpiry | ReturnsOld | ReturnsExpiry | ReturnsNew | ExpiresFromNow | IsLease | RequiresString;
+    private const byte IsForLostCell = 128;
 
     // The flags that mark the optional fields of a request. They are stored in the same byte as the RequestMode flags.
     private const byte HasPrincipalTag = 64;
@@ -183,13 +182,19 @@ internal static class GatewayCodec
                 | (operation.IsLease ? IsLease : 0)
                 | (operation.Update is { RequiresString: true } ? RequiresString : 0)
                 | (operation is { Kind: OperationKind.Increment, ExpiresAt: not 0 } ? HasInitialExpiry : 0)
+                | (operation.IsRestore || !operation.MissingShards.IsEmpty ? IsForLostCell : 0)
             )
         );
         writer.WriteOptionalBytes(operation.Value);
         switch (operation.Kind)
         {
+            case OperationKind.Get when operation.MissingShards.Bits is { } bits:
+                writer.WriteBytes(bits);
+                break;
             case OperationKind.Put:
                 writer.WriteSigned(operation.ExpiresAt);
+                if (operation.IsRestore)
+                    writer.WriteVersionOfAnyMember(operation.ExpectedVersion);
                 break;
             case OperationKind.CompareAndSet:
                 writer.WriteOptionalBytes(operation.Expected);
@@ -292,8 +297,13 @@ internal static class GatewayCodec
             operation = operation with { ValueKind = valueKind };
             validationError ??= operation.ValueKindValidationError;
         }
-        if ((flags & ~OperationFlags) != 0)
-            validationError = $"The operation flags {flags} are not supported by this node. The client may be a newer version.";
+        if ((flags & IsForLostCell) == 0)
+            return operation;
+        if (kind == OperationKind.Get)
+            return operation with { MissingShards = new ShardSet(reader.ReadBytes()) };
+        if (kind == OperationKind.Put && reader.TryReadVersion(out var saved, allowsAnyMember: true))
+            return operation with { IsRestore = true, ExpectedVersion = saved };
+        validationError = $"The operation flags {flags} are not supported by this node. The client may be a newer version.";
         return operation;
     }
 
@@ -336,7 +346,7 @@ internal static class GatewayCodec
             writer.WriteInt32(reply.VotesReachable);
         if (reply.Status == ReplyStatus.Deposed)
             writer.WriteVersion(reply.AssignedVersion);
-        if (reply.Status is ReplyStatus.Invalid or ReplyStatus.Denied)
+        if (reply.Status is ReplyStatus.Invalid or ReplyStatus.Denied or ReplyStatus.Suspended or ReplyStatus.SlotUnavailable)
             writer.WriteString(reply.Reason);
         if (reply.Status != ReplyStatus.Done)
             return;
@@ -371,7 +381,7 @@ internal static class GatewayCodec
 
     private static Reply ReadReply(ref ByteReader reader)
     {
-        var status = (ReplyStatus)reader.ReadEnum((byte)ReplyStatus.SourceUnavailable);
+        var status = (ReplyStatus)reader.ReadEnum((byte)ReplyStatus.SlotUnavailable);
         var id = reader.ReadRequestId();
         var attempt = (int)Math.Min(reader.ReadVarint(), int.MaxValue);
         var (shard, ballot, chosen) = (reader.ReadShard(), reader.ReadBallot(), reader.ReadVersion());
@@ -391,7 +401,9 @@ internal static class GatewayCodec
                 ? (int)Math.Min(reader.ReadVarint(), int.MaxValue)
                 : 0,
             AssignedVersion = status == ReplyStatus.Deposed ? reader.ReadVersion() : readVersion,
-            Reason = status is ReplyStatus.Invalid or ReplyStatus.Denied ? reader.ReadString() : "",
+            Reason = status is ReplyStatus.Invalid or ReplyStatus.Denied or ReplyStatus.Suspended or ReplyStatus.SlotUnavailable
+                ? reader.ReadString()
+                : "",
             Outcome = outcome,
             ValueKnown = (flags & ValueKnown) != 0,
             IsOutcomeRecorded = (flags & IsOutcomeRecorded) != 0,

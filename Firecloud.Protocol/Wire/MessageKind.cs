@@ -205,6 +205,15 @@ internal enum MessageKind : byte
     /// <summary>A cell's copy of the cluster map. See <see cref="Messages.MapUpdate"/>.</summary>
     MapUpdate = 50,
 
+    /// <summary>A request for the subscriptions at a member. See <see cref="Messages.SubscriptionQuery"/>.</summary>
+    SubscriptionQuery = 51,
+
+    /// <summary>A part of the subscriptions at a member. See <see cref="Messages.SubscriptionReport"/>.</summary>
+    SubscriptionReport = 52,
+
+    /// <summary>A request for a pass of the slot cleaner. See <see cref="Messages.CleanupRequest"/>.</summary>
+    CleanupRequest = 53,
+
     /// <summary>A request for one cell's part of a range. See <see cref="Messages.CellRangeRequest"/>.</summary>
     CellRangeRequest = 54,
 

@@ -35,6 +35,7 @@ internal static class NodeCodec
             writer.WriteFixed64(watermark.StoreId);
             writer.WriteVarint(watermark.Batch);
         }
+        writer.WriteVarint(heartbeat.Revision);
     }
 
     // The heartbeat's per-member list may have any length. A heartbeat from a node with a different member list must still be
@@ -45,7 +46,7 @@ internal static class NodeCodec
         var watermarks = new StoreWatermark[reader.ReadCount(9)];
         for (var i = 0; i < watermarks.Length; i++)
             watermarks[i] = new StoreWatermark(reader.ReadFixed64(), reader.ReadVarint());
-        return heartbeat with { StoreWatermarks = watermarks };
+        return heartbeat with { StoreWatermarks = watermarks, Revision = reader.ReadEpoch() };
     }
 
     public static void Write(ByteWriter writer, HeartbeatResponse response)
@@ -67,6 +68,7 @@ internal static class NodeCodec
             writer.WriteFixed64(storeId);
         writer.WriteVarint(response.NewestBatch);
         writer.WriteIncarnation(response.Incarnation);
+        writer.WriteVarint(response.DeclaredClusterId);
     }
 
     public static HeartbeatResponse ReadHeartbeatResponse(ref ByteReader reader)
@@ -96,6 +98,7 @@ internal static class NodeCodec
             ReplacesLostStore = (flags & ReplacesLostStore) != 0,
             NewestBatch = reader.ReadVarint(),
             Incarnation = reader.ReadIncarnation(),
+            DeclaredClusterId = reader.ReadVarint(),
         };
     }
 

@@ -3,11 +3,12 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Encodes and decodes the messages that carry publications between members.</summary>
+/// <summary>Encodes and decodes the messages that carry publications and subscription counts between members.</summary>
 internal static class PublishCodec
 {
     private const int MinPartBytes = 4;
     private const byte FollowsLoss = 1;
+    private const byte HasMore = 1;
 
     public static void Write(ByteWriter writer, PublishBatch batch)
     {
@@ -65,6 +66,58 @@ internal static class PublishCodec
 
     public static PublishRejection ReadRejection(ref ByteReader reader) =>
         new(reader.ReadMember(), ReadId(ref reader), reader.ReadFixed64(), reader.ReadSigned());
+
+    public static void Write(ByteWriter writer, SubscriptionQuery query)
+    {
+        writer.WriteFixed64(query.Nonce);
+        writer.WriteByte((byte)query.Kind);
+        writer.WriteString(query.User);
+        writer.WriteBytes(query.Interval.Start);
+        writer.WriteOptionalBytes(query.Interval.End);
+        WriteNames(writer, query.Channels);
+    }
+
+    public static SubscriptionQuery ReadQuery(ref ByteReader reader) =>
+        new(reader.ReadFixed64(), (SubscriptionQueryKind)reader.ReadEnum((byte)SubscriptionQueryKind.PatternsOfUser))
+        {
+            User = reader.ReadString(),
+            Interval = new KeyInterval(reader.ReadBytes(), reader.ReadOptionalBytes()),
+            Channels = ReadNames(ref reader),
+        };
+
+    public static void Write(ByteWriter writer, SubscriptionReport report)
+    {
+        writer.WriteMember(report.From);
+        writer.WriteFixed64(report.Nonce);
+        writer.WriteInt32(report.Page.Counts.Count);
+        foreach (var count in report.Page.Counts)
+            writer.WriteInt32(count);
+        WriteNames(writer, report.Page.Names);
+        writer.WriteByte(report.Page.HasMore ? HasMore : default);
+    }
+
+    public static SubscriptionReport ReadReport(ref ByteReader reader)
+    {
+        var (from, nonce, counts) = (reader.ReadMember(), reader.ReadFixed64(), new int[reader.ReadCount(1)]);
+        for (var i = 0; i < counts.Length; i++)
+            counts[i] = reader.ReadInt32();
+        return new(from, nonce, new SubscriptionPage(counts, ReadNames(ref reader), reader.ReadFlags(HasMore) != 0));
+    }
+
+    private static void WriteNames(ByteWriter writer, IReadOnlyList<byte[]> names)
+    {
+        writer.WriteInt32(names.Count);
+        foreach (var name in names)
+            writer.WriteBytes(name);
+    }
+
+    private static byte[][] ReadNames(ref ByteReader reader)
+    {
+        var names = new byte[reader.ReadCount(1)][];
+        for (var i = 0; i < names.Length; i++)
+            names[i] = reader.ReadBytes();
+        return names;
+    }
 
     private static string DescribeInvalid(MessagePart part) =>
         $"A part of {part.Bytes.Length} bytes at offset {part.Offset} does not fit a message of {part.Length} bytes, "

@@ -11,6 +11,7 @@ internal static class RangeCodec
     private const byte WithValues = 2;
     private const byte WithStatistics = 4;
     private const byte ReadsReservedKeys = 8;
+    private const byte HasMissingShards = 16;
 
     // The flags of a response.
     private const byte HasRemaining = 1;
@@ -26,20 +27,24 @@ internal static class RangeCodec
             (request.IsReverse ? IsReverse : 0)
             | (request.WithValues ? WithValues : 0)
             | (request.WithStatistics ? WithStatistics : 0)
-            | (request.ReadsReservedKeys ? ReadsReservedKeys : 0);
+            | (request.ReadsReservedKeys ? ReadsReservedKeys : 0)
+            | (request.MissingShards.IsEmpty ? 0 : HasMissingShards);
         writer.WriteByte((byte)flags);
+        if (request.MissingShards.Bits is { } bits)
+            writer.WriteBytes(bits);
     }
 
     public static RangeRequest ReadRequest(ref ByteReader reader)
     {
         var request = new RangeRequest(ReadInterval(ref reader), reader.ReadInt32(), reader.ReadInt32());
-        var flags = reader.ReadFlags(IsReverse | WithValues | WithStatistics | ReadsReservedKeys);
+        var flags = reader.ReadFlags(IsReverse | WithValues | WithStatistics | ReadsReservedKeys | HasMissingShards);
         return request with
         {
             IsReverse = (flags & IsReverse) != 0,
             WithValues = (flags & WithValues) != 0,
             WithStatistics = (flags & WithStatistics) != 0,
             ReadsReservedKeys = (flags & ReadsReservedKeys) != 0,
+            MissingShards = (flags & HasMissingShards) != 0 ? new ShardSet(reader.ReadBytes()) : default,
         };
     }
 
@@ -61,7 +66,9 @@ internal static class RangeCodec
         {
             writer.WriteVarint(statistics.LowestEpoch);
             writer.WriteVarint(statistics.HighestEpoch);
-            writer.WriteFixed64((ulong)statistics.Records);
+            writer.WriteSigned(statistics.Keys);
+            writer.WriteSigned(statistics.Expiring);
+            writer.WriteByte(statistics.IsCurrent ? (byte)1 : (byte)0);
         }
         if (response.Remaining is not null)
             Write(writer, response.Remaining);
@@ -90,7 +97,13 @@ internal static class RangeCodec
         }
         var statistics =
             (flags & HasStatistics) != 0
-                ? new RangeStatistics(reader.ReadEpoch(), reader.ReadEpoch(), (long)reader.ReadFixed64())
+                ? new RangeStatistics(
+                    reader.ReadEpoch(),
+                    reader.ReadEpoch(),
+                    reader.ReadSigned(),
+                    reader.ReadSigned(),
+                    reader.ReadFlags(1) != 0
+                )
                 : null;
         var remaining = (flags & HasRemaining) != 0 ? ReadInterval(ref reader) : null;
         var entries = new RangeEntry[reader.ReadCount(ScanCodec.MinEntryBytes)];
@@ -175,6 +188,7 @@ internal static class RangeCodec
         ReplicaCodec.Write(writer, page.CrashVector);
         ScanCodec.Write(writer, page.Entries);
         writer.WriteByte(page.HasMore ? (byte)1 : (byte)0);
+        page.Totals.Write(writer);
     }
 
     public static RangePage ReadPage(ref ByteReader reader) =>
@@ -185,7 +199,10 @@ internal static class RangeCodec
             ReplicaCodec.ReadCrashVector(ref reader),
             ScanCodec.ReadEntries(ref reader),
             reader.ReadFlags(1) != 0
-        );
+        )
+        {
+            Totals = KeyTotals.Read(ref reader),
+        };
 
     private static void Write(ByteWriter writer, KeyInterval interval)
     {

@@ -44,7 +44,6 @@ internal static class ScanCodec
         ReplicaCodec.Write(writer, response.CrashVector);
         Write(writer, response.After);
         Write(writer, response.UpTo);
-        writer.WriteBallot(response.Promised);
         Write(writer, response.Entries);
         writer.WriteVarint((ulong)response.RecordCount);
     }
@@ -57,8 +56,8 @@ internal static class ScanCodec
             reader.ReadFixed64(),
             ReplicaCodec.ReadCrashVector(ref reader)
         );
-        var (after, upTo, promised) = (ReadPosition(ref reader), ReadPosition(ref reader), reader.ReadBallot());
-        return new ScanResponse(from, epoch, nonce, crashVector, after, upTo, promised, ReadEntries(ref reader))
+        var (after, upTo) = (ReadPosition(ref reader), ReadPosition(ref reader));
+        return new ScanResponse(from, epoch, nonce, crashVector, after, upTo, ReadEntries(ref reader))
         {
             RecordCount = (long)Math.Min(reader.ReadVarint(), long.MaxValue),
         };

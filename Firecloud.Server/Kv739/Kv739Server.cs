@@ -152,7 +152,8 @@ internal sealed class Kv739Server : IAsyncDisposable
             var message = $"The node has reached its limit of {_node.Settings.Kv739MaxIds} tracked kv739 request IDs.";
             return (OperationResult.Refused(RefusalCode.Busy, $"{message} Retry later."), false);
         }
-        var (key, claim) = (new Key(request.Key), ReservedKeys.Create($"kv739 {client} {request.Id}"));
+        var key = new Key(request.Key);
+        var claim = ReservedKeys.CreateInShard(key.ShardHash, Encoding.ASCII.GetBytes($"kv739 {client} {request.Id}"));
         // The node's own floor is too low if the shard has had no owner since a restart, and the PUT would then end as unknown.
         var peek = new PendingCall(key, TransactionStep.CreatePeek(TransactionStep.AlwaysWaits), TimeoutMs) { IsInternal = true };
         var read = await RunAsync(peek, client);

@@ -10,7 +10,7 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Server.Web;
 
 /// <summary>A human-readable change in the status of a node, which the web UI shows in its event list.</summary>
-/// <param name="AtMs">The time at which the change was observed, in Unix milliseconds.</param>
+/// <param name="AtMs">The time of the change, in Unix milliseconds.</param>
 /// <param name="Node">The address (host:port) of the node whose status changed.</param>
 /// <param name="Text">The description of the change.</param>
 /// <param name="IsWarning">True if the change may require action by an operator.</param>
@@ -29,19 +29,19 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
     private static readonly TimeSpan LocalPollInterval = TimeSpan.FromSeconds(1);
 
     private readonly FirecloudNode _node;
-    private readonly FirecloudClient _client;
+    private readonly NodeCalls _members;
+    private readonly TimeProvider _time;
     private readonly CancellationTokenSource _stopping = new();
     private readonly SemaphoreSlim _gate = new(1);
-    private readonly Dictionary<string, NodeStatus?> _lastStatuses = [];
-    private readonly LinkedList<ClusterEvent> _events = new(); // Ordered from newest to oldest.
+    private readonly Dictionary<string, (long AtMs, NodeStatus? Status)> _lastStatuses = [];
+    private ClusterEvent[] _events = []; // Ordered from newest to oldest.
     private readonly Task _localPolling;
-    private byte[] _snapshot = [];
-    private byte[] _healthSnapshot = []; // The snapshot for users with key prefixes.
+    private readonly Dictionary<StatusView, byte[]> _snapshots = [];
     private long _snapshotTimeMs = long.MinValue / 2;
 
-    public ClusterStatusPoller(FirecloudNode node, FirecloudClient client)
+    public ClusterStatusPoller(FirecloudNode node, NodeCalls members, TimeProvider time)
     {
-        (_node, _client) = (node, client);
+        (_node, _members, _time) = (node, members, time);
         _localPolling = PollLocalNodeAsync();
     }
 
@@ -54,8 +54,8 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
         await _gate.WaitAsync(_stopping.Token);
         try
         {
-            if (_client.Time.MonotonicMs() - _snapshotTimeMs < CacheDurationMs)
-                return user.Prefixes.Count > 0 ? _healthSnapshot : _snapshot;
+            if (_time.MonotonicMs() - _snapshotTimeMs < CacheDurationMs)
+                return _snapshots[StatusFilter.GetView(user)];
             var members = _node
                 .Configuration.Members.Where(m => m != Firecloud.Protocol.Model.Member.Vacant)
                 .Select(m => $"{m}")
@@ -65,13 +65,10 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
                 RecordChanges(members[i], statuses[i]);
             foreach (var formerMember in _lastStatuses.Keys.Except(members).ToArray())
                 _lastStatuses.Remove(formerMember);
-            var health = Array.ConvertAll(statuses, status => status is null ? null : StatusFilter.RestrictToHealth(status));
-            _healthSnapshot = JsonResponses.Serialize(json => Write(json, members, health));
-            (_snapshot, _snapshotTimeMs) = (
-                JsonResponses.Serialize(json => Write(json, members, statuses)),
-                _client.Time.MonotonicMs()
-            );
-            return user.Prefixes.Count > 0 ? _healthSnapshot : _snapshot;
+            foreach (var view in Enum.GetValues<StatusView>())
+                _snapshots[view] = JsonResponses.Serialize(json => Write(json, members, statuses, view));
+            _snapshotTimeMs = _time.MonotonicMs();
+            return _snapshots[StatusFilter.GetView(user)];
         }
         finally
         {
@@ -93,11 +90,11 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
         {
             while (true)
             {
-                await Task.Delay(LocalPollInterval, _client.Time, Stopping);
+                await Task.Delay(LocalPollInterval, _time, Stopping);
                 await _gate.WaitAsync(Stopping);
                 try
                 {
-                    if (_client.Time.MonotonicMs() - _snapshotTimeMs > CacheDurationMs)
+                    if (_time.MonotonicMs() - _snapshotTimeMs > CacheDurationMs)
                         RecordChanges($"{_node.Address}", await TryGetStatusAsync($"{_node.Address}"));
                 }
                 finally
@@ -118,7 +115,7 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
         {
             return node == $"{_node.Address}"
                 ? await _node.StatusAsync(StatusTimeout)
-                : await _client.StatusAsync(node, StatusTimeout);
+                : await _members.StatusAsync(node, StatusTimeout);
         }
         catch (Exception e) when (e is AskTimeoutException or FirecloudException or JsonException)
         {
@@ -128,21 +125,19 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
 
     private void RecordChanges(string node, NodeStatus? status)
     {
-        if (_lastStatuses.TryGetValue(node, out var before))
-        {
-            var now = _client.Time.UnixMs();
-            foreach (var (text, isWarning) in StatusChanges.Describe(before, status))
-                _events.AddFirst(new ClusterEvent(now, node, text, isWarning));
-            while (_events.Count > MaxEvents)
-                _events.RemoveLast();
-        }
-        _lastStatuses[node] = status;
+        var after = (_time.UnixMs(), status);
+        if (
+            _lastStatuses.TryGetValue(node, out var before)
+            && StatusChanges.GetEvents(node, before, after).Reverse().ToArray() is [_, ..] added
+        )
+            _events = [.. added.Concat(_events).OrderByDescending(e => e.AtMs).Take(MaxEvents)];
+        _lastStatuses[node] = after;
     }
 
-    private void Write(Utf8JsonWriter json, string[] members, NodeStatus?[] statuses)
+    private void Write(Utf8JsonWriter json, string[] members, NodeStatus?[] statuses, StatusView view)
     {
         json.WriteNumber("node", _node.Settings.Self);
-        json.WriteNumber("timeMs", _client.Time.UnixMs());
+        json.WriteNumber("timeMs", _time.UnixMs());
         json.WriteStartArray("nodes");
         for (var i = 0; i < members.Length; i++)
         {
@@ -150,7 +145,7 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
             json.WriteString("address", members[i]);
             json.WritePropertyName("status");
             if (statuses[i] is { } status)
-                json.WriteRawValue((status with { Clients = [] }).ToJsonLine());
+                json.WriteRawValue((StatusFilter.Restrict(status, view) with { Clients = [] }).ToJsonLine());
             else
                 json.WriteNullValue();
             json.WriteEndObject();

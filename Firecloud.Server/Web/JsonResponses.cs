@@ -62,7 +62,7 @@ internal static class JsonResponses
         return WriteErrorAsync(context, statusCode, failure.Message, failure.IsOutcomeUnknown ? "unknown" : "refused");
     }
 
-    /// <summary>Writes the error response for an operation that was not submitted because the node's client has closed.</summary>
+    /// <summary>Writes the error response for an operation that was not submitted because the node has stopped.</summary>
     public static Task WriteShutdownAsync(HttpContext context) =>
         WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, "The node is shutting down. Retry at another node.");
 

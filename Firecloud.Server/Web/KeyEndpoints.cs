@@ -23,17 +23,17 @@ internal sealed class KeyEndpoints
     private const string PathPrefix = "/api/v1/keys/";
     private const int MaxConditionalAttempts = 16;
 
-    private readonly FirecloudClient _client;
+    private readonly StoreOperations _store;
     private readonly FirecloudNode _node;
 
-    private KeyEndpoints(FirecloudClient client, FirecloudNode node) => (_client, _node) = (client, node);
+    private KeyEndpoints(StoreOperations store, FirecloudNode node) => (_store, _node) = (store, node);
 
     private delegate Task KeyHandler(HttpContext context, byte[] key, Preconditions preconditions);
 
-    public static void Map(WebApplication app, FirecloudNode node, FirecloudClient client)
+    public static void Map(WebApplication app, FirecloudNode node, StoreOperations store)
     {
         const string Pattern = PathPrefix + "{**key}";
-        var keys = new KeyEndpoints(client, node);
+        var keys = new KeyEndpoints(store, node);
         var ranges = new RangeEndpoints(node);
         app.MapMethods(Pattern, [HttpMethods.Get, HttpMethods.Head], Dispatch(ranges.ReadAsync, isWrite: false, keys.GetAsync));
         app.MapPut(Pattern, (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.PutAsync)));
@@ -78,13 +78,13 @@ internal sealed class KeyEndpoints
         {
             await JsonResponses.WriteFailureAsync(context, e);
         }
-        catch (ObjectDisposedException) when (!_client.IsOpen)
+        catch (ObjectDisposedException) when (!_store.IsOpen)
         {
             await JsonResponses.WriteShutdownAsync(context);
         }
     }
 
-    private FirecloudClient GetClient(HttpContext context) => RequestAccount.Of(context).CreateView(_client);
+    private StoreOperations GetStore(HttpContext context) => _store.WithFlow(RequestAccount.Of(context).Flow);
 
     private Task GetAsync(HttpContext context, byte[] key, Preconditions preconditions)
     {
@@ -92,7 +92,8 @@ internal sealed class KeyEndpoints
         var account = RequestAccount.Of(context);
         return account.ReadAsync(expectedBytes, key.Length + _node.Settings.Limits.MaxValueBytes, async () =>
         {
-            var entry = await GetClient(context).GetAsync(key, context.RequestAborted);
+            var entry = await GetStore(context)
+                .CallAsync(key, ClientOperations.Get, ResultConverter.ToEntry, context.RequestAborted);
             if (!account.TryCoverResponse(key.Length + (entry?.StoredBytes.Length ?? 0)))
                 return false;
             await RespondAsync(context, key, entry, preconditions);
@@ -172,14 +173,16 @@ internal sealed class KeyEndpoints
         var value = body.ToArray();
         RequestAccount.Of(context).BeginWrite();
         if (preconditions.IsEmpty)
-            await WriteVersionAsync(context, await GetClient(context).PutAsync(key, value, expiry));
+        {
+            var put = ClientOperations.CreatePutWithoutCopy(value, expiry);
+            var version = await GetStore(context).CallAsync(key, put, ResultConverter.ToVersion, CancellationToken.None);
+            await WriteVersionAsync(context, version);
+        }
         else
-            await WriteIfAsync(
-                context,
-                key,
-                preconditions,
-                ClientOperations.CreateCompareAndSet(EntryVersion.None, value, expiry)
-            );
+        {
+            var put = ClientOperations.CreateConditional(UpdateCondition.VersionEquals, value, expiry);
+            await WriteIfAsync(context, key, preconditions, put);
+        }
     }
 
     private async Task DeleteAsync(HttpContext context, byte[] key, Preconditions preconditions)
@@ -187,7 +190,7 @@ internal sealed class KeyEndpoints
         RequestAccount.Of(context).BeginWrite();
         if (preconditions.IsEmpty)
         {
-            await GetClient(context).DeleteAsync(key);
+            await GetStore(context).CallAsync(key, ClientOperations.Delete, ResultConverter.IsApplied, CancellationToken.None);
             await WriteVersionAsync(context, EntryVersion.None);
         }
         else
@@ -199,14 +202,14 @@ internal sealed class KeyEndpoints
     // Evaluates the preconditions against the current version, and applies the write only if the key still has that version.
     private async Task WriteIfAsync(HttpContext context, byte[] key, Preconditions preconditions, Operation write)
     {
-        var client = GetClient(context);
+        var store = GetStore(context);
         for (var attempt = 0; attempt < MaxConditionalAttempts; attempt++)
         {
             // A required version is tried without a read. If the write fails, the next attempt reads the state for the response.
             var version =
                 attempt == 0 && preconditions.RequiredVersion is { } required
                     ? required
-                    : await client.CallAsync(
+                    : await store.CallAsync(
                         key,
                         ClientOperations.Get,
                         result => ResultConverter.ToEntry(result)?.Version ?? EntryVersion.None,
@@ -226,7 +229,7 @@ internal sealed class KeyEndpoints
             var written =
                 write.DeletesKey && version.IsNone
                     ? EntryVersion.None
-                    : await client.CallAsync(key, operation, GetWrittenVersion, CancellationToken.None);
+                    : await store.CallAsync(key, operation, GetWrittenVersion, CancellationToken.None);
             if (written is not null)
             {
                 await WriteVersionAsync(context, written.Value);

@@ -296,7 +296,7 @@ internal sealed class NodeMetrics : IDisposable
             (_status, _statusTimeMs) = (status, _time.MonotonicMs());
     }
 
-    // These metrics have no series in a cluster without a cluster map.
+    // These metrics have no series until the cluster has a spare or a second cell.
     private void AddScaleOutMetrics()
     {
         AddCellGauge("firecloud.cell.local", "{cell}", "1 if this node is a member of the cell, otherwise 0.", (s, c) =>
@@ -307,6 +307,12 @@ internal sealed class NodeMetrics : IDisposable
             "{cell}",
             "1 if the members of the cell that respond to this node hold a quorum, otherwise 0.",
             (_, c) => c.QuorumReachable ? 1 : 0
+        );
+        AddCellGauge(
+            "firecloud.cell.faulty",
+            "{cell}",
+            "1 if the cell is suspended or contradicts this node's cluster map, otherwise 0.",
+            (_, c) => c.Fault is null ? 0 : 1
         );
         AddCellGauge("firecloud.cell.draining", "{cell}", "1 if the cell is being removed, otherwise 0.", (_, c) =>
             c.IsActive ? 0 : 1
@@ -348,7 +354,7 @@ internal sealed class NodeMetrics : IDisposable
     ) =>
         _meter.CreateObservableGauge(
             name,
-            () => Measure(status => status.ScaleOut is { } cells ? values(cells) : []),
+            () => Measure(status => status.ScaleOut is ({ HasGrown: true } or { Cell: > 0 }) and { } cells ? values(cells) : []),
             unit,
             description
         );

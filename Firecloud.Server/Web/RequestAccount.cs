@@ -73,9 +73,6 @@ internal sealed class RequestAccount
         }
     }
 
-    /// <summary>Returns a view of the node's client that charges its operations on keys to this account.</summary>
-    public FirecloudClient CreateView(FirecloudClient client) => new(client, client.OperationTimeout, Flow);
-
     /// <summary>Keeps the connection open until the response has been sent. Call this before submitting a change.</summary>
     /// <exception cref="FirecloudRefusedException">The change must not be submitted.</exception>
     public void BeginWrite() => _connections.BeginWrite(_connection);

@@ -5,6 +5,28 @@ namespace Firecloud.Server.Web;
 /// <summary>Describes the differences between two consecutive statuses of a node as human-readable events.</summary>
 internal static class StatusChanges
 {
+    private const int MaxGapMs = 10_000;
+    private const string Restarted = "The node restarted.";
+
+    /// <summary>
+    /// Returns the events between two observations of a node. The uptime gives the time of a restart. Other changes are omitted
+    /// if the observations are too far apart to tell when they happened.
+    /// </summary>
+    public static IEnumerable<ClusterEvent> GetEvents(
+        string node,
+        (long AtMs, NodeStatus? Status) before,
+        (long AtMs, NodeStatus? Status) after
+    )
+    {
+        foreach (var (text, isWarning) in Describe(before.Status, after.Status))
+        {
+            if (text == Restarted)
+                yield return new ClusterEvent(after.AtMs - after.Status!.UptimeMs, node, text, isWarning);
+            else if (after.AtMs - before.AtMs <= MaxGapMs)
+                yield return new ClusterEvent(after.AtMs, node, text, isWarning);
+        }
+    }
+
     /// <param name="before">The previous status, or null if the node did not respond at that time.</param>
     /// <param name="after">The current status, or null if the node is not responding.</param>
     /// <returns>The event descriptions, each with a flag that is true if the event may require action by an operator.</returns>
@@ -16,7 +38,7 @@ internal static class StatusChanges
             return [("The node started responding.", false), .. DescribeState(after)];
         return
         [
-            .. after.UptimeMs < before.UptimeMs ? [("The node restarted.", false)] : Array.Empty<(string, bool)>(),
+            .. after.UptimeMs < before.UptimeMs ? [(Restarted, false)] : Array.Empty<(string, bool)>(),
             .. before.Serving == after.Serving && before.State == after.State ? [] : DescribeState(after),
             .. DescribeMemberChanges(before, after),
             .. DescribeOtherChanges(before, after),
@@ -71,6 +93,8 @@ internal static class StatusChanges
             }
             if (previous.State != current.State)
                 yield return ($"Cell {current.Id} is {current.State}.", false);
+            if (previous.Fault != current.Fault && (current.Fault is not null || current.QuorumReachable))
+                yield return (current.Fault ?? $"Cell {current.Id} is available again.", current.Fault is not null);
             if (previous.Shards != current.Shards)
                 yield return ($"Cell {current.Id} now serves {current.Shards} shards.", false);
             if (previous.QuorumReachable != current.QuorumReachable && current.Id != after.Cell)

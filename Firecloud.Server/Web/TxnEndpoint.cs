@@ -17,10 +17,10 @@ namespace Firecloud.Server.Web;
 /// the write permission and writes the audit entry, which <see cref="WebAccess"/> does for other requests.
 /// </summary>
 /// <param name="node">The local node.</param>
-/// <param name="client">The node's client.</param>
+/// <param name="store">The operations on the local node.</param>
 /// <param name="access">The middleware that formats a denial.</param>
 /// <param name="audit">The audit log.</param>
-internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, WebAccess access, AuditLog audit)
+internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, WebAccess access, AuditLog audit)
 {
     public const string Path = "/api/v1/txn";
 
@@ -67,7 +67,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, We
         {
             await JsonResponses.WriteFailureAsync(context, e);
         }
-        catch (ObjectDisposedException) when (outcome == AuditWriter.WasRefused && !client.IsOpen)
+        catch (ObjectDisposedException) when (outcome == AuditWriter.WasRefused && !store.IsOpen)
         {
             await JsonResponses.WriteShutdownAsync(context);
         }
@@ -177,7 +177,7 @@ internal sealed class TxnEndpoint(FirecloudNode node, FirecloudClient client, We
         {
             var restrictions = new TxnRestrictions(mayLock, reads.OnRead, BeforeCommit);
             return await ConditionalTransactions.ExecuteAsync(
-                account.CreateView(client),
+                store.WithFlow(account.Flow),
                 txn,
                 restrictions,
                 context.RequestAborted

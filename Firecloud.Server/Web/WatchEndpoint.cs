@@ -30,18 +30,18 @@ internal sealed class WatchEndpoint
     // A slow client makes its watch hold this many values until they have been sent.
     private const int ReadBatchSize = 4;
 
-    private readonly FirecloudClient _client;
+    private readonly StoreOperations _store;
     private readonly RateLimitedWarning _failures;
     private readonly CancellationToken _stopping;
     private readonly Lock _lock = new();
     private readonly FairQuota _watchQuota = new(MaxConcurrentWatches);
     private readonly UserPrefixQuota _prefixes = new(MaxPrefixes);
 
-    private WatchEndpoint(FirecloudClient client, RateLimitedWarning failures, CancellationToken stopping) =>
-        (_client, _failures, _stopping) = (client, failures, stopping);
+    private WatchEndpoint(StoreOperations store, RateLimitedWarning failures, CancellationToken stopping) =>
+        (_store, _failures, _stopping) = (store, failures, stopping);
 
-    public static void Map(WebApplication app, FirecloudClient client, RateLimitedWarning failures, CancellationToken stopping) =>
-        app.MapGet("/api/v1/watch", (RequestDelegate)new WatchEndpoint(client, failures, stopping).StreamChangesAsync);
+    public static void Map(WebApplication app, StoreOperations store, RateLimitedWarning failures, CancellationToken stopping) =>
+        app.MapGet("/api/v1/watch", (RequestDelegate)new WatchEndpoint(store, failures, stopping).StreamChangesAsync);
 
     private async Task StreamChangesAsync(HttpContext context)
     {
@@ -56,12 +56,13 @@ internal sealed class WatchEndpoint
             OnlyChanges = query.ContainsKey("changes"),
             ResumeAfter = token.Length > 0 ? token : null,
             OnStall = WatchOptions.FailOnStall,
+            ReportsPartialStalls = true,
             ReadBatchSize = ReadBatchSize,
             Scope = new RangeScope(user.Prefixes),
             // Send a periodic keep-alive comment in the event stream, so that the client can distinguish an idle stream from a
             // dead connection. The unacknowledged comment also makes the server close the connection of a vanished client.
             OnProgress = () =>
-                _client.Time.MonotonicMs() < keepAliveAtMs ? Task.CompletedTask : SendAsync(": keep-alive\n\n"u8.ToArray()),
+                _store.Time.MonotonicMs() < keepAliveAtMs ? Task.CompletedTask : SendAsync(": keep-alive\n\n"u8.ToArray()),
         };
         var (requester, prefix) = (new Requester(user.Name, null, IsTrusted: false), query["prefix"].ToString());
         if (!user.CanSeeAnyKeyWithPrefix(Encoding.UTF8.GetBytes(prefix)))
@@ -81,7 +82,8 @@ internal sealed class WatchEndpoint
         }
         try
         {
-            await foreach (var watchEvent in account.CreateView(_client).WatchAsync(prefix, options, cancellation.Token))
+            var events = FirecloudWatches.WatchPrefixAsync(_store.WithFlow(account.Flow), prefix, options, cancellation.Token);
+            await foreach (var watchEvent in events)
             {
                 if (watchEvent.Key.Bytes is { } key && !user.CanSeeKey(key))
                     continue;
@@ -117,7 +119,7 @@ internal sealed class WatchEndpoint
         async Task SendAsync(ReadOnlyMemory<byte> message)
         {
             context.Response.ContentType ??= "text/event-stream";
-            keepAliveAtMs = _client.Time.MonotonicMs() + KeepAliveMs;
+            keepAliveAtMs = _store.Time.MonotonicMs() + KeepAliveMs;
             await JsonResponses.SendAsync(context, message, cancellation.Token);
         }
     }
@@ -146,7 +148,7 @@ internal sealed class WatchEndpoint
         {
             if (_watchQuota.RemainingFor(requester) == 0)
                 return $"Too many watches. This node allows {MaxConcurrentWatches} concurrent HTTP watches, and one user may use at most half of them. Close a watch or use another node.";
-            var rejection = _prefixes.Acquire(requester, [prefix], _client.Time.MonotonicMs());
+            var rejection = _prefixes.Acquire(requester, [prefix], _store.Time.MonotonicMs());
             if (rejection is null)
                 _watchQuota.Acquire(requester);
             return rejection;
@@ -158,7 +160,7 @@ internal sealed class WatchEndpoint
         lock (_lock)
         {
             _watchQuota.Release(requester);
-            _prefixes.Release(requester, [prefix], _client.Time.MonotonicMs());
+            _prefixes.Release(requester, [prefix], _store.Time.MonotonicMs());
         }
     }
 
@@ -166,10 +168,13 @@ internal sealed class WatchEndpoint
     {
         using var output = new MemoryStream();
         var id = watchEvent.ResumeToken is null ? "" : $"id: {watchEvent.ResumeToken}\n";
-        output.Write(Encoding.UTF8.GetBytes($"{id}event: {watchEvent.Kind.ToString().ToLowerInvariant()}\ndata: "));
+        var name = watchEvent.Stall is null ? watchEvent.Kind.ToString().ToLowerInvariant() : "stalled";
+        output.Write(Encoding.UTF8.GetBytes($"{id}event: {name}\ndata: "));
         using (var json = new Utf8JsonWriter(output))
         {
             json.WriteStartObject();
+            if (watchEvent.Stall is { } stall)
+                json.WriteString("error", stall);
             if (watchEvent.Key.Bytes is { } key)
             {
                 if (Utf8.IsValid(key))

@@ -186,7 +186,10 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
     private static AccessLevel GetRequiredLevel(PathString path, bool changesState) =>
         path.StartsWithSegments(MemberEndpoints.Path) ? AccessLevel.Admin
         : changesState ? AccessLevel.Write
-        : !path.StartsWithSegments("/api") || path == "/api/v1/status" || path == "/api/v1/events" ? AccessLevel.Status
+        : !path.StartsWithSegments("/api")
+        || path.StartsWithSegments("/api/v1/status")
+        || path.StartsWithSegments("/api/v1/events")
+            ? AccessLevel.Status
         : AccessLevel.Read;
 
     // Returns the principal of the request. If authentication fails, sends an error response and returns null.

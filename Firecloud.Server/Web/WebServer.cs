@@ -35,9 +35,11 @@ internal sealed class WebServer : IAsyncDisposable
 
     private WebServer(ActorSystem system, FirecloudNode node, UserRegistry users, IPEndPoint address, ServerTls? tls)
     {
-        // The client does not need to be disposed, because it stops with the actor system.
-        var client = FirecloudClient.For(system);
-        (_statusPoller, _metrics) = (new ClusterStatusPoller(node, client), new NodeMetrics(node, system.Time()));
+        var store = StoreOperations.ForLocalNode(system);
+        (_statusPoller, _metrics) = (
+            new ClusterStatusPoller(node, store.Nodes, store.Time),
+            new NodeMetrics(node, system.Time())
+        );
         _tls = tls;
         Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs);
         Memory = RequestAccount.CreateMemory(node.Settings.HttpMemoryBytes, system.Time());
@@ -60,11 +62,11 @@ internal sealed class WebServer : IAsyncDisposable
         _app.UseRouting();
         HealthEndpoints.Map(_app, node, system.Time());
         StatusEndpoints.Map(_app, _statusPoller);
-        KeyEndpoints.Map(_app, node, client);
-        _app.MapPost(TxnEndpoint.Path, (RequestDelegate)new TxnEndpoint(node, client, access, Audit).HandleAsync);
+        KeyEndpoints.Map(_app, node, store);
+        _app.MapPost(TxnEndpoint.Path, (RequestDelegate)new TxnEndpoint(node, store, access, Audit).HandleAsync);
         WatchEndpoint.Map(
             _app,
-            client,
+            store,
             new RateLimitedWarning(Logging.GetLogger(system, "http"), 315, system.Time()),
             _statusPoller.Stopping
         );
@@ -123,6 +125,15 @@ internal sealed class WebServer : IAsyncDisposable
 
     private async Task ServeMetricsAsync(HttpContext context, RequestDelegate next)
     {
+        if (WebAccess.GetUser(context) is { Prefixes.Count: > 0 } user)
+        {
+            await JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status403Forbidden,
+                $"User {user.Name} has key prefixes, but the metrics cover all keys. Log in as a user with status rights and no prefixes."
+            );
+            return;
+        }
         await _metrics.PrefetchStatusAsync();
         // The exporter blocks other scrapes while it writes a response, so it must not write to a client that may be slow.
         var body = context.Response.Body;

@@ -41,7 +41,6 @@ public abstract class ConversationTestKit : TestKit
           members = ["node0:1000", "node1:1000", "node2:1000", "node3:1000"]
           votes = [2, 1, 1, 1]
           shards = 1
-          cluster = off
           storage.kind = memory
         }
         """

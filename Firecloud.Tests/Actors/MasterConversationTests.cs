@@ -113,10 +113,8 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         StartMasterActor(1);
         var goal = Membership.Configuration.With(MembersReplacing(Master), [2, 1, 1, 1], Membership.Configuration.Epoch);
 
-        // The master is responsible for the membership change while it is reachable, so member 1 reads the membership but does
-        // not write it.
+        // The master is responsible for the membership change while it is reachable, so member 1 sends no request.
         Install(Membership with { Goal = goal, Revision = 1 });
-        RespondToRead();
         Advance(milliseconds: 1000);
         Coordinators[LocalMember].ExpectNoMsg();
 

@@ -4,6 +4,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using Xunit.Abstractions;
@@ -35,6 +36,31 @@ public sealed class SlotCleanerConversationTests : ConversationTestKit
         var read = _ranges.ExpectMsg<LocalRangeRequest>();
         Assert.Equal((TransactionKeys.Slots, false), (read.Request.Interval, read.Request.WithValues));
         Assert.True(read.IsCellOnly);
+    }
+
+    [Fact]
+    public void Cleaner_leaves_the_schedule_to_the_control_plane_until_its_requests_stop()
+    {
+        SendRemote(new CleanupRequest(), Client);
+        SetReachable(1, 2, 3);
+        Time.Advance(TimeSpan.FromSeconds(119));
+        Assert.False(_ranges.HasMessages);
+
+        Time.Advance(TimeSpan.FromSeconds(2));
+
+        _ranges.ExpectMsg<LocalRangeRequest>();
+    }
+
+    [Fact]
+    public void Cleaner_starts_one_pass_when_two_singletons_request_it()
+    {
+        SetReachable(1, 2, 3);
+
+        SendRemote(new CleanupRequest(), Client);
+        _ranges.ExpectMsg<LocalRangeRequest>().Completion.SetResult(new RangeResponse([], null));
+        SendRemote(new CleanupRequest(), Client);
+
+        Assert.False(_ranges.HasMessages);
     }
 
     [Fact]
@@ -72,7 +98,7 @@ public sealed class SlotCleanerConversationTests : ConversationTestKit
         await AwaitAssertAsync(
             () =>
             {
-                Time.Advance(SlotCleanerActor.Interval);
+                Time.Advance(SlotCleaner.Interval);
                 Assert.True(_ranges.HasMessages);
             },
             interval: TimeSpan.FromMilliseconds(5)

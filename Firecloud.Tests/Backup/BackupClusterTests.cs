@@ -139,15 +139,16 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     }
 
     [Fact]
-    public async Task ScanReader_returns_every_key_when_the_membership_changes_during_the_scan()
+    public async Task RangeScanReader_returns_every_key_when_the_membership_changes_during_the_scan()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.frame-size = 1 KiB");
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
+        // The reader buffers two pages of at most 160 of these keys.
         for (var i = 0; i < 600; i++)
-            await client.PutAsync($"k{i}", $"v{i}");
-        var scan = new ScanReader(client, await ClusterView.FetchAsync(client, default), withValues: true);
+            await client.PutAsync($"k{i}", new byte[100]);
+        var scan = new RangeScanReader(client);
         var found = new List<string>();
-        await foreach (var record in scan.ReadAsync(default))
+        await foreach (var record in scan.ReadAsync(withValues: true, default))
         {
             found.Add(Encoding.UTF8.GetString(record.Key));
             if (found.Count == 100)
@@ -190,11 +191,11 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
 
         await cluster.CrashAsync(0);
         await using var survivorClient = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[2]}");
-        var view = await ClusterView.FetchAsync(survivorClient, default);
-        var scan = new ScanReader(survivorClient, view, withValues: true) { QuorumTimeout = TimeSpan.FromSeconds(1) };
+        await cluster.UntilAsync(2, s => !s.Members[0].Reachable);
+        var scan = new RangeScanReader(survivorClient) { Timeout = TimeSpan.FromSeconds(2) };
         var refused = await Assert.ThrowsAsync<FirecloudRefusedException>(async () =>
         {
-            await foreach (var record in scan.ReadAsync(default))
+            await foreach (var record in scan.ReadAsync(withValues: true, default))
                 Assert.Fail($"The scan returned {record} without a quorum.");
         });
         Assert.Contains("of the 3 required votes", refused.Message, StringComparison.Ordinal);

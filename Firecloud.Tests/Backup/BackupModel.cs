@@ -1,5 +1,11 @@
 // An executable model of docs/internals/backups.md. Each process is an iterator, and the code between two yields is one atomic
 // operation on one key. A seeded scheduler interleaves the processes.
+using System.Runtime.InteropServices;
+using Firecloud.Client.Backup;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.TestSupport.Data;
+
 namespace Firecloud.Tests.Backup;
 
 /// <summary>A deliberate violation of one rule of the backup protocol.</summary>
@@ -17,6 +23,12 @@ public enum BackupMutant
     LastSlotWins,
     IgnoresDeletes,
     IgnoresMissingEntry,
+    SkipsStarting,
+    SkipsStopping,
+    IgnoresStartingCommits,
+    IgnoresStoppingCommits,
+    RecordsStartingCommits,
+    RecordsStoppingCommits,
 }
 
 internal sealed class BackupModel(int seed, BackupMutant mutant)
@@ -24,11 +36,17 @@ internal sealed class BackupModel(int seed, BackupMutant mutant)
     private const int KeyCount = 4;
     private const int Total = 100 * KeyCount;
 
+    private static readonly Guid JournalOwner = Guid.AllBitsSet;
+
     private readonly Random _random = new(seed);
     private readonly State[] _values = [.. Enumerable.Range(0, KeyCount).Select(key => new State(key, 100, 0))];
     private readonly KeyLock?[] _locks = new KeyLock?[KeyCount];
     private readonly SortedDictionary<int, Slot> _slots = [];
-    private readonly Dictionary<int, bool> _isRecording = []; // The list of running backups.
+    private readonly Dictionary<int, BackupState>[] _lists =
+    [
+        [],
+        [],
+    ]; // The running backups of each shard.
     private readonly List<Commit> _history = [];
     private readonly bool _hasBlindWrites = seed % 2 == 0; // Blind writes change the total, so only half of the runs have them.
     private int _clock;
@@ -60,7 +78,7 @@ internal sealed class BackupModel(int seed, BackupMutant mutant)
             yield return true;
             if (slotVersion == 0)
                 _slots[name = _random.Next()] = new Slot(slotVersion = ++_clock, null);
-            var (attempt, from, backups) = (++_clock, _random.Next(KeyCount), ReadBackups());
+            var (attempt, from, backups) = (++_clock, _random.Next(KeyCount), ReadBackups(name));
             int[] keys = [from, (from + _random.Next(1, KeyCount)) % KeyCount];
             var read = new List<State>();
             foreach (var key in keys)
@@ -79,7 +97,7 @@ internal sealed class BackupModel(int seed, BackupMutant mutant)
                 if (step != backupsStep)
                     isValid = _locks[keys[next++]]?.Attempt == attempt;
                 else if (mutant != BackupMutant.ReadsBackupsBeforeLocking)
-                    backups = ReadBackups();
+                    backups = ReadBackups(name);
             }
             for (var i = 0; isValid && backups is not null && mutant != BackupMutant.NoSecondCheck && i < keys.Length; i++)
             {
@@ -117,7 +135,9 @@ internal sealed class BackupModel(int seed, BackupMutant mutant)
             do yield return true;
             while (_random.Next(8) != 0);
             var (id, before) = (++_clock, _values.ToArray());
-            _isRecording[id] = true;
+            var first = mutant == BackupMutant.SkipsStarting ? BackupState.Recording : BackupState.Starting;
+            foreach (var step in Change(list => list[id] = first).Concat(Advance(id, BackupState.Recording)))
+                yield return step;
             var file = new State[KeyCount];
             for (var key = 0; key < KeyCount; key++)
             {
@@ -125,43 +145,74 @@ internal sealed class BackupModel(int seed, BackupMutant mutant)
                 while (_locks[key] is not null && mutant != BackupMutant.ScanIgnoresLocks);
                 file[key] = _values[key];
             }
-            yield return true;
-            if (_isRecording.ContainsKey(id))
-                _isRecording[id] = mutant == BackupMutant.RecordsWhileCollecting;
-            var journal = new Dictionary<int, State>();
+            var stopping = mutant == BackupMutant.SkipsStopping ? [] : Advance(id, BackupState.Stopping);
+            var stop = stopping.Concat(Advance(id, BackupState.Collecting));
+            foreach (var step in mutant == BackupMutant.RecordsWhileCollecting ? [] : stop)
+                yield return step;
+            var journal = new BackupJournal(JournalOwner, new SizeLimits(100, 100));
             for (var position = -1; mutant != BackupMutant.NoJournal; )
             {
                 yield return true;
                 (position, var slot) = _slots.FirstOrDefault(entry => entry.Key > position);
                 if (slot is null)
                     break;
-                if (
-                    slot.Commit is { Backups: { } tag } commit
-                    && (tag.Contains(id) || mutant == BackupMutant.CollectsEveryTaggedCommit)
-                )
-                    Collect(commit, journal);
+                if (slot.Commit is { Backups: { } tag } commit)
+                    Collect(commit, tag.GetValueOrDefault(id), journal);
             }
-            yield return true;
-            if (!_isRecording.Remove(id) && mutant != BackupMutant.IgnoresMissingEntry)
+            var isIntact = true;
+            foreach (var list in _lists)
+            {
+                yield return true;
+                isIntact &= list.Remove(id);
+            }
+            if (!isIntact && mutant != BackupMutant.IgnoresMissingEntry)
                 continue;
-            foreach (var write in journal.Values.Where(write => write.Balance > 0 || mutant != BackupMutant.IgnoresDeletes))
+            var writes = journal.Complete().Select(write => MemoryMarshal.Read<State>(write.Value));
+            foreach (var write in writes.Where(write => write.Balance > 0 || mutant != BackupMutant.IgnoresDeletes))
                 file[write.Key] = write;
-            BackupsWithJournal += journal.Count > 0 ? 1 : 0;
+            BackupsWithJournal += journal.IsEmpty ? 0 : 1;
             _violation ??= FindViolation(file, before);
         }
     }
 
-    private void Collect(Commit commit, Dictionary<int, State> journal)
-    {
-        foreach (var write in commit.Writes)
+    private IEnumerable<bool> Advance(int id, BackupState state) =>
+        Change(list =>
         {
-            if (
-                !journal.TryGetValue(write.Key, out var other)
-                || write.Version > other.Version
-                || mutant == BackupMutant.LastSlotWins
-            )
-                journal[write.Key] = write;
-        }
+            if (list.ContainsKey(id))
+                list[id] = state;
+        });
+
+    // Changes one list after the other. A long pause lets transactions that depend on each other read different states.
+    private IEnumerable<bool> Change(Action<Dictionary<int, BackupState>> change)
+    {
+        var first = _random.Next(2);
+        yield return true;
+        change(_lists[first]);
+        for (var steps = _random.Next(6) == 0 ? 25 : _random.Next(2); steps > 0; steps--)
+            yield return true;
+        change(_lists[1 - first]);
+    }
+
+    // The model uses the real journal, so a mutant changes the journal's input.
+    private void Collect(Commit commit, BackupState state, BackupJournal journal)
+    {
+        state = (mutant, state) switch
+        {
+            (BackupMutant.CollectsEveryTaggedCommit, _) => BackupState.Recording,
+            (BackupMutant.RecordsStartingCommits, BackupState.Starting) => BackupState.Recording,
+            (BackupMutant.RecordsStoppingCommits, BackupState.Stopping) => BackupState.Recording,
+            (BackupMutant.IgnoresStartingCommits, BackupState.Starting) => BackupState.Collecting,
+            (BackupMutant.IgnoresStoppingCommits, BackupState.Stopping) => BackupState.Collecting,
+            _ => state,
+        };
+        var writes = Array.ConvertAll(commit.Writes, write =>
+        {
+            var version = Make.Version(1, (ulong)(mutant == BackupMutant.LastSlotWins ? ++_clock : write.Version));
+            var value = MemoryMarshal.AsBytes<State>([write]).ToArray();
+            return new TransactionWrite(new Key($"{write.Key}"), version, value, ValueKind.String, 0, 0);
+        });
+        var list = RunningBackup.Encode([new RunningBackup(JournalOwner, state, 0)]);
+        journal.Add(new CommitRecord(1, writes, list) { JournalId = (ulong)commit.Attempt }.Encode());
     }
 
     private string? FindViolation(State[] file, State[] before)
@@ -208,7 +259,8 @@ internal sealed class BackupModel(int seed, BackupMutant mutant)
                 Finish(write.Key, slot.Commit!.Attempt, slot.Commit);
             }
             yield return true;
-            if (slot.Commit?.Backups?.Any(_isRecording.ContainsKey) == true && mutant != BackupMutant.CleansTaggedSlot)
+            var journals = slot.Commit?.Backups?.Where(entry => entry.Value != BackupState.Collecting) ?? [];
+            if (journals.Any(entry => _lists[name % 2].ContainsKey(entry.Key)) && mutant != BackupMutant.CleansTaggedSlot)
                 continue;
             yield return true;
             if (_slots.GetValueOrDefault(name)?.Version == slot.Version)
@@ -222,16 +274,16 @@ internal sealed class BackupModel(int seed, BackupMutant mutant)
         while (true)
         {
             yield return true;
-            if (_random.Next(100) == 0)
-                _isRecording.Clear();
+            if (_random.Next(150) == 0)
+                _lists[_random.Next(2)].Clear();
             var key = _random.Next(5 * KeyCount);
             if (_hasBlindWrites && key < KeyCount)
                 (_values[key], _locks[key]) = (new State(key, 100 * _random.Next(2), ++_clock), null);
         }
     }
 
-    // Returns the IDs of the backups that are recording, or null if no backup is running.
-    private int[]? ReadBackups() => _isRecording.Count == 0 ? null : [.. _isRecording.Keys.Where(id => _isRecording[id])];
+    // Returns the list in the shard of a slot, or null if it is empty.
+    private Dictionary<int, BackupState>? ReadBackups(int slot) => _lists[slot % 2].Count == 0 ? null : new(_lists[slot % 2]);
 
     private void Finish(int key, int attempt, Commit? commit)
     {
@@ -246,7 +298,7 @@ internal sealed class BackupModel(int seed, BackupMutant mutant)
 
     private sealed record KeyLock(int Attempt, int Slot, int SlotVersion);
 
-    private sealed record Commit(int Attempt, State[] Writes, int[]? Backups);
+    private sealed record Commit(int Attempt, State[] Writes, Dictionary<int, BackupState>? Backups);
 
     private sealed record Slot(int Version, Commit? Commit);
 }

@@ -10,6 +10,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Backup;
@@ -21,7 +22,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     private const int PaddingKeys = 60;
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(30);
     private static readonly string[] Accounts = ["a0", "a1", "a2", "z0", "z1", "z2"];
-    private static readonly StoreKey ListKey = new(TransactionKeys.RunningBackups.Bytes) { AllowsLock = true };
+    private static readonly StoreKey ListKey = new(TransactionKeys.ForBackupList(0).Bytes) { AllowsLock = true };
 
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
 
@@ -54,6 +55,74 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
         }
         Assert.Equal(new[] { 70, 0, 100, 130, 100, 0 }, await RestoreAsync(summary.File));
         Assert.Null(await ReadListAsync());
+    }
+
+    [Fact]
+    public async Task Backup_contains_the_single_key_writes_that_a_contained_transaction_has_read()
+    {
+        await SetBalancesAsync(1, 1, 0, 1, 1, 0);
+        var summary = await BackUpAsync(async () =>
+        {
+            await Client.PutAsync("a0", "7");
+            await Client.DeleteAsync("a1");
+            await Client.TransactAsync(async transaction =>
+            {
+                transaction.Put("z0", (await transaction.GetAsync("a0"))!.Value);
+                if (await transaction.GetAsync("a1") is null)
+                    transaction.Delete("z1");
+            });
+        });
+        Assert.Equal(new[] { 7, 0, 0, 7, 0, 0 }, await RestoreAsync(summary.File));
+    }
+
+    [Fact]
+    public void Commit_omits_a_backup_that_stopped_recording_before_the_reads_were_stored()
+    {
+        var (stopped, recording) = (
+            new RunningBackup(Guid.NewGuid(), BackupState.Recording, 1),
+            new RunningBackup(Guid.NewGuid(), BackupState.Recording, 1)
+        );
+        var after = RunningBackup.Encode([
+            stopped with
+            {
+                State = BackupState.Collecting,
+            },
+            recording,
+            new(Guid.NewGuid(), BackupState.Recording, 1),
+        ]);
+        var kept = ReadJournal.KeepJournaling(RunningBackup.Encode([stopped, recording])!, after);
+        Assert.Equal([recording], RunningBackup.Decode(kept));
+    }
+
+    [Fact]
+    public void Journal_includes_a_stopping_commit_and_its_reads_only_if_a_recorded_commit_depends_on_it()
+    {
+        var id = Guid.NewGuid();
+        var journal = new BackupJournal(id, new SizeLimits(100, 100));
+        Add(BackupState.Recording, journalId: 1, attempt: 1, sequence: 5, "a");
+        Add(BackupState.Stopping, journalId: 2, attempt: 1, sequence: 4, "a", "written");
+        Add(BackupState.Stopping, journalId: 2, attempt: 0, sequence: 4, "read");
+        Add(BackupState.Stopping, journalId: 3, attempt: 1, sequence: 3, "read", "indirect");
+        Add(BackupState.Stopping, journalId: 4, attempt: 1, sequence: 6, "a", "later");
+        Add(BackupState.Stopping, journalId: 5, attempt: 0, sequence: 1, "a");
+        Add(BackupState.Stopping, journalId: 5, attempt: 1, sequence: 1, "unrelated");
+
+        var writes = journal.Complete().Select(write => $"{write.Key} {write.Version.Sequence}");
+        Assert.Equal(["a 5", "indirect 3", "read 4", "written 4"], writes.Order(StringComparer.Ordinal));
+
+        void Add(BackupState state, ulong journalId, ulong attempt, ulong sequence, params string[] keys)
+        {
+            var all = keys.Select(key => new TransactionWrite(
+                new Key(key),
+                Make.Version(1, sequence),
+                [1],
+                ValueKind.String,
+                0,
+                0
+            ));
+            var list = RunningBackup.Encode([new RunningBackup(id, state, 1)]);
+            journal.Add(new CommitRecord(attempt, [.. all], list) { JournalId = journalId }.Encode());
+        }
     }
 
     [Fact]
@@ -96,10 +165,19 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     }
 
     [Fact]
+    public async Task Registration_fails_when_an_earlier_attempt_has_restored_its_entry()
+    {
+        await using var registration = new BackupRegistration(Client, [0]);
+        await registration.StartRecordingAsync(default);
+        await WriteListAsync([new RunningBackup(registration.Id, BackupState.Starting, long.MaxValue, Attempt: 0)]);
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => registration.RenewAsync(default));
+    }
+
+    [Fact]
     public async Task Registration_renews_its_lease_and_removes_the_entries_of_dead_backups()
     {
-        await WriteListAsync([new RunningBackup(Guid.NewGuid(), IsRecording: true, ExpiresAt: 1)]);
-        await using var registration = new BackupRegistration(Client) { RenewalInterval = TimeSpan.FromMilliseconds(10) };
+        await WriteListAsync([new RunningBackup(Guid.NewGuid(), BackupState.Recording, ExpiresAt: 1)]);
+        await using var registration = new BackupRegistration(Client, [0, 7]) { RenewalInterval = TimeSpan.FromMilliseconds(10) };
         await registration.StartRecordingAsync(default);
         await registration.StopRecordingAsync(default);
         var first = await Client.RunAsync(ListKey, Operation.Get with { ReturnsExpiry = true }, Timeout, default);
@@ -112,7 +190,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
             await Task.Delay(10, timeout.Token);
             entry = Assert.Single(RunningBackup.Decode(await ReadListAsync()));
         } while (entry == RunningBackup.Decode(first.Value)[0]);
-        Assert.Equal((registration.Id, false), (entry.Id, entry.IsRecording));
+        Assert.Equal((registration.Id, BackupState.Collecting), (entry.Id, entry.State));
     }
 
     [Theory]
@@ -121,16 +199,18 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     [InlineData(false, true, true)]
     public void SlotCleaner_keeps_a_commit_only_while_the_backup_that_recorded_it_runs(bool wasRecording, bool runs, bool deletes)
     {
-        var backup = new RunningBackup(Guid.NewGuid(), wasRecording, 1);
+        var backup = new RunningBackup(Guid.NewGuid(), wasRecording ? BackupState.Recording : BackupState.Collecting, 1);
         var commit = new CommitRecord(1, [], RunningBackup.Encode([backup]));
-        var list = RunningBackup.Encode([new RunningBackup(runs ? backup.Id : Guid.NewGuid(), !runs, 1)]);
+        var list = RunningBackup.Encode([
+            new RunningBackup(runs ? backup.Id : Guid.NewGuid(), runs ? BackupState.Collecting : BackupState.Recording, 1),
+        ]);
         var hasDeleted = false;
-        foreach (var phase in SlotCleaner.Delete(TransactionKeys.ForSlot(1), default, Rules.Protocol))
+        foreach (var phase in SlotCleaner.Delete(TransactionKeys.ForSlot(1), default, 4, Rules.Protocol))
         {
             hasDeleted |= phase.Requests.Any(request => request.Operation.DeletesKey);
             phase.Results =
             [
-                .. phase.Requests.Select(r => Done(r.Key == TransactionKeys.RunningBackups ? list : commit.Encode())),
+                .. phase.Requests.Select(r => Done(r.Key == TransactionKeys.ForBackupList(0) ? list : commit.Encode())),
             ];
         }
         Assert.Equal(deletes, hasDeleted);
@@ -139,8 +219,8 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     [Fact]
     public void Transaction_does_not_commit_when_it_loses_a_lock_before_it_reads_a_running_backup()
     {
-        var context = new TransactionContext(() => 0, () => 1, () => new SizeLimits(100, 100));
-        var list = RunningBackup.Encode([new RunningBackup(Guid.NewGuid(), IsRecording: true, 1)]);
+        var context = new TransactionContext(() => 0, () => 1, () => new SizeLimits(100, 100), () => Make.Map(4));
+        var list = RunningBackup.Encode([new RunningBackup(Guid.NewGuid(), BackupState.Recording, 1)]);
         var transaction = new Transaction(context, [new TransactionKey(new Key("k"), mayWrite: true)], 1000, 1);
         var hasReadList = false;
         foreach (var phase in transaction.Run().TakeWhile(_ => transaction.Attempts < 2))
@@ -150,7 +230,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
                 hasReadList && phase.Requests[0].Operation.Kind == OperationKind.Check ? Outcome.NotMatched : Outcome.Applied;
             var result = Done(list) with { Outcome = outcome, Version = new RecordVersion(new Ballot(1, 1, 0, 0), 1) };
             phase.Results = [.. phase.Requests.Select(_ => result)];
-            hasReadList |= phase.Requests.Any(request => request.Key == TransactionKeys.RunningBackups);
+            hasReadList |= phase.Requests.Any(request => TransactionKeys.IsBackupList(request.Key));
         }
         Assert.Equal(2, transaction.Attempts);
     }

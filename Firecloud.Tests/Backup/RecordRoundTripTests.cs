@@ -5,10 +5,12 @@ using System.Reflection;
 using CsCheck;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Wire;
 using Firecloud.Tests.Protocol;
 using Firecloud.TestSupport.Data;
@@ -143,22 +145,17 @@ public sealed class RecordRoundTripTests : IDisposable
         {
             var coordinator = path == ReadPath.GetAtOwner ? owner : new OwnerHarness(replicas, self: 1);
             var reply = coordinator.Run(2, Operation.Get with { ReturnsExpiry = true });
-            return BackupRecord.From(Make.Key, RoundTripThroughCodec(new ReplyBatch(0, [reply])).Replies[0].ToResult());
+            var got = RoundTripThroughCodec(new ReplyBatch(0, [reply])).Replies[0].ToResult();
+            return BackupRecord.From(new RangeEntry(Make.Key, got.Version, got.ValueKind, got.Value, got.ExpiresAt, got.LeaseMs));
         }
-        var scan = new Scan(replicas.Configuration);
-        for (var member = 0; member < replicas.Stores.Length; member++)
-        {
-            scan.AddMember(member);
-            var request = new ScanRequest(1, 0, scan.GetNextPosition(member), WithValues: true);
-            Assert.True(
-                scan.AddPage(
-                    RoundTripThroughCodec(
-                        ScanServer.ReadPage(replicas.Stores[member], replicas.Configuration, member, request, 4096)
-                    )
-                )
-            );
-        }
-        return BackupRecord.From(Assert.Single(scan.TakeKeys(int.MaxValue)));
+        var request = new RangeRequest(KeyInterval.ForPrefix(Make.Key.Bytes), 1, 1000) { WithValues = true };
+        var read = new RangeRead(request, RangeScope.Unrestricted, default!, Flow.Local, 0);
+        var round = new RangeRound(read.CreatePageRequest(0, 0), replicas.Configuration, Rules.Protocol);
+        foreach (var (member, store) in replicas.Stores.Index())
+            round.Add(RoundTripThroughCodec(ScanServer.ReadPage(store, replicas.Configuration, member, round.Request, 4096)));
+        Assert.Empty(read.OnMerged(round, round.Merge(), Rules.Protocol, wallMs: 0));
+        read.CompleteRound();
+        return BackupRecord.From(Assert.Single(RoundTripThroughCodec(read.CreateResponse()).Entries));
     }
 
     private static BackupRecord RoundTripThroughJson(BackupRecord record)

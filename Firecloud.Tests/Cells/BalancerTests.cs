@@ -30,6 +30,14 @@ public sealed class BalancerTests
         Assert.Null(Plan().Decision);
     }
 
+    [Fact]
+    public void Balancer_promises_no_replacement_when_there_is_no_spare()
+    {
+        Fail("c0:2");
+
+        Assert.Contains("cannot be replaced, because there is no spare", Plan().Decision);
+    }
+
     [Theory]
     [InlineData(true, false)]
     [InlineData(false, true)]

@@ -58,6 +58,9 @@ public sealed class CellChangeTests
         AssertRefused(CreateSealedMap(), Move(1, (MovedShard + 1) % Shards), "unfinished move");
         AssertRefused(CreateSealedMap(), Move(0, MovedShard), "unfinished move", cell: 1);
         AssertRefused(map, Move(1), "no shards");
+        AssertRefused(map.With(map.Cells[1] with { Incarnation = 0 }), Move(1, MovedShard), "has not started");
+        AssertRefused(map, new CellRequest(CellCommand.AcceptLoss), "has not lost its data");
+        AssertRefused(map, new CellRequest(CellCommand.StartRestore) { Cell = 1 }, "a member of cell 1");
         AssertRefused(map, Move(1, -1), "does not serve shard -1");
         AssertRefused(map, Move(1, Shards), "does not serve shard 4");
         AssertRefused(map, Move(0, MovedShard), "does not serve", cell: 1);

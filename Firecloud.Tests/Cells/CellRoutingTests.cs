@@ -64,11 +64,11 @@ public sealed class CellRoutingTests
     }
 
     [Fact]
-    public void Gateway_sends_a_pull_to_the_source_of_the_move()
+    public void Gateway_sends_a_pull_to_the_source_of_the_move_even_if_its_map_shows_a_release()
     {
-        Confirm(CreateSealedMap());
+        Confirm(CreateSealedMap().Release(source: 0));
 
-        _gateway.Submit(new PendingCall(MovedKey, Operation.Pull(5), 5000));
+        _gateway.Submit(new PullFromCellZero());
 
         Assert.Equal(OperationKind.Pull, TakeHomeRequest().Operation.Kind);
     }
@@ -255,5 +255,12 @@ public sealed class CellRoutingTests
         var sent = _links.Outbox.SelectMany(m => ((m.Message as RequestBatch)?.Requests ?? []).Select(r => (m.To, r))).ToArray();
         _links.Outbox.Clear();
         return sent;
+    }
+
+    private sealed class PullFromCellZero() : PendingRequest(MovedKey, Operation.Pull(5), 5000)
+    {
+        internal override int? Cell => 0;
+
+        public override void Complete(in OperationResult result) { }
     }
 }

@@ -75,6 +75,58 @@ public sealed class CellWatchTests
     }
 
     [Fact]
+    public void Coverage_that_started_without_a_cell_has_no_token_and_needs_another_full_read()
+    {
+        var coverage = new WatchCoverage(null, Sealed, []) { OnlyChanges = true };
+        coverage.OnResponse(0, Fingerprint(Sealed, 0), hasGap: true);
+        coverage.OnResponse(1, Fingerprint(Unmoved, 1), hasGap: true);
+        coverage.OnFullRead();
+        coverage.OnResponse(1, Fingerprint(Unmoved, 1), hasGap: false);
+        Assert.True(coverage.MayReport(0, Staying) && !coverage.HasUnreportedGap);
+        Assert.Null(coverage.CreateResumeToken());
+
+        coverage.OnResponse(1, Fingerprint(Sealed, 1), hasGap: false);
+
+        Assert.True(coverage is { NeedsFullRead: true, IsCovered: true });
+    }
+
+    [Fact]
+    public void Hub_rejects_only_the_watches_of_a_key_that_it_cannot_read()
+    {
+        var harness = new WatchHubHarness(Rules.Protocol);
+        var started = harness.StartWatch();
+        harness.RespondWithChanges(3, 13, after: 0, ageMs: 5000, new Change(Moving, Make.Version(1, 1)));
+        harness.Hub.OnReadCompleted(
+            Assert.Single(harness.Gets),
+            OperationResult.Refused(RefusalCode.Busy, "Locked."),
+            harness.NowMs
+        );
+        harness.NowMs += 3000;
+        for (var member = 0; member < 4; member++)
+            harness.RespondWithChanges(member, 10 + (ulong)member, after: 0, ageMs: 8000);
+
+        Assert.NotNull(harness.Send(new WatchRequest(Staying.Bytes, 0, 0, null)));
+        Assert.IsType<AdminReply>(GetNextResponse(harness, started));
+    }
+
+    [Fact]
+    public void Watch_stalls_while_its_cell_is_suspended_and_has_a_gap_in_the_next_incarnation()
+    {
+        var (harness, coverage) = (new WatchHubHarness(Rules.Protocol), StartWatch(Unmoved));
+        var started = harness.StartWatch();
+        var suspended = new Placement(0, Unmoved) { Status = PlacementStatus.Merging };
+        harness.Hub.SetConfiguration(InEpoch2(suspended), harness.NowMs);
+        Assert.Equal(suspended.SuspensionReason, Assert.IsType<AdminReply>(GetNextResponse(harness, started)).Message);
+
+        var resumed = Unmoved.With(Unmoved.Cells[0] with { Incarnation = 2 });
+        harness.Hub.SetConfiguration(InEpoch2(new Placement(0, resumed)), harness.NowMs);
+        coverage.OnResponse(0, harness.SendNext(started)!.Fingerprint, hasGap: false);
+        coverage.SetMap(resumed);
+
+        Assert.True(coverage is { NeedsFullRead: true, IsCovered: true });
+    }
+
+    [Fact]
     public void Hub_wakes_its_watcher_and_stops_reading_a_sealed_shard()
     {
         var harness = new WatchHubHarness(Rules.Protocol);
@@ -102,12 +154,19 @@ public sealed class CellWatchTests
         log.Add(Moving, new Record { Version = Make.Version(1, 2) }.WithVersion(InTarget(2)));
         log.Add(Moving, Make.BlindWriteRecord(InTarget(3), "new value"));
 
-        var outbox = new ReplicaOutbox(4, 0, 1024);
-        log.OnRequest(new ChangesRequest(0, 2, 0, 0, 1, RespondImmediately: true));
-        log.SendDueResponses(outbox, 2);
-        var output = new List<ReplicaMessage>();
-        outbox.MoveTo(output);
-        Assert.Equal([new Change(Moving, InTarget(3))], ((ChangesResponse)Assert.Single(output).Message).Changes);
+        Assert.Equal([new Change(Moving, InTarget(3))], ReadChanges(log));
+    }
+
+    [Fact]
+    public void ChangeLog_reports_a_tombstone_that_keeps_the_version_of_an_expired_moved_value()
+    {
+        var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits(), Rules.Protocol);
+        log.StartEpoch(new Placement(1, Sealed));
+        var tombstone = new Record { Version = Make.Version(1, 1) }.WithVersion(SampleMaps.CreateVersion(epoch: 2));
+
+        log.Add(Moving, tombstone, new RecordMetadata(Make.Version(1, 1), 0) { HasValue = true });
+
+        Assert.Equal([new Change(Moving, tombstone.Version)], ReadChanges(log));
     }
 
     [Fact]
@@ -130,6 +189,23 @@ public sealed class CellWatchTests
         router.SetConfiguration(Home.WithPlacement(new Placement(0, Unmoved.With(new Cell(1, CellState.Removed, Other)))));
         Assert.Null(router.FindOther(Other.Members[0]));
         Assert.Equal(1, router.Dropped);
+    }
+
+    internal static IReadOnlyList<Change> ReadChanges(ChangeLog log)
+    {
+        var outbox = new ReplicaOutbox(4, 0, 1024);
+        log.OnRequest(new ChangesRequest(0, 2, 0, 0, 1, RespondImmediately: true));
+        log.SendDueResponses(outbox, 2);
+        var output = new List<ReplicaMessage>();
+        outbox.MoveTo(output);
+        return ((ChangesResponse)Assert.Single(output).Message).Changes;
+    }
+
+    private static object GetNextResponse(WatchHubHarness harness, WatchResponse last)
+    {
+        harness.SendAndTakeRawResponse(new WatchRequest([], last.Channel, last.UpTo, last.Token));
+        harness.Hub.Flush(harness.NowMs);
+        return Assert.Single(harness.Hub.Responses).Response;
     }
 
     private static ulong Fingerprint(ClusterMap? map, int cell) => WatchedShards.GetFingerprint(map, cell, null);

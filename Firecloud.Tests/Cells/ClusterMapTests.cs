@@ -33,7 +33,7 @@ public sealed class ClusterMapTests
             {
                 Balancer = (1, BalancerMode.Paused),
             },
-            replaced.Configuration.Placement!.Map,
+            replaced.Configuration.Placement.Map,
         ];
 
         foreach (var (a, b) in maps.SelectMany(a => maps.Select(b => (a, b))))
@@ -98,9 +98,9 @@ public sealed class ClusterMapTests
     public void MapChange_overrules_the_members_that_the_cell_has_forgotten_in_a_forced_recovery()
     {
         var record = CreateMap().ToRecord(1);
-        var forgotten = record.Next([.. GetMembers(1)[..3], new Member("new", 1)], [2, 1, 1, 1]).Configuration.Placement!.Map;
+        var forgotten = record.Next([.. GetMembers(1)[..3], new Member("new", 1)], [2, 1, 1, 1]).Configuration.Placement.Map;
 
-        var map = MapChange.Apply(record.WithEpoch(1025), forgotten).Configuration.Placement!.Map;
+        var map = MapChange.Apply(record.WithEpoch(1025), forgotten).Configuration.Placement.Map;
 
         Assert.Equal(GetMembers(1), map.Merge(forgotten).FindCell(1)!.Members);
     }

@@ -1,5 +1,6 @@
 using System.Net;
 using System.Text;
+using Akka.Configuration;
 using Firecloud.Actors.Control;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Doctor;
@@ -10,6 +11,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Cells;
@@ -17,6 +19,33 @@ namespace Firecloud.Tests.Cells;
 /// <summary>Runs the control plane and spare nodes in the test process, over the real transport.</summary>
 public sealed class ControlPlaneTests
 {
+    [Fact]
+    public async Task Singleton_schedules_the_cleanup_of_a_default_cluster_and_moves_when_its_node_fails()
+    {
+        var settings = $"{TestSpares.Settings}\nakka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]";
+        await using var cluster = await InProcessCluster.StartAsync(votes: [1, 1, 1], settings);
+        foreach (var node in cluster.RunningNodes)
+        {
+            cluster.Node(node).StartControlPlane();
+            await UntilAsync(cluster, node, control => control.BalancerNode == cluster.GetEndpoint(0));
+        }
+        await cluster.UntilAsync(0, status => status.Counters["cleanupsScheduled"] > 0);
+
+        await cluster.CrashAsync(0);
+
+        await cluster.UntilAsync(1, status => status.Counters["cleanupsScheduled"] > 0);
+    }
+
+    [Fact]
+    public async Task Node_refuses_an_actor_system_that_runs_Akka_Cluster()
+    {
+        var error = await Assert.ThrowsAsync<ConfigurationException>(() =>
+            InProcessCluster.StartAsync(votes: [1], "akka.actor.provider = cluster")
+        );
+
+        Assert.Contains("another actor system", error.Message);
+    }
+
     [Fact]
     public async Task Balancer_replaces_its_own_failed_node_with_a_spare_that_later_restarts_without_a_seed()
     {
@@ -54,6 +83,10 @@ public sealed class ControlPlaneTests
         );
         await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.SetBalancer) { Mode = BalancerMode.Paused });
         await cluster.BeginMemberChangeAsync(survivor, replace);
+        await cluster.UntilAsync(survivor, _ => spares[4].Node is null);
+        spares.Start(5, $"firecloud.join.seeds = [\"{cluster.GetEndpoint(survivor)}\"]");
+        await cluster.UntilAsync(survivor, _ => !Directory.Exists(cluster.GetDataDirectory(4)));
+        Assert.Equal("voting", (await spares[5].Node!.StatusAsync(TimeSpan.FromSeconds(30))).State);
         await UntilAsync(cluster, survivor, control => control.Nodes.Any(node => node is { Spare: true, Reachable: true }));
         Assert.Empty(Directory.GetFileSystemEntries(Path.GetDirectoryName(cluster.GetDataDirectory(4))!));
 
@@ -143,9 +176,9 @@ public sealed class ControlPlaneTests
     [Fact]
     public async Task Warm_up_ends_when_the_cell_of_its_key_is_down()
     {
-        await using var cluster = await InProcessCluster.StartAsync(votes: [1], spares: 4);
-        Member[] members = [.. cluster.Ports.Skip(1).Select(unused => new Member("127.0.0.1", unused))];
-        await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Add) { Members = members });
+        await using var cluster = await InProcessCluster.StartAsync(votes: [1], spares: 7);
+        await cluster.AddCellAsync(1);
+        await Task.WhenAll(TestCells.GetNodes(1).Select(cluster.CrashAsync));
         var map = cluster.GetMap();
         await cluster.StartMoveAsync(new ShardMove(0, 1, [.. map.GetShards(0).Where(shard => shard != map.PinnedShard)]));
 

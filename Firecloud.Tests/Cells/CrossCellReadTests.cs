@@ -64,10 +64,11 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
     [Fact]
     public async Task Reads_stay_complete_when_the_cluster_grows_and_fail_when_a_cell_is_down()
     {
-        var keys = CreateKeys(1200); // A backup's scan buffers fewer keys, so it must continue in the new epoch.
+        var keys = CreateKeys(1200);
         await using var cluster = await InProcessCluster.StartAsync(settings: Resp + TestCells.FastMoves, spares: 4);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
-        await PutAsync(cluster, keys);
+        // A backup buffers fewer values of this size, so it must continue in the new epoch.
+        await PutAsync(cluster, keys, new string('v', 500));
         var growth = new OnFirstReport(async () =>
         {
             await cluster.AddCellAsync(1);
@@ -117,9 +118,9 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
     private static IEnumerable<string> FindKeys(string response) =>
         Regex.Matches(response, @"k\d{4}").Select(match => match.Value);
 
-    private static async Task PutAsync(InProcessCluster cluster, IEnumerable<string> keys)
+    private static async Task PutAsync(InProcessCluster cluster, IEnumerable<string> keys, string value = "v")
     {
-        var results = await Task.WhenAll(keys.Select(key => cluster.PutAsync(0, key, "v", 30_000)));
+        var results = await Task.WhenAll(keys.Select(key => cluster.PutAsync(0, key, value, 30_000)));
         Assert.All(results, result => Assert.Equal(ResultKind.Done, result.Kind));
     }
 

@@ -43,17 +43,27 @@ public sealed class CrossCellReaderTests
     public CrossCellReaderTests()
     {
         var rules = new Rules { Ranges = _rules };
-        _readers =
-        [
-            .. _configurations.Select(
-                (c, i) => new RangeReader(c, 0, 100, GraceMs, new Random(i), rules) { CountRecords = () => 5 }
-            ),
-        ];
+        _readers = [.. _configurations.Select((c, i) => new RangeReader(c, 0, 100, GraceMs, new Random(i), rules))];
         _readers[0].SetView([0], [], 0);
         _reader = new CrossCellReader(_readers[0], CreateView, GraceMs, new Random(2), rules);
     }
 
     private List<(ReplyTarget ReplyTo, RangeResponse Response)> Responses => _readers[0].Responses;
+
+    [Fact]
+    public void Read_is_hedged_later_after_a_cell_has_responded_slowly()
+    {
+        Arrange(2, 2);
+        Start(All);
+        _nowMs += 1000;
+        Finish();
+
+        Start(All);
+        _reader.OnTick(_nowMs += 1999);
+        Assert.Single(_reader.Requests);
+        _reader.OnTick(_nowMs += 1);
+        Assert.Equal(2, _reader.Requests.Count);
+    }
 
     [Fact]
     public void Read_stays_in_the_local_cell_when_that_cell_serves_every_shard()
@@ -186,7 +196,7 @@ public sealed class CrossCellReaderTests
 
         Assert.Equal([.. Keys[10..20], .. Keys[190..]], GetKeys(response));
         Assert.Null(response.Remaining);
-        Assert.Equal(new RangeStatistics(2, 3, 10), response.Statistics);
+        Assert.Equal(new RangeStatistics(2, 3, _stores.Sum(store => store.Count), 0, IsCurrent: true), response.Statistics);
     }
 
     [Fact]

@@ -46,18 +46,93 @@ public sealed class MapExchangeTests
     }
 
     [Fact]
-    public void Every_member_learns_of_a_new_cell_although_the_broadcast_of_the_record_is_lost()
+    public void Recovered_cell_resumes_only_after_it_has_merged_the_maps_of_all_other_cells()
+    {
+        var map = CreateMap(cells: 3);
+        Start(map, map, map.Seal([MovedShard], target: 2, epoch: 5000).Release(source: 0));
+        Suspend(0, PlacementStatus.Merging);
+        _cells[2].Running = [];
+
+        Run(seconds: 3);
+        Assert.Equal(PlacementStatus.Merging, _cells[0].Placement.Status);
+        _cells[2].Running = [0, 1, 2, 3];
+        Run(seconds: 3);
+
+        Assert.Equal((false, ShardRole.Absent), (_cells[0].Placement.IsSuspended, _cells[0].Placement.GetRole(MovedShard)));
+        Assert.InRange(_cells[1].Map.Cells[0].Incarnation, 5000 + Epochs.ForcedRecoveryJump, uint.MaxValue);
+    }
+
+    [Fact]
+    public void Suspended_cell_receives_a_map_that_the_responding_member_had_not_installed()
     {
         Start(CreateMap(), CreateMap());
         Run(seconds: 1);
+        _cells[1].Record = MapChange.Apply(_cells[1].Record, CreateSealedMap().Release(source: 0));
 
-        _cells[0].Record = MapChange.Apply(_cells[0].Record, CreateMap(cells: 3));
-        _cells.ForEach(cell => cell.LosesBroadcasts = true);
-        Run(seconds: 21);
+        Suspend(0, PlacementStatus.Merging);
+        Run(seconds: 2);
 
-        Assert.All(_cells.SelectMany(cell => cell.Members), member =>
-            Assert.Equal(3, member.Reconfigurator.LatestRecord.Configuration.Placement!.Map.Cells.Count)
-        );
+        Assert.Equal((false, ShardRole.Absent), (_cells[0].Placement.IsSuspended, _cells[0].Placement.GetRole(MovedShard)));
+    }
+
+    [Fact]
+    public void Recovered_cell_overwrites_the_record_that_an_abandoned_member_had_accepted()
+    {
+        Start(CreateMap(), CreateMap());
+        Suspend(0, PlacementStatus.Merging);
+        _cells[0].Record = CreateMap().ToRecord(0, epoch: 5);
+
+        Run(seconds: 2);
+
+        Assert.InRange(_cells[1].Map.Cells[0].Incarnation, Epochs.ForcedRecoveryJump, uint.MaxValue);
+    }
+
+    [Fact]
+    public void Resumed_cell_supersedes_a_seal_that_no_other_cell_had_merged()
+    {
+        Start(CreateMap(), CreateMap());
+        Suspend(0, PlacementStatus.Merging);
+
+        Run(seconds: 2);
+
+        Assert.Equal(0, CreateSealedMap().Merge(_cells[1].Map).Shards[MovedShard].Cell);
+    }
+
+    [Fact]
+    public void Empty_source_of_a_move_neither_copies_nor_releases_its_shards()
+    {
+        Start(CreateMap(), CreateSealedMap());
+        Suspend(0, PlacementStatus.Empty);
+
+        Run(seconds: 2);
+
+        Assert.True(_cells[0].Placement is { HasLostState: true, IsExporting: true });
+        Assert.Null(_cells[0].Members[0].Reconfigurator.ReReplication);
+    }
+
+    [Fact]
+    public void Source_of_a_move_restarts_its_copy_when_the_target_has_lost_state()
+    {
+        Start(CreateSealedMap(), CreateSealedMap());
+        Run(seconds: 1);
+        var source = _cells[0].Members[0].Reconfigurator;
+        var first = Assert.IsType<ReReplication>(source.ReReplication);
+
+        Suspend(1, PlacementStatus.Merging);
+        Run(seconds: 2);
+
+        Assert.NotSame(first, Assert.IsType<ReReplication>(source.ReReplication));
+    }
+
+    [Fact]
+    public void Cell_is_suspended_when_it_returns_after_its_loss_was_accepted()
+    {
+        var map = CreateSealedMap().Release(source: 0);
+        Start(map.With(map.Cells[1] with { Incarnation = 2000 }), map);
+
+        Run(seconds: 1);
+
+        Assert.True(_cells[1].Placement.HasLostState);
     }
 
     [Fact]
@@ -84,6 +159,7 @@ public sealed class MapExchangeTests
                 ClusterId = 8,
             },
             CreateMap(shards: 8),
+            map.With(CreateMap(cells: 3).Cells[2] with { Id = 0 }),
             map.Seal([MovedShard], target: 1, epoch: uint.MaxValue),
             map.With(map.Cells[1] with { Id = int.MaxValue }),
             map with
@@ -125,6 +201,9 @@ public sealed class MapExchangeTests
     }
 
     private void Start(params ClusterMap[] maps) => _cells.AddRange(maps.Select((map, id) => new TestCell(map.ToRecord(id))));
+
+    private void Suspend(int cell, PlacementStatus status) =>
+        _cells[cell] = new TestCell(_cells[cell].Record.WithPlacement(_cells[cell].Placement with { Status = status }));
 
     private bool HasResponse(ClusterMap map)
     {
@@ -171,7 +250,7 @@ public sealed class MapExchangeTests
     private sealed class TestCell(ConfigurationRecord initial)
     {
         public (Reconfigurator Reconfigurator, MapExchange Exchange)[] Members { get; } =
-        [.. Enumerable.Range(0, 4).Select(i => new Reconfigurator(i, initial)).Select(r => (r, new MapExchange(r)))];
+        [.. Enumerable.Range(0, 4).Select(i => new Reconfigurator(i, initial)).Select(r => (r, new MapExchange(r, boot: 1)))];
 
         public ConfigurationRecord Record { get; set; } = initial;
 
@@ -179,7 +258,7 @@ public sealed class MapExchangeTests
 
         public MemberSet Running { get; set; } = [0, 1, 2, 3];
 
-        public bool LosesBroadcasts { get; set; }
+        public Placement Placement => Record.Configuration.Placement;
 
         private RecordVersion Version => Make.Version(Record.Configuration.Epoch, Record.Revision + 1);
 
@@ -194,9 +273,7 @@ public sealed class MapExchangeTests
                 }
                 if (reconfigurator.PendingUpdate is not { } update)
                     continue;
-                foreach (
-                    var (receiver, _) in Members.Where(member => !LosesBroadcasts || member.Reconfigurator == reconfigurator)
-                )
+                foreach (var (receiver, _) in Members)
                     receiver.OnConfigurationInstalled(update);
             }
         }

@@ -20,7 +20,7 @@ public sealed class MapRetryTests
     [Fact]
     public void MapExchange_waits_before_it_retries_the_removal_of_a_cell_when_the_update_is_refused()
     {
-        var exchange = new MapExchange(_reconfigurator);
+        var exchange = new MapExchange(_reconfigurator, boot: 1);
         _reconfigurator.OnTick(0, [0]);
         _reconfigurator.Requests.Clear();
         exchange.OnTick(0);

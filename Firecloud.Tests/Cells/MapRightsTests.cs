@@ -17,7 +17,6 @@ public sealed class MapRightsTests
         await using var cluster = await InProcessCluster.StartAsync(
             [1],
             $"""
-            firecloud.cluster = off
             akka.remote.firecloud-udp.secrets = ["{TestSecrets.Members}"]
             akka.remote.firecloud-udp.client-secrets = ["{TestSecrets.Clients}"]
             akka.remote.firecloud-udp.client-paths = ["/user/firecloud/clients", "/user/firecloud/master"]

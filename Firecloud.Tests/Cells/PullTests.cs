@@ -2,6 +2,8 @@ using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 using Firecloud.Tests.Protocol;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -18,7 +20,18 @@ public sealed class PullTests
     private static readonly Record Stored = Make.BlindWriteRecord(CreateVersion(epoch: 1), Value, number: 9);
 
     private readonly OwnerHarness _source = CreateOwner(CreateSealedMap(), cell: 0);
-    private readonly OwnerHarness _target = CreateOwner(CreateSealedMap(), cell: 1);
+    private OwnerHarness _target = CreateOwner(CreateSealedMap(), cell: 1);
+
+    [Fact]
+    public void Owner_observes_the_ballots_of_its_epoch_when_the_map_lists_a_later_incarnation()
+    {
+        var map = CreateMap();
+        var owner = CreateOwner(map.With(map.Cells[1] with { Incarnation = 2000 }), cell: 1).Proposer.GetOwner(PinnedShard);
+
+        owner.ObserveBallot(CreateVersion(epoch: 5).Ballot);
+
+        Assert.Equal(CreateVersion(epoch: 5).Ballot, owner.HighestSeen);
+    }
 
     [Fact]
     public void Get_returns_a_pulled_record_with_its_old_version_after_a_quorum_of_the_target_has_accepted_it()
@@ -168,13 +181,92 @@ public sealed class PullTests
     }
 
     [Fact]
-    public void Pull_requires_the_secret_of_the_members()
+    public void Commit_of_a_lock_from_before_the_seal_waits_for_a_quorum_with_the_lock_and_is_logged_for_watches()
     {
-        var pull = Make.Request(1, Operation.Pull(5));
+        var held = new TransactionLock(new(1, 1), Stored.Version, 1, 250) { Version = CreateVersion(epoch: 2) };
+        var locked = Stored.Apply(held.Version, Make.Id(8), Decision.NoChange(Outcome.Applied), held);
+        var commit = TransactionStep.CreateFinish(held.Id, new TransactionWrite(MovedKey, default, [1], ValueKind.String, 0, 0));
+        _source.Replicas.Stores[1].StoreRecord(MovedShard, MovedKey, new StoredRecord(locked, IsUnaccepted: false));
+        Submit(1, commit);
+        CompletePull();
+        _target.DeliverAll();
+        Assert.Equal(ReplyStatus.NotReady, _target.ReplyTo(1)!.Status);
+        var before = _target.Replicas.Stores[0].GetMetadata(MovedShard, MovedKey);
 
-        Assert.NotNull(new Caller(new Principal("user", AccessLevel.Write, []), default).GetDenial(pull));
-        Assert.Null(new Caller(AccessPolicy.Member, default).GetDenial(pull));
+        Submit(1, commit);
+
+        // The log has no entry for the lock, as after a restart or many other writes.
+        var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits(), Rules.Protocol);
+        log.StartEpoch(_target.Replicas.Configuration.Placement);
+        log.Add(MovedKey, _target.Replicas.Stores[0].Get(MovedShard, MovedKey).Record, before);
+        Assert.Equal([new Change(MovedKey, _target.ReplyTo(1)!.Chosen)], CellWatchTests.ReadChanges(log));
     }
+
+    [Fact]
+    public void Pull_restore_and_partial_read_require_the_secret_of_the_members()
+    {
+        Operation[] operations = [Operation.Pull(5), Restore(1), Operation.Get with { MissingShards = ShardSet.Of([0]) }];
+        foreach (var request in operations.Select(operation => Make.Request(1, operation)))
+        {
+            Assert.NotNull(new Caller(new Principal("user", AccessLevel.Write, []), default).GetDenial(request));
+            Assert.Null(new Caller(AccessPolicy.Member, default).GetDenial(request));
+        }
+    }
+
+    [Theory]
+    [InlineData(1, false)]
+    [InlineData(2, true)]
+    public void Lost_target_keeps_a_pulled_record_unless_the_backup_is_newer(uint savedEpoch, bool isReplaced)
+    {
+        var map = CreateSealedMap();
+        var placement = new Placement(1, map.With(map.Cells[1] with { Incarnation = 5 })) { AwaitsRestore = true };
+        _target = new OwnerHarness(
+            new Replicas(map.ToRecord(1, epoch: 5).Configuration.WithPlacement(placement)),
+            limits: OwnerHarness.Limits with
+            {
+                MaxMemoryBytes = 100_000,
+            }
+        );
+        _source.Replicas.Stores[1].StoreRecord(MovedShard, MovedKey, new StoredRecord(Stored, IsUnaccepted: false));
+        Submit(1, Restore(savedEpoch));
+
+        CompletePull();
+        _target.DeliverAll();
+
+        Assert.Equal(ReplyStatus.Done, _target.ReplyTo(1)!.Status);
+        Assert.Equal(isReplaced ? "saved" : Value, Make.Text(_target.Replicas.Stores[0].Get(MovedShard, MovedKey).Record.Value));
+    }
+
+    [Fact]
+    public void Get_that_waits_for_a_lost_source_returns_the_restored_value()
+    {
+        Submit(1, Operation.Get);
+        Submit(2, Restore(1));
+
+        Assert.Single(_target.Proposer.Outbox.Pulls).Complete(OperationResult.Refused(RefusalCode.NoQuorum, "Suspended."));
+        _target.Flush();
+        _target.DeliverAll();
+
+        Assert.Equal(("saved", ReplyStatus.Done), (Make.Text(_target.ReplyTo(1)!.Value), _target.ReplyTo(2)!.Status));
+    }
+
+    [Fact]
+    public void Restore_writes_nothing_if_its_pull_was_never_sent()
+    {
+        Submit(1, Restore(1));
+
+        Assert.Single(_target.Proposer.Outbox.Pulls).Refuse(ReplyStatus.SourceUnavailable);
+
+        Assert.Empty(_target.Flush());
+        Assert.Equal(ReplyStatus.SourceUnavailable, _target.ReplyTo(1)!.Status);
+    }
+
+    private static Operation Restore(uint savedEpoch) =>
+        Make.Put("saved") with
+        {
+            IsRestore = true,
+            ExpectedVersion = CreateVersion(savedEpoch),
+        };
 
     private static OwnerHarness CreateOwner(ClusterMap map, int cell) =>
         new(

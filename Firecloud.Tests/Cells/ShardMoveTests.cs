@@ -83,9 +83,9 @@ public sealed class ShardMoveTests(ITestOutputHelper output)
         foreach (var node in TestCells.GetNodes(0))
         {
             cluster.Wipe(node);
-            cluster.StartCellNode(node);
+            cluster.StartNode(node, "firecloud.cluster-id = \"\"");
         }
-        await UdpSystem.Until(() => client.Nodes.Map is null, "the client has discarded the map", 30);
+        await UdpSystem.Until(() => !client.Nodes.HasOtherCells, "the client has discarded the map", 30);
         await cluster.UntilAsync(0, status => status.Members.All(member => member.Voting));
         await WriteWithClientAsync();
 

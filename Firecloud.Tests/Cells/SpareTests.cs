@@ -76,7 +76,7 @@ public sealed class SpareTests
             Assignment.Decode(Assignment.Find(Map, spare.Address)!.Encode()).ToConfig(spare).WithFallback(config)
         );
 
-        Assert.Equal((1, 2, 16), (member.Configuration.Placement!.Cell, member.Self, member.Configuration.Shards));
+        Assert.Equal((1, 2, 16), (member.Configuration.Placement.Cell, member.Self, member.Configuration.Shards));
         Assert.Equal([2, 0, 1], member.Configuration.Votes.ToArray());
         Assert.EndsWith("é \"s-1", member.Storage.DataDirectory);
         Assert.Null(member.Join);
@@ -107,7 +107,7 @@ public sealed class SpareTests
         var own = SampleMaps.CreateMap(cells: 3).ToRecord(cell: 2).Configuration;
         using var store = new MemoryRecordStore(own.Shards, own.Members.Count) { Identity = new StoreIdentity(1) };
         var replica = new Replica(own, 0, store, new ReplicaLimits(1000, new AntiEntropyLimits(100, 10, 1000)), new Random(1));
-        var sameMembers = own.WithPlacement(own.Placement! with { Cell = cell });
+        var sameMembers = own.WithPlacement(own.Placement with { Cell = cell });
 
         replica.OnConfigurationCommitted(new ConfigurationRecord(sameMembers).WithEpoch(5));
 

@@ -120,10 +120,10 @@ public sealed class ThreeCellReadTests(ThreeCellReadTests.Fixture fixture) : ICl
         var (key, time) = (FindKey('b', cell: 0), new FakeTimeProvider());
         await using var client = await fixture.ConnectAsync(TestSecrets.Members);
         client.Time = time;
-        await UdpSystem.Until(() => client.Nodes.Map is not null, "the client has the map");
+        await UdpSystem.Until(() => client.Nodes.HasOtherCells, "the client has the map");
         var request = new WatchRequest(Make.Bytes(key), 0, 0, null) { IsExactKey = true };
         var coverage = new WatchCoverage(new Key(key), client.Nodes.Map, []);
-        using var cell = new CellWatch(client, 0, request, new WatchOptions(), default);
+        using var cell = new CellWatch(client.Operations, 0, request, new WatchOptions(), default);
         await RunStepAsync();
         coverage.OnFullRead();
         await fixture.Admin.PutAsync(key, "before the listing");

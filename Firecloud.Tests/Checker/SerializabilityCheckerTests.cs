@@ -64,7 +64,69 @@ public sealed class SerializabilityCheckerTests
             HistoryTransaction.Of(Operation.Put(0, "a", "1") with { Call = 2 }),
             Done(3, 4, Read("b", "2")),
         ],
+        ["pipeline with another client in between"] =
+        [
+            .. Pipeline(0, Done(1, 9, Write("a", "1")), Done(1, 9, Read("a", "2"))),
+            Done(2, 3, Read("a", "1"), Write("a", "2")),
+        ],
+        ["unknown and skipped in a pipeline"] = Pipeline(0, Unknown(1, Write("a", "1")), Done(1, 2, Read("a", null))),
+        ["unknown and applied before a read of another key"] =
+        [
+            .. Pipeline(0, Unknown(1, Write("a", "1")), Done(1, 2, Read("b", null))),
+            Done(3, 4, Read("a", "1")),
+        ],
+        ["unknown and applied after a reconnect"] =
+        [
+            .. Pipeline(0, Unknown(1, Write("a", "1"))),
+            .. Pipeline(1, Done(3, 4, Read("a", null)), Done(3, 4, Read("a", "1"))),
+        ],
     };
+
+    // Each of these histories is valid if the connections are ignored.
+    private static readonly Dictionary<string, HistoryTransaction[]> ProgramOrderAnomalies = new()
+    {
+        ["read overtakes a write"] = Pipeline(0, Done(1, 9, Write("a", "1")), Done(1, 9, Read("a", null))),
+        ["write overtakes a read"] = Pipeline(0, Done(1, 9, Read("a", "1")), Done(1, 9, Write("a", "1"))),
+        ["writes to different keys are reordered"] =
+        [
+            .. Pipeline(0, Done(1, 9, Write("data", "1")), Done(1, 9, Write("flag", "1"))),
+            Done(2, 3, Read("flag", "1"), Read("data", null)),
+        ],
+        ["reads of different keys are reordered"] =
+        [
+            Done(1, 9, Write("a", "1"), Write("b", "1")),
+            .. Pipeline(0, Done(2, 8, Read("a", "1")), Done(2, 8, Read("b", null))),
+        ],
+        ["both reads miss the other write"] =
+        [
+            .. Pipeline(0, Done(1, 9, Write("a", "1")), Done(1, 9, Read("b", null))),
+            .. Pipeline(1, Done(1, 9, Write("b", "1")), Done(1, 9, Read("a", null))),
+        ],
+        ["reordered across a refused write"] = Pipeline(
+            0,
+            Done(1, 9, Write("a", "1")),
+            new([Write("b", "1")], Outcome.Refused, 1, 9),
+            Done(1, 9, Read("a", null))
+        ),
+        ["unknown and applied after a later read"] =
+        [
+            .. Pipeline(0, Unknown(1, Write("a", "1")), Done(1, 2, Read("a", null))),
+            Done(3, 4, Read("a", "1")),
+        ],
+        ["unknown and applied after a later unknown write"] =
+        [
+            .. Pipeline(0, Unknown(1, Write("a", "1")), Unknown(1, Write("b", "1"))),
+            Done(2, 3, Read("a", null), Read("b", "1")),
+            Done(4, 5, Read("a", "1")),
+        ],
+        ["unknown and applied before an earlier write"] =
+        [
+            .. Pipeline(0, Done(1, 9, Write("a", "1")), Unknown(1, Write("b", "1"))),
+            Done(2, 3, Read("a", null), Read("b", "1")),
+        ],
+    };
+
+    public static TheoryData<string> ProgramOrderAnomalyNames => [.. ProgramOrderAnomalies.Keys];
 
     public static TheoryData<string> AnomalyNames => [.. Anomalies.Keys];
 
@@ -77,6 +139,35 @@ public sealed class SerializabilityCheckerTests
     [Theory, MemberData(nameof(ValidNames))]
     public void Checker_accepts_a_history_when_a_serial_order_exists(string name) =>
         Assert.Equal(Verdict.Ok, SerializabilityChecker.Check(ValidHistories[name]).Verdict);
+
+    [Theory, MemberData(nameof(ProgramOrderAnomalyNames))]
+    public void Checker_reports_a_violation_when_only_program_order_is_broken(string name)
+    {
+        var history = ProgramOrderAnomalies[name];
+        Assert.Equal(Verdict.Violation, SerializabilityChecker.Check(history).Verdict);
+        Assert.Equal(Verdict.Ok, SerializabilityChecker.Check(history.Select(t => t with { Connection = null })).Verdict);
+    }
+
+    [Fact]
+    public void Checker_rejects_a_history_when_a_connection_repeats_a_sequence_position() =>
+        Assert.Throws<ArgumentException>(() =>
+            SerializabilityChecker.Check([Done(1, 2, Write("a", "1")).SentOn(0, 0), Done(3, 4, Write("a", "2")).SentOn(0, 0)])
+        );
+
+    [Fact]
+    public void Checker_agrees_with_an_exhaustive_search_when_transactions_are_pipelined()
+    {
+        var (random, valid) = (new Random(1), 0);
+        for (var i = 0; i < 3000; i++)
+        {
+            var calls = Enumerable.Range(0, 7).Select(_ => random.Next(10)).Order();
+            var history = calls.Select((call, n) => CreateRandomTransaction(random, call).SentOn(random.Next(3), n)).ToList();
+            var expected = HasSerialOrder([], history) ? Verdict.Ok : Verdict.Violation;
+            Assert.Equal(expected, SerializabilityChecker.Check(history).Verdict);
+            valid += expected == Verdict.Ok ? 1 : 0;
+        }
+        Assert.InRange(valid, 300, 2700);
+    }
 
     [Fact]
     public void Checker_is_undecided_when_it_reaches_its_step_limit() =>
@@ -95,6 +186,39 @@ public sealed class SerializabilityCheckerTests
         }
         Assert.InRange(valid, 200, 1800);
     }
+
+    private static HistoryTransaction CreateRandomTransaction(Random random, int call)
+    {
+        var (key, value) = ($"{random.Next(2)}", $"{random.Next(2)}");
+        return random.Next(3) switch
+        {
+            0 => Done(call, call + random.Next(10), Read(key, random.Next(2) == 0 ? null : value)),
+            1 => Done(call, call + random.Next(10), Write(key, value)),
+            _ => Unknown(call, Write(key, value)),
+        };
+    }
+
+    // The definition of a valid order for single reads and writes, without the optimizations of the checker.
+    private static bool HasSerialOrder(List<HistoryTransaction> order, List<HistoryTransaction> remaining)
+    {
+        static bool Precedes(HistoryTransaction a, HistoryTransaction b) =>
+            (a.Outcome == Outcome.Done && a.Return < b.Call) || (a.Connection == b.Connection && a.Sequence < b.Sequence);
+
+        bool SeesLastWrite(Operation o) =>
+            o.Kind == OperationKind.Put
+            || o.Response.Value
+                == order.Select(t => t.Operations[0]).LastOrDefault(w => w.Kind == OperationKind.Put && w.Key == o.Key)?.Value;
+
+        return remaining.TrueForAll(t => t.Outcome == Outcome.Unknown)
+            || remaining.Exists(next =>
+                !order.Exists(earlier => Precedes(next, earlier))
+                && SeesLastWrite(next.Operations[0])
+                && HasSerialOrder([.. order, next], [.. remaining.Where(t => t != next)])
+            );
+    }
+
+    private static HistoryTransaction[] Pipeline(int connection, params HistoryTransaction[] transactions) =>
+        [.. transactions.Select((transaction, sequence) => transaction.SentOn(connection, sequence))];
 
     private static Operation CreateRandomOperation(Random random)
     {

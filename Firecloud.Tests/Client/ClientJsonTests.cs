@@ -94,9 +94,90 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
         await Assert.ThrowsAsync<NotSupportedException>(() => _client.GetJsonAsync<List<(int, int)>>(_key));
     }
 
+    [Fact]
+    public async Task UpdateJson_keeps_the_properties_that_have_no_public_setter()
+    {
+        const string Json = """{"items":["tea"],"total":9,"size":{"value":4},"count":1,"note":"n"}""";
+        await _client.PutAsync(_key, Json);
+        await _client.UpdateJsonAsync<Cart>(_key, cart => cart!);
+        Assert.Equal(Json, (await _client.GetAsync(_key))!.Text);
+        await _client.UpdateJsonAsync(_key, cart => cart!, OrderContext.Default.Cart);
+        Assert.Equal(Json, (await _client.GetAsync(_key))!.Text);
+    }
+
+    [Fact]
+    public async Task PutJson_rejects_a_value_that_would_be_read_back_differently()
+    {
+        (string Reason, Func<Task> Write)[] cases =
+        [
+            ("field Amount", () => _client.PutJsonAsync(_key, new Mixed())),
+            ("field Amount", () => _client.PutJsonAsync(_key, new Mixed(), OrderContext.Default.Mixed)),
+            ("property Lines", () => _client.PutJsonAsync(_key, new Invoice())),
+            ("property Lines", () => _client.PutJsonAsync(_key, new Receipt())),
+            ("property Sign", () => _client.PutJsonAsync(_key, System.Numerics.BigInteger.One)),
+            ("reverse order", () => _client.PutJsonAsync(_key, new Stack<int>([1, 2]))),
+            ("member Recipient", () => _client.PutJsonAsync<Cart[]>(_key, [new GiftCart()])),
+        ];
+        foreach (var (reason, write) in cases)
+            Assert.Contains(reason, (await Assert.ThrowsAsync<NotSupportedException>(write)).Message, StringComparison.Ordinal);
+        Assert.Null(await _client.GetAsync(_key));
+        await _client.PutJsonAsync(_key, new { Pair = KeyValuePair.Create(1, 2), Size = (Size?)new Size(3) });
+        Assert.Equal("""{"pair":{"key":1,"value":2},"size":{"value":3}}""", (await _client.GetAsync(_key))!.Text);
+    }
+
+    internal class Cart
+    {
+        [JsonInclude]
+        public string Note = "";
+
+        [JsonIgnore]
+        public int Cached = 1;
+
+        public List<string> Items { get; } = ["default"];
+
+        public int Total { get; private set; }
+
+        public Size Size { get; set; }
+
+        public int Count => Items.Count;
+    }
+
+    internal sealed class GiftCart : Cart
+    {
+        public string Recipient { get; set; } = "Ada";
+    }
+
+    internal readonly struct Size(int value)
+    {
+        public int Value { get; } = value;
+    }
+
+    internal sealed class Mixed
+    {
+        public int Amount = 5;
+
+        public int Id { get; set; }
+    }
+
+    internal sealed class Invoice
+    {
+        private readonly List<string> _lines = ["tea"];
+
+        public IReadOnlyList<string> Lines => _lines;
+    }
+
+    internal sealed class Receipt
+    {
+        private readonly List<string> _rows = ["tea"];
+
+        public IReadOnlyList<string> Lines => _rows;
+    }
+
     internal sealed record Order(string Product, int Count);
 
     [JsonSerializable(typeof(List<(int, int)>), TypeInfoPropertyName = "Pairs")]
     [JsonSerializable(typeof(Order))]
+    [JsonSerializable(typeof(Cart))]
+    [JsonSerializable(typeof(Mixed))]
     internal sealed partial class OrderContext : JsonSerializerContext;
 }

@@ -27,7 +27,7 @@ public sealed class ClientShutdownTests
             options,
             TimeProvider.System
         );
-        await using var client = new FirecloudClient(connection, options);
+        await using var client = ClientFactory.Create(connection, options);
         // The first request still passes through Akka.Remote, and all later frames take the fast path.
         await client.PutAsync("k", "v");
         var system = (ExtendedActorSystem)await connection.SystemTask;

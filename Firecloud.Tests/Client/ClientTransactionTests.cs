@@ -105,8 +105,8 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     {
         var client = GetClient(remote);
         var (write, large) = (new Txn().Then(Put(A, "1")), new byte[1 << 20]);
-        StoreKey[] many = [.. Enumerable.Range(0, 1024).Select(i => (StoreKey)$"{_prefix}{i}")];
-        await AssertInvalidAsync(write.Copy().Then(many.Select(Get)), "1025 keys, but the limit is 1024");
+        StoreKey[] many = [.. Enumerable.Range(0, 8192).Select(i => (StoreKey)$"{_prefix}{i}")];
+        await AssertInvalidAsync(write.Copy().Then(many.Select(Get)), "8193 keys, but the limit is 8192");
         await AssertInvalidAsync(write.Copy().Then(Get(new byte[101])), "101 bytes, but the limit is 100");
         await AssertInvalidAsync(write.Copy().Then(Put(B, new byte[large.Length + 1])), "firecloud.limits.value");
         await AssertInvalidAsync(write.Copy().Then(Put(B, large), Put(C, large)), "twice firecloud.limits.value");
@@ -132,7 +132,7 @@ public sealed class ClientTransactionTests(ClientFixture fixture) : IClassFixtur
     [Theory, MemberData(nameof(Clients))]
     public async Task ExecuteAsync_commits_when_it_writes_the_maximum_number_of_keys(bool remote)
     {
-        StoreKey[] keys = [.. Enumerable.Range(0, 1024).Select(i => (StoreKey)$"{_prefix}{i}")];
+        StoreKey[] keys = [.. Enumerable.Range(0, 8192).Select(i => (StoreKey)$"{_prefix}{i}")];
         await GetClient(remote).ExecuteAsync(new Txn().Then(keys.Select(key => Increment(key))));
         Assert.All(await GetClient(remote).SnapshotAsync(keys), entry => Assert.Equal("1", entry?.Text));
     }

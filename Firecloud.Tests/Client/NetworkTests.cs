@@ -27,7 +27,6 @@ public sealed class NetworkTests
 {
     private const string Ipv6 = "[::1]";
     private const string SecretSettings = $$"""
-        firecloud.cluster = off
         akka.remote.firecloud-udp { secrets = ["{{TestSecrets.Members}}"], client-secrets = ["{{TestSecrets.Old}}"] }
         """;
 
@@ -124,7 +123,7 @@ public sealed class NetworkTests
     [InlineData("localhost", "127.0.0.1")]
     public async Task Client_connects_when_it_spells_the_host_differently_than_the_node(string nodeHost, string clientHost)
     {
-        await using var cluster = await InProcessCluster.StartAsync([1, 1], "firecloud.cluster = off", host: nodeHost);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1], host: nodeHost);
         string[] seeds = [$"{clientHost}:{cluster.Ports[0]}"];
         await using var client = await FirecloudClient.ConnectAsync(seeds, Options);
         await AssertFeaturesWorkAsync(client, "k/");
@@ -218,7 +217,7 @@ public sealed class NetworkTests
     [Fact]
     public async Task Client_sends_no_request_to_a_member_address_when_it_leads_to_another_cluster()
     {
-        await using var cluster = await InProcessCluster.StartAsync([2, 1], "firecloud.cluster = off");
+        await using var cluster = await InProcessCluster.StartAsync([2, 1]);
         var (member, shortTimeout) = (cluster.GetEndpoint(1), TimeSpan.FromMilliseconds(300));
         await cluster.CrashAsync(1);
         cluster.StartNode(1, $"firecloud {{ node = 0, members = [\"{member}\"], votes = [1] }}");
@@ -241,7 +240,7 @@ public sealed class NetworkTests
     [Fact]
     public async Task Client_uses_the_other_address_family_when_the_first_one_is_silent()
     {
-        await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.cluster = off", host: Ipv6);
+        await using var cluster = await InProcessCluster.StartAsync([1], host: Ipv6);
         using var silent = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         await using var client = FirecloudClient.Create([$"{silent.Client.LocalEndPoint}", cluster.GetEndpoint(0)], Options);
         Assert.Equal(1, await client.IncrementAsync("k"));

@@ -1,7 +1,6 @@
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Firecloud.Client;
-using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
@@ -131,7 +130,7 @@ public sealed class RangeFailureTests
         public RangeNode()
         {
             Gateway = new ScriptedNode { Address = new Member(_udp.Address.Host!, _udp.Address.Port!.Value) };
-            LocalGateways.Add(_udp.System, Gateway);
+            Gateway.Register(_udp.System);
             _udp.System.ActorOf(Props.Create(() => new Responder(this)), ActorNames.Node);
             Assert.True(_started.Wait(ScriptedNode.Timeout));
             Client = FirecloudClient.For(_udp.System);

@@ -15,7 +15,7 @@ namespace Firecloud.Tests.Client;
 /// <summary>
 /// A fake embedded node whose responses are supplied by the test, together with a client that uses a fake clock.
 /// </summary>
-internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
+internal sealed class ScriptedNode : IStore, IAsyncDisposable
 {
     public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
@@ -25,7 +25,7 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
     {
         var config = ConfigurationFactory.ParseString("akka.loglevel = OFF\nakka.stdout-loglevel = OFF");
         System = ActorSystem.Create("scripted", config);
-        LocalGateways.Add(System, this);
+        Register(System);
         Client = System.Firecloud();
         Client.Time = Time;
     }
@@ -49,11 +49,9 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
 
     public Member Address { get; init; } = new("127.0.0.1", 1);
 
-    public Configuration Configuration => new([Address], new Votes([1]), shards: 1);
-
     public CellView? Cells => null;
 
-    public SizeLimits Limits { get; } = new(100, 1000);
+    public SizeLimits? Limits { get; } = new(100, 1000);
 
     public static OperationResult Applied(ulong sequence = 1) =>
         new(ResultKind.Done)
@@ -70,6 +68,9 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
             ValueKnown = true,
             Value = current is null ? null : Make.Bytes(current),
         };
+
+    /// <summary>Makes this node the local node of an actor system.</summary>
+    public void Register(ActorSystem system) => new LocalNode(this, () => [Address]).Register(system);
 
     /// <summary>Waits for the next request from the client.</summary>
     public Task<PendingRequest> NextAsync() => _requests.Reader.ReadAsync().AsTask().WaitAsync(Timeout);
@@ -94,8 +95,6 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
     public void Cancel(PendingRequest request) => OnCancel?.Invoke(request);
 
     public void Report(CompletedRequest request) => Reported.Enqueue(request);
-
-    public void RaiseFloors(RecordVersion floor) { }
 
     public async ValueTask DisposeAsync() => await System.Terminate();
 }

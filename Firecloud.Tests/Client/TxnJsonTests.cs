@@ -50,7 +50,7 @@ public sealed class TxnJsonTests
         var gets = string.Join(',', Enumerable.Repeat("{'op':'get','key':'a'}", TxnJson.MaxListLength));
         Assert.Equal(TxnJson.MaxListLength, Parse($"\uFEFF{{'then':[{gets}]}}").ThenOperations.Count);
         var error = Assert.Throws<FormatException>(() => Parse($"{{'then':[{gets},{gets}]}}"));
-        Assert.Contains("$.then[1024]: The limit is 1024", error.Message, StringComparison.Ordinal);
+        Assert.Contains("$.then[8192]: The limit is 8192", error.Message, StringComparison.Ordinal);
     }
 
     private static Txn Parse(string json) => TxnJson.Parse(Encoding.UTF8.GetBytes(json.Replace('\'', '"')));

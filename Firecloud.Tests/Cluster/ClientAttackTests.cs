@@ -25,7 +25,7 @@ public sealed class ClientAttackTests
     private const string Settings =
         $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]\n"
         + $"akka.remote.firecloud-udp.client-secrets = [\"{TestSecrets.Clients}\", {{ name = billing, secret = \"{TestSecrets.Other}\" }}]\n"
-        + "firecloud.security.users = [\"billing - write\"]\n";
+        + "firecloud.security.users = [\"billing - write\", \"clients - write\"]\n";
 
     // A forged sender could redirect a response to a third party, or submit requests as the gateway of another node.
     [Theory]

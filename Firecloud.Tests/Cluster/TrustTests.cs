@@ -1,6 +1,7 @@
 // Tests that a peer with a client secret can use only client operations, and that a peer without a secret has no access.
 using System.Reflection;
 using Akka.Actor;
+using Firecloud.Actors.Control;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Messages;
@@ -41,8 +42,6 @@ public sealed class TrustTests
     public async Task Client_secret_allows_key_operations_but_not_admin_commands_or_backups()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
-        // Wait for Akka.Cluster to form, which proves that the message filter allows Akka.Cluster messages.
-        await cluster.UntilAsync(0, s => s.AkkaCluster.Count(m => m.Contains(" Up", StringComparison.Ordinal)) == 4);
         var node = $"127.0.0.1:{cluster.Ports[1]}";
         await using (var client = await ConnectAsync(node, ClientSecret))
         {
@@ -60,16 +59,13 @@ public sealed class TrustTests
                 default
             );
             Assert.Equal(RefusalCode.PermissionDenied, forged.Reason);
-            var scan = new ScanReader(client, await ClusterView.FetchAsync(client, default), withValues: true)
-            {
-                QuorumTimeout = TimeSpan.FromSeconds(1),
-            };
+            var scan = new RangeScanReader(client);
             refused = await Assert.ThrowsAsync<FirecloudRefusedException>(async () =>
             {
-                await foreach (var record in scan.ReadAsync(default))
+                await foreach (var record in scan.ReadAsync(withValues: true, default))
                     Assert.Fail($"{record}");
             });
-            Assert.Contains("Backups require the members' secret", refused.Message, StringComparison.Ordinal);
+            Assert.Contains("require the members' secret", refused.Message, StringComparison.Ordinal);
         }
         await using (var member = await ConnectAsync(node, MemberSecret))
         {
@@ -92,9 +88,11 @@ public sealed class TrustTests
     // If the allowlist blocked Akka.Cluster heartbeats, all members would appear unreachable and each node would log an attack
     // warning every ten seconds.
     [Fact]
-    public void Allowlist_permits_every_Akka_Cluster_message_type_except_router_pools()
+    public void Control_allowlist_permits_every_Akka_Cluster_message_type_except_router_pools()
     {
-        var allowed = AkkaOverUdp.Config.GetStringList("akka.remote.firecloud-udp.member-manifests");
+        var allowed = ControlSystem
+            .FixedConfig.GetStringList("akka.remote.firecloud-udp.member-manifests")
+            .Except(["A", "B", "C", "D"]);
         var manifests = typeof(Akka.Cluster.Serialization.ClusterMessageSerializer)
             .GetFields(BindingFlags.Static | BindingFlags.NonPublic)
             .Where(f => f.FieldType == typeof(string))

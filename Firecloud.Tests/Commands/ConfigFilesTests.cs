@@ -36,7 +36,7 @@ public sealed class ConfigFilesTests : IDisposable
     [InlineData("firecloud { node = 2 } // { [", 2)]
     [InlineData("firecloud { node = 3, storage.data-dir = \"a{node}}\\\"}\" }", 3)]
     [InlineData("mine = 4\nfirecloud.node = ${mine}", 4)]
-    [InlineData("firecloud.node = 5\nakka { loglevel = INFO, actor.serializers.own = \"T\" }\nakka.cluster.roles = [a]", 5)]
+    [InlineData("firecloud.node = 5\nakka { loglevel = INFO, actor.serializers.own = \"T\" }\nakka.extensions = [a]", 5)]
     public void ConfigFiles_does_not_mistake_valid_HOCON_for_a_syntax_error(string text, int node) =>
         Assert.Equal(node, Read(text).GetInt("firecloud.node"));
 

@@ -13,7 +13,7 @@ public sealed class CellChecksTests
     private static readonly CellStatus Zero = CreateCell(0, "a:1", "b:1", "c:1");
     private static readonly CellStatus One = CreateCell(1, "x:1", "y:1", "z:1");
     private static readonly ControlPlaneStatus Control = new("a:2", true, [new("s:1", null, true, true, null)], "y:1", null);
-    private static readonly ScaleOutStatus Healthy = new(0, [Zero, One], "running", null, Control);
+    private static readonly ScaleOutStatus Healthy = new(0, [Zero, One], "running", null, Control) { ClusterId = "c0" };
     private static readonly ScaleOutStatus Empty = Healthy with { Cells = [Zero with { Shards = 4 }, One with { Shards = 0 }] };
     private static readonly ScaleOutStatus NoSpare = Healthy with { ControlPlane = Control with { Nodes = [] } };
     private static readonly ScaleOutStatus Moving = Healthy with
@@ -33,6 +33,13 @@ public sealed class CellChecksTests
             ""
         ),
         ["x:1 A move of 2 shards in which cell 1 takes part may be stuck"] = (Moving, "xyz"),
+        ["x:1 Cell 1 has lost its data."] = (
+            Healthy with
+            {
+                Cells = [Zero, One with { Fault = "Cell 1 has lost its data." }],
+            },
+            ""
+        ),
         ["a:1 The shards are not balanced"] = (Empty, ""),
         ["a:1 The balancer is in the mode 'paused'"] = (Healthy with { Balancer = "paused" }, ""),
         ["a:1 No member has joined the control plane"] = (Healthy with { ControlPlane = null }, ""),
@@ -157,6 +164,17 @@ public sealed class CellChecksTests
 
         static IEnumerable<string> Describe(ScaleOutStatus before, ScaleOutStatus after) =>
             StatusChanges.Describe(CreateStatus(before, Zero, "a:1"), CreateStatus(after, Zero, "a:1")).Select(e => e.Text);
+    }
+
+    [Fact]
+    public void Web_page_events_never_carry_the_time_of_a_much_later_observation()
+    {
+        var before = CreateStatus(Healthy, Zero, "a:1") with { UptimeMs = 900_000 };
+        var after = before with { UptimeMs = 40_000, Serving = false };
+
+        var restart = Assert.Single(StatusChanges.GetEvents("a:1", (0, before), (100_000, after)));
+
+        Assert.Equal((60_000, "The node restarted."), (restart.AtMs, restart.Text));
     }
 
     private static CellProgress CreateProgress(bool isRemoval, uint revision = 0) =>

@@ -116,7 +116,7 @@ public sealed class RegistrationTests(ClientFixture fixture) : IClassFixture<Cli
     public async Task Embedded_node_provides_its_client_when_the_actor_system_has_a_custom_name()
     {
         var node = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
-        var settings = $"firecloud {{ members = [\"{node}\"], votes = [1], node = 0, storage.kind = memory, cluster = off }}";
+        var settings = $"firecloud {{ members = [\"{node}\"], votes = [1], node = 0, storage.kind = memory }}";
         _builder.Services.AddAkka("shop", akka => akka.WithFirecloudNode(settings)).AddFirecloudFromActorSystem();
         _builder.Services.AddKeyedFirecloud("remote", $"{node},nodeSystemName=shop");
         using var host = _builder.Build();

@@ -37,7 +37,7 @@ public sealed class ClaimTests
             Assert.Equal("OK [17] []", await client.RequestAsync(cluster.Ports[1], "PUT [k] [v] [17]"));
         }
         var claim = new PendingCall(
-            ReservedKeys.Create($"kv739 {client.Address} 17"),
+            ReservedKeys.CreateInShard(new Key("k").ShardHash, System.Text.Encoding.ASCII.GetBytes($"kv739 {client.Address} 17")),
             Operation.Get with
             {
                 ReturnsExpiry = true,

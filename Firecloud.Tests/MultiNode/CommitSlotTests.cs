@@ -1,4 +1,3 @@
-using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Protocol.Messages;
@@ -6,6 +5,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Watch;
+using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using Xunit.Abstractions;
@@ -33,7 +33,7 @@ public sealed class CommitSlotTests(ITestOutputHelper output) : MultiNodeTestKit
         await client.Transactions.RunAsync([commit], null, CancellationToken.None);
         Assert.Equal(RefusalCode.BadRequest, commit.Results[0].Reason);
         await RunAsync(client, Slot, Operation.Put(new CommitRecord(1, writes, null).Encode()));
-        await RunAsync(client, TransactionKeys.RunningBackups, Operation.Put([1]));
+        await RunAsync(client, TransactionKeys.ForBackupList(0), Operation.Put([1]));
         // The slot version is hostile too, because it names a member that does not exist.
         var held = new TransactionLock(new TransactionId(1, 1), Make.Version(1, 1, node: 7), Priority: 1, TimeoutMs: 1);
         await RunAsync(client, new Key("a"), TransactionStep.CreateLock(held, waitPriority: 1));
@@ -53,16 +53,16 @@ public sealed class CommitSlotTests(ITestOutputHelper output) : MultiNodeTestKit
         await CrashAsync(0);
         await EventuallyAsync(async () =>
         {
-            NodeActor(1, SlotCleanerActor.Name).Tell(Tick.Instance);
+            NodeActor(1, ActorNames.SlotCleaner).Tell(Tick.Instance);
             Assert.Null((await RunAsync(client, Slot, Operation.Get)).Value);
         });
-        Assert.Equal([1], (await RunAsync(client, TransactionKeys.RunningBackups, Operation.Get)).Value);
+        Assert.Equal([1], (await RunAsync(client, TransactionKeys.ForBackupList(0), Operation.Get)).Value);
     }
 
     [Fact]
     public void Range_reads_and_watches_exclude_the_keys_of_transactions_even_when_a_client_names_them()
     {
-        foreach (var key in new[] { Slot, TransactionKeys.RunningBackups })
+        foreach (var key in new[] { Slot, TransactionKeys.ForBackupList(0) })
         {
             Assert.True(ReservedKeys.Contains(key)); // Scans and exports skip all reserved keys.
             Assert.False(RangeScope.Unrestricted.Contains(key));

@@ -54,7 +54,7 @@ public sealed class FaultsUnderLoadTests(ITestOutputHelper output) : MultiNodeTe
 
     private async Task RestartEachAsync(int rounds, int operationsPerRestart)
     {
-        await StartClusterAsync(WithAkkaCluster);
+        await StartClusterAsync(WithControlPlane);
         var load = CreateLoad(LiveNodes);
 
         var result = await load.RunAsync(async () =>

@@ -44,7 +44,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
             // without bootstrapping a new cluster.
             await AwaitAllStatusesAsync(s =>
                 s is { State: "waiting", Cluster: null, Store.MovedAsideDirectories.Count: 1 }
-                && s.NotVotingReason!.Contains("this node (it ", StringComparison.Ordinal)
+                && s.NotVotingReason!.Contains("Details: this node ", StringComparison.Ordinal)
                 && s.Members.All(m => m.Node == s.Node || s.NotVotingReason.Contains(m.Address, StringComparison.Ordinal))
             );
             Assert.NotEqual(ResultKind.Done, (await SendAsync(0, "key", Operation.Get, timeoutMs: 300)).Kind);

@@ -21,7 +21,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
     [Fact]
     public async Task Clients_are_served_during_a_series_of_membership_changes()
     {
-        await StartClusterAsync(WithAkkaCluster, spares: 2);
+        await StartClusterAsync(WithControlPlane, spares: 2);
         var load = CreateLoad([0, 1]);
 
         var result = await load.RunAsync(async () =>

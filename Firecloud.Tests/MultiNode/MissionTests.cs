@@ -1,4 +1,7 @@
+using Akka.Actor;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -6,10 +9,10 @@ namespace Firecloud.Tests.MultiNode;
 
 /// <summary>
 /// Tests the availability guarantees, one test per requirement. The master has two votes, the three other nodes have one
-/// vote each, and a quorum is three votes. Every test runs with the transport's fast path on and off.
+/// vote each, and a quorum is three votes. Every test runs with the transport's fast path on and off, and with the control
+/// port blocked.
 /// </summary>
-public abstract class MissionTests(ITestOutputHelper output, string fastPath)
-    : MultiNodeTestKit(output, $"akka.remote.firecloud-udp.fast-path = {fastPath}\n{WithAkkaCluster}")
+public abstract class MissionTests(ITestOutputHelper output, string settings) : MultiNodeTestKit(output, settings)
 {
     private const int Master = 0;
 
@@ -140,6 +143,25 @@ public abstract class MissionTests(ITestOutputHelper output, string fastPath)
     }
 }
 
-public sealed class MissionTestsWithFastPath(ITestOutputHelper output) : MissionTests(output, fastPath: "on");
+public sealed class MissionTestsWithFastPath(ITestOutputHelper output) : MissionTests(output, WithControlPlane);
 
-public sealed class MissionTestsWithoutFastPath(ITestOutputHelper output) : MissionTests(output, fastPath: "off");
+public sealed class MissionTestsWithoutFastPath(ITestOutputHelper output)
+    : MissionTests(output, "akka.remote.firecloud-udp.fast-path = off");
+
+public sealed class MissionTestsWithBlockedControlPort(ITestOutputHelper output) : MissionTests(output, WithControlPlane)
+{
+    private readonly List<ActorSystem> _controlSystems = [];
+
+    protected override void OnControlSystemCreated(ActorSystem system)
+    {
+        lock (_controlSystems)
+        {
+            foreach (var other in _controlSystems)
+                _ = Task.WhenAll(BlockAsync(system, other), BlockAsync(other, system));
+            _controlSystems.Add(system);
+        }
+
+        static Task BlockAsync(ActorSystem from, ActorSystem to) =>
+            UdpTransport.Manage(from, new SetLinkFault(((ExtendedActorSystem)to).Provider.DefaultAddress, LinkFault.Partition));
+    }
+}

@@ -53,13 +53,12 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         akka.scheduler.implementation = "Firecloud.Transport.Timing.SleepingScheduler, Firecloud.Transport"
         """;
 
-    /// <summary>The setting that makes nodes join Akka.Cluster, as they do in production.</summary>
-    protected const string WithAkkaCluster = "firecloud.cluster = on";
+    /// <summary>The setting that makes nodes run the control plane, as they do in production.</summary>
+    protected const string WithControlPlane = "firecloud.control.enabled = on";
 
-    // Akka.Cluster is advisory and expensive to start, so it is disabled unless a test enables it.
     private const string NodeConfig = """
         akka { loglevel = INFO, loggers = [], stdout-loglevel = ERROR, test.startup-timeout = 60 s }
-        firecloud { cluster = off, storage.reserve = 12 MiB }
+        firecloud.storage.reserve = 12 MiB
         """;
 
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(25);
@@ -103,7 +102,12 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         );
         foreach (var node in LiveNodes)
             AttachProbe(node);
+        foreach (var node in LiveNodes)
+            await Cluster.UntilAsync(node, _ => Cluster.Node(node).ControlPlane is null or { Status: not null });
     }
+
+    /// <summary>Handles a new control system before it joins. Several threads can call this method at once.</summary>
+    protected virtual void OnControlSystemCreated(ActorSystem system) { }
 
     /// <summary>Starts the given stopped nodes and attaches a new Akka test probe to each.</summary>
     protected void Start(params int[] nodes)
@@ -348,6 +352,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         InitializeLogger(system, $"[node {node}] ");
         _probes[node] = CreateTestProbe(system);
         Cluster.Node(node).Subscribe(_probes[node]);
+        Cluster.Node(node).StartControlPlane(OnControlSystemCreated);
     }
 
     /// <summary>A request whose result is sent to a probe.</summary>

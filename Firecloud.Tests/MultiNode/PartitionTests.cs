@@ -79,7 +79,7 @@ public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(
 
     private async Task SplitAndHealAsync(Func<int, bool> continueAfterRounds)
     {
-        await StartClusterAsync(WithAkkaCluster);
+        await StartClusterAsync(WithControlPlane);
         foreach (var node in LiveNodes)
         {
             Cluster.System(node).EventStream.Subscribe(TestActor, typeof(QuarantinedEvent));

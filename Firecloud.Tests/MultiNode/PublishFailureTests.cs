@@ -8,7 +8,7 @@ namespace Firecloud.Tests.MultiNode;
 /// <summary>Tests the delivery of published messages while links fail, nodes restart and the members change.</summary>
 public sealed class PublishFailureTests
 {
-    private const string Settings = "firecloud { cluster = off, resp.listen = \"127.0.0.1:0\" }";
+    private const string Settings = "firecloud { resp.listen = \"127.0.0.1:0\" }";
 
     [Fact]
     public async Task Message_is_delivered_once_when_a_link_fails_and_after_a_short_partition()

@@ -16,6 +16,17 @@ public class CollectionTests
     );
 
     [Fact]
+    public void Adding_a_member_copies_a_large_collection_only_once()
+    {
+        var names = Enumerable.Range(0, 5000).Select(i => BitConverter.GetBytes(i)).ToList();
+        var (before, operand) = (CollectionValue.EncodeSet(names.SkipLast(1)), CollectionEdit.Add(names.TakeLast(1)).Value!);
+        var allocatedBefore = GC.GetAllocatedBytesForCurrentThread();
+        CollectionEdit.Apply(operand, before, out var after, out _, out _);
+        Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - allocatedBefore, 0, before.Length * 3 / 2);
+        Assert.Equal(CollectionValue.EncodeSet(names), after);
+    }
+
+    [Fact]
     public void Retry_of_a_pop_returns_the_same_members_or_none_and_removes_no_others()
     {
         var owner = new OwnerHarness().BecomeOwner();

@@ -128,9 +128,9 @@ public sealed class OwnerLockTests
             }
         );
         var resolver = new LockResolver(harness.Gateway, new TransactionCounters(), Rules.Protocol);
-        resolver.Resolve([.. Enumerable.Range(1, 5000).Select(attempt => CreateOverdue(slot: 1, attempt, principalTag: 7))]);
+        resolver.Resolve([.. Enumerable.Range(1, 5000).Select(attempt => CreateOverdue(slot: 1, attempt, principalTag: 7))], 0);
 
-        resolver.Resolve([CreateOverdue(slot: 2, attempt: 1, principalTag: 8)]);
+        resolver.Resolve([CreateOverdue(slot: 2, attempt: 1, principalTag: 8)], 0);
 
         var fenced = new List<Key>();
         while (fenced.Count < 6)

@@ -69,7 +69,7 @@ public class ReReplicationTests
         foreach (var (member, request) in reReplication.ScanRequests.ToArray())
         {
             var end = ScanPosition.End(ThreeMembers.Shards);
-            reReplication.OnPage(new(member, Epoch, request.Nonce, new CrashVector(3), request.After, end, default, entries), 0);
+            reReplication.OnPage(new(member, Epoch, request.Nonce, new CrashVector(3), request.After, end, entries), 0);
         }
 
         while (completed < reReplication.Gets.Count)
@@ -77,6 +77,38 @@ public class ReReplicationTests
 
         Assert.Equal((1000, true), (completed, reReplication.IsDone));
         Assert.InRange(reported, 1, 20);
+    }
+
+    [Fact]
+    public void ReReplication_uses_a_page_that_arrives_after_its_request_was_repeated()
+    {
+        var reReplication = new ReReplication(ThreeMembers);
+        for (var now = 0; now <= 3000; now += 50)
+            reReplication.OnTick(now, activeMembers: [0, 1, 2]);
+        Assert.Equal(9, reReplication.ScanRequests.Count);
+
+        foreach (var (member, request) in reReplication.ScanRequests[..3])
+            reReplication.OnPage(new(member, Epoch, request.Nonce, new(3), request.After, ScanPosition.End(1), []), 3000);
+
+        Assert.True(reReplication.IsDone);
+    }
+
+    [Fact]
+    public void Reconfigurator_keeps_its_progress_while_another_member_is_preferred()
+    {
+        var preferred = ThreeMembers.GetPreferredOwner(0, [0, 1, 2]);
+        var others = MemberSet.Of(0, 1, 2).Without(preferred);
+        var record = new ConfigurationRecord(ThreeMembers) { Unsettled = [new Votes([2, 1, 1])] };
+        var reconfigurator = new Reconfigurator(ThreeMembers.GetPreferredOwner(0, others), record);
+        reconfigurator.OnTick(0, others);
+        reconfigurator.Requests.Single().Complete(new OperationResult(ResultKind.Done));
+        var started = Assert.IsType<ReReplication>(reconfigurator.ReReplication);
+
+        reconfigurator.OnTick(1, [0, 1, 2]);
+        Assert.Empty(reconfigurator.ScanRequests);
+        reconfigurator.OnTick(2, others);
+
+        Assert.Same(started, reconfigurator.ReReplication);
     }
 
     // The vote assignments of previous configurations must be kept until re-replication completes. Otherwise, the next
@@ -100,7 +132,7 @@ public class ReReplicationTests
         var end = new ScanPosition(ThreeMembers.Shards, 0, null);
         foreach (var (member, scanRequest) in reconfigurator.ScanRequests.ToArray())
             reconfigurator.OnPage(
-                new ScanResponse(member, Epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, default, [])
+                new ScanResponse(member, Epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, [])
             );
         reconfigurator.OnTick(100, activeMembers: [0, 1, 2]);
         reconfigurator.Requests.Single().Complete(new OperationResult(ResultKind.Done));
@@ -133,7 +165,7 @@ public class ReReplicationTests
                     ];
             var end = new ScanPosition(ThreeMembers.Shards, 0, null);
             reReplication.OnPage(
-                new ScanResponse(member, epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, default, entries),
+                new ScanResponse(member, epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, entries),
                 0
             );
         }

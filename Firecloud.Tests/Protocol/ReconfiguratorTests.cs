@@ -123,16 +123,7 @@ public class ReconfiguratorTests
                 reconfigurator.ReReplication!.ScanRequests.Clear();
                 var end = new ScanPosition(1, 0, null);
                 reconfigurator.OnPage(
-                    new ScanResponse(
-                        member,
-                        scanRequest.Epoch,
-                        scanRequest.Nonce,
-                        new CrashVector(4),
-                        scanRequest.After,
-                        end,
-                        default,
-                        []
-                    )
+                    new ScanResponse(member, scanRequest.Epoch, scanRequest.Nonce, new CrashVector(4), scanRequest.After, end, [])
                 );
             }
             if (reconfigurator.PendingUpdate is not { } update)

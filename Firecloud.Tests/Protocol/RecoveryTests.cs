@@ -213,6 +213,8 @@ public class RecoveryTests
         for (var time = 3000; time < 6000 && !_rig.Recovery.IsDone; time += 100)
             _rig.Step(time);
         Assert.True(_rig.Recovery.IsDone);
+        // The unresponsive members may know any incarnation of the current epoch.
+        Assert.InRange(_rig.Recovery.Incarnation, CrashVector.NextIncarnation(0, Configuration.FirstEpoch + 1), long.MaxValue);
     }
 
     [Fact]

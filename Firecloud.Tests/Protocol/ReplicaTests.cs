@@ -68,6 +68,7 @@ public class ReplicaTests
         var output = _replica.Flush();
         Assert.Equal(1ul, Assert.IsType<RangePage>(Assert.Single(output.Immediate).Message).Nonce);
         Assert.Empty(output.AfterSync);
+        Assert.Empty(_replica.Flush().Immediate); // This flush reads the second page.
         Sync();
         var sent = Assert.Single(_replica.Flush().AfterSync);
         Assert.Equal((ReplicaReceiver.RangeReader, 1), (sent.To, sent.Member));

@@ -31,7 +31,7 @@ public class ScanTests
     }
 
     [Fact]
-    public void Scan_keeps_its_key_order_progress_and_promise_when_it_continues_in_another_configuration()
+    public void Scan_returns_the_keys_in_order_and_reports_its_progress()
     {
         var bench = new ScanHarness(shards: Shards);
         string[] keys = [.. Enumerable.Range(0, 100).Select(i => $"k{i}").Order(StringComparer.Ordinal)];
@@ -39,8 +39,6 @@ public class ScanTests
             bench.StoreAccepted(key, Make.Version(1, 1), "v", 0, 1, 2, 3);
         var found = bench.RunRounds(size: 1, rounds: 25);
         Assert.Equal(0.25, bench.Scan.Progress);
-        bench.Start(bench.Scan.ContinueIn(bench.Replicas.Configuration));
-        Assert.Equal((0.25, Make.Version(1, 1).Ballot), (bench.Scan.Progress, bench.Scan.Promised));
         found.AddRange(bench.RunRounds(size: 1, rounds: 25));
         Assert.Equal(0.5, bench.Scan.Progress);
         found.AddRange(bench.Run());
@@ -181,16 +179,6 @@ public class ScanTests
         var empty = new ScanHarness(shards: 256, byLeaf: byLeaf);
         Assert.Empty(empty.Run());
         Assert.Equal(pagesPerMember * 4, empty.PageCount);
-    }
-
-    [Fact]
-    public void Scan_reports_the_highest_promised_ballot_across_shards()
-    {
-        var bench = new ScanHarness(shards: Shards);
-        bench.Replicas.Stores[1].SetPromised(2, Make.Ballot(7));
-        bench.Replicas.Stores[3].SetPromised(0, Make.Ballot(5));
-        bench.Run();
-        Assert.Equal(Make.Ballot(7), bench.Scan.Promised);
     }
 
     [Fact]

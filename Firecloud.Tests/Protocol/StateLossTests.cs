@@ -27,7 +27,8 @@ public class StateLossTests
         ExchangeAllHeartbeats();
         Assert.All(_nodes, n => Assert.Equal((NodeState.Waiting, 0ul), (n.State, n.ClusterId)));
         var reason = _nodes[0].GetNotVotingReason(Name)!;
-        Assert.Contains("this node (it was wiped), node 1, node 2, node 3 lost the data", reason, StringComparison.Ordinal);
+        Assert.Contains("this node, node 1, node 2, node 3 lost the data", reason, StringComparison.Ordinal);
+        Assert.Equal($"{AdminDetails.Remove(reason)} Details: this node was wiped", reason);
         Assert.Contains("firecloud bootstrap", reason, StringComparison.Ordinal);
         Assert.Null(_nodes[1].TryBootstrap());
         ExchangeAllHeartbeats();
@@ -270,7 +271,7 @@ public class StateLossTests
         );
         var lost = CreateSingleNode(new StoreIdentity(10) { ReplacesLostStore = true });
         Assert.Equal(NodeState.Waiting, lost.State);
-        Assert.Contains("this node (it was wiped) lost the data", lost.GetNotVotingReason(Name), StringComparison.Ordinal);
+        Assert.Contains("this node lost the data", lost.GetNotVotingReason(Name), StringComparison.Ordinal);
     }
 
     private static string Name(int member) => $"node {member}";

@@ -28,7 +28,7 @@ public sealed class TransactionProtocolTests
     public TransactionProtocolTests()
     {
         var slotName = UInt128.Zero;
-        _context = new TransactionContext(() => _cluster.NowMs, () => ++slotName, () => _clientLimits);
+        _context = new TransactionContext(() => _cluster.NowMs, () => ++slotName, () => _clientLimits, () => Make.Map(Shards));
         Assert.All(Keys, key => Assert.Equal(ResultKind.Done, Call(key, Make.Put("old")).Kind));
     }
 
@@ -56,15 +56,34 @@ public sealed class TransactionProtocolTests
         RunUntilClientStops(hasCommitted);
         var scanner = new ExpirationScanner(_cluster.Stores[3], maxKeys: 10);
         var dueMs = _context.LockTimeoutMs + ExpirationScanner.GraceMs;
-        Assert.Empty(scanner.FindExpiredKeys(0, dueMs - 1));
+        var configuration = _cluster.Nodes[3].Proposer.Context.Configuration;
+        Assert.Empty(scanner.FindExpiredKeys(configuration, 0, dueMs - 1));
 
-        var report = new RefreshRequest(3, [], []) { Expired = scanner.FindExpiredKeys(1000, dueMs) };
+        var report = new RefreshRequest(3, [], []) { Expired = scanner.FindExpiredKeys(configuration, 1000, dueMs) };
         Array.ForEach(_cluster.Nodes, node => node.OnRefresh(report));
         _cluster.RunUntil(_cluster.NowMs + 200);
 
         Assert.All(Keys.Select(key => _cluster.Stores[3].Get(key.Shard(Shards), key).Record), record =>
             Assert.Equal((null, hasCommitted ? "new" : "old"), (record.Lock, Make.Text(record.Value)))
         );
+    }
+
+    [Theory, InlineData(1, "old"), InlineData(2, "new")]
+    public void Owners_give_all_parts_the_outcome_of_the_leader_when_the_client_stops(int commitRounds, string expected)
+    {
+        TransactionKey[] keys = [.. Keys.Select((key, i) => new TransactionKey(key, mayWrite: true) { Part = i })];
+        foreach (var phase in new Transaction(_context, keys, 5000, 100).Run())
+        {
+            if (phase == Phase.Evaluation)
+                Assert.All(keys, key => key.Run(Make.Put("new"), MaxValueBytes));
+            else if (phase.Requests[0].Operation.Kind == OperationKind.CompareVersionAndSet && commitRounds-- == 0)
+                break;
+            else
+                phase.Results = [.. phase.Requests.Select(request => Call(request.Key, request.Operation))];
+        }
+
+        Assert.Equal(expected, Make.Text(Call(Keys[2], Operation.Get).Value));
+        Assert.Equal([expected, expected, expected], ReadAll());
     }
 
     [Fact]
@@ -82,9 +101,9 @@ public sealed class TransactionProtocolTests
     public void SlotCleaner_waits_for_the_resolution_of_a_lock_when_its_finish_is_refused()
     {
         Run([Keys[0]], Make.Put("new"), stopBefore: OperationKind.Finish);
-        var slot = TransactionKeys.ForSlot(1);
+        var slot = TransactionKeys.ForSlot(Rules.Protocol.Transactions.GetSlotName(Keys[0], 1));
 
-        foreach (var phase in SlotCleaner.Delete(slot, Call(slot, Operation.Get).Version, Rules.Protocol))
+        foreach (var phase in SlotCleaner.Delete(slot, Call(slot, Operation.Get).Version, Shards, Rules.Protocol))
         {
             phase.Results =
             [
@@ -127,7 +146,7 @@ public sealed class TransactionProtocolTests
     }
 
     [Theory]
-    [InlineData(Transaction.MaxKeys + 1, 1, "the limit is 1024")]
+    [InlineData(Transaction.MaxKeys + 1, 1, "the limit is 8192")]
     [InlineData(3, MaxValueBytes, "the limit is 80000")]
     [InlineData(1, MaxValueBytes + 1, "the limit is 40000")]
     public void Transaction_is_refused_and_leaves_no_lock_when_it_exceeds_a_limit(int keys, int valueBytes, string message)
@@ -195,6 +214,8 @@ public sealed class TransactionProtocolTests
         Assert.NotEqual(0, Counters.Sum(counters => counters.LockWaits));
 
         _cluster.RunUntil(_cluster.NowMs + 2000);
+        // The lock of each key can have the longest timeout, so they must not all count against one transaction.
+        Assert.All(Keys, key => Assert.Equal(ResultKind.Done, Call(key, Operation.Get).Kind));
 
         Assert.Equal(ResultKind.Done, Run(Keys, Make.Put("new"))?.Kind);
         Assert.Equal(["new", "new", "new"], ReadAll());

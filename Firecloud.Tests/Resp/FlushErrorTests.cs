@@ -1,6 +1,5 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Commands;
-using Firecloud.Server.Shared;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

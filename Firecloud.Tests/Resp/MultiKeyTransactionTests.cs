@@ -117,20 +117,20 @@ public sealed class MultiKeyTransactionTests
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("max-output = 1MiB", 1);
         await using var client = await cluster.ConnectAsync();
-        var (keys, large) = (Keys(1024), new string('x', 800_000));
+        var (keys, large) = (Keys(8192), new string('x', 800_000));
         var responses = await client.PipelineAsync(["WATCH", .. keys], ["MULTI"], ["SET", "a", "1"], ["EXEC"]);
-        Assert.Matches("^-ERR EXEC: The transaction has 1025 keys, but the limit is 1024", responses[^1]);
+        Assert.Matches("^-EXECABORT .* The transaction has 8193 keys, but the limit is 8192", responses[^1]);
         responses = await client.PipelineAsync(["WATCH", .. keys], ["WATCH", "a"], ["MULTI"], ["SET", "a", "1"], ["EXEC"]);
-        Assert.Matches("^-ERR WATCH would watch 1025 keys, but the limit is 1024", responses[1]);
+        Assert.Matches("^-ERR WATCH would watch 8193 keys, but the limit is 8192", responses[1]);
         Assert.Matches("^-EXECABORT ", responses[^1]);
         responses = await client.PipelineAsync([
             ["MULTI"],
-            .. Enumerable.Repeat<string[]>(["MGET", .. keys], 33),
+            .. Enumerable.Repeat<string[]>(["MGET", .. keys], 5),
             ["EXEC"],
         ]);
-        Assert.Matches("^-ERR .* 33792 key arguments, but the limit is 32768", responses[^2]);
+        Assert.Matches("^-ERR .* 40960 key arguments, but the limit is 32768", responses[^2]);
         Assert.Matches(
-            "^-ERR MSET: The transaction writes 2400000 bytes",
+            "^-ERR MSET: The transaction writes 2400003 bytes",
             await client.ExecuteAsync(MSet(["a", "b", "c"], large))
         );
         responses = await client.PipelineAsync([
@@ -138,15 +138,12 @@ public sealed class MultiKeyTransactionTests
             .. keys[..100].Select(k => new[] { "SETRANGE", k, "999999", "x" }),
             ["EXEC"],
         ]);
-        Assert.Matches("^-ERR EXEC: The transaction writes 3000000 bytes", responses[^1]);
+        Assert.Matches("^-EXECABORT .* The transaction writes 3000\\d{3} bytes", responses[^1]);
         Assert.Equal(":0", await client.ExecuteAsync(["EXISTS", "a", "b", "c", .. keys[..100]]));
 
         Assert.Equal("+OK", await client.ExecuteAsync(MSet(["a", "b"], large)));
         Assert.Matches("^-ERR DEL: The key is empty", await client.ExecuteAsync("DEL", "a", ""));
-        Assert.Matches(
-            "^-ERR MGET: The transaction would read at least 1600000 bytes",
-            await client.ExecuteAsync("MGET", "a", "b")
-        );
+        Assert.Matches("^-ERR MGET: The command would read at least 1600000 bytes", await client.ExecuteAsync("MGET", "a", "b"));
         // Commands that ignore the values are not limited by their size.
         Assert.Equal([":2", ":2"], await client.PipelineAsync(["EXISTS", "a", "b"], ["DEL", "a", "b"]));
 
@@ -155,10 +152,10 @@ public sealed class MultiKeyTransactionTests
         Assert.Equal("+OK", await client.ExecuteAsync(MSet(keys[..200], medium)));
         Assert.Equal(20, (await client.ExecuteAsync(["MGET", .. keys[..20]])).Split(", ").Count(v => v.Length > 8000));
         Assert.Matches(
-            "^-ERR MGET: The transaction would read at least 1600000 bytes",
-            await client.ExecuteAsync(["MGET", .. keys])
+            "^-ERR MGET: The command would read at least 1056000 bytes",
+            await client.ExecuteAsync(["MGET", .. keys[..1024]])
         );
-        Assert.Equal("+OK", await client.ExecuteAsync(MSet(keys, "1")));
+        Assert.Equal("+OK", await client.ExecuteAsync(MSet(keys[..1024], "1")));
     }
 
     [Fact]
@@ -220,12 +217,12 @@ public sealed class MultiKeyTransactionTests
         browser.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
         await using var client = await cluster.ConnectAsync();
 
-        // A transaction creates a commit slot before it locks a key, and DBSIZE counts the slots.
+        // A transaction creates a commit slot before it locks a key, and the key counter includes the slots.
         await client.ExecuteAsync("AUTH", "reader", "sesame");
-        Assert.Equal(":1", await CountRecordsAfterConflictsAsync(MGetAsync));
-        Assert.Equal(":1", await CountRecordsAfterConflictsAsync(PostAsync));
+        Assert.Equal(1, await CountRecordsAfterConflictsAsync(MGetAsync));
+        Assert.Equal(1, await CountRecordsAfterConflictsAsync(PostAsync));
         await client.ExecuteAsync("AUTH", "writer", "sesame");
-        Assert.NotEqual(":1", await CountRecordsAfterConflictsAsync(MGetAsync));
+        Assert.NotEqual(1, await CountRecordsAfterConflictsAsync(MGetAsync));
 
         async Task MGetAsync() => Assert.StartsWith("[", await client.ExecuteAsync("MGET", "hot", "b"), StringComparison.Ordinal);
 
@@ -236,7 +233,7 @@ public sealed class MultiKeyTransactionTests
             response.EnsureSuccessStatusCode();
         }
 
-        async Task<string> CountRecordsAfterConflictsAsync(Func<Task> read)
+        async Task<long> CountRecordsAfterConflictsAsync(Func<Task> read)
         {
             var counters = cluster.Node(0).Counters.Transactions;
             var target = counters.Conflicts + 5;
@@ -244,7 +241,7 @@ public sealed class MultiKeyTransactionTests
             while (counters.Conflicts < target && !reading.IsCompleted)
                 await cluster.PutAsync(0, "hot", "v");
             await reading;
-            return await client.ExecuteAsync("DBSIZE");
+            return cluster.Node(0).Counters.Keys;
 
             async Task ReadAsync()
             {

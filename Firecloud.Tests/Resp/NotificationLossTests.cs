@@ -183,7 +183,7 @@ public sealed class NotificationLossTests
         await using var cluster = await InProcessCluster.StartAsync([1]);
         var client = FirecloudClient.For(cluster.System(0));
         using var work = new FairWorkQueue();
-        using var watches = new KeyWatches(() => client, work, TimeProvider.System);
+        using var watches = new KeyWatches(client.Operations, work, TimeProvider.System);
         var (failing, healthy) = (new FakeSubscriber { Fails = true }, new FakeSubscriber());
         Assert.Null(await watches.SubscribeAsync(failing, new HashSet<string> { "k" }));
         Assert.Null(await watches.SubscribeAsync(healthy, new HashSet<string> { "k" }));
@@ -194,17 +194,6 @@ public sealed class NotificationLossTests
         await healthy.Gap.Task.WaitAsync(Timeout);
         var refusal = await watches.SubscribeAsync(new FakeSubscriber(), new HashSet<string> { "k" });
         Assert.StartsWith("NOQUORUM", refusal, StringComparison.Ordinal);
-    }
-
-    [Fact]
-    public async Task Subscribe_returns_an_error_when_the_factory_for_the_internal_FirecloudClient_throws()
-    {
-        using var work = new FairWorkQueue();
-        using var watches = new KeyWatches(() => throw new InvalidOperationException("test failure"), work, TimeProvider.System);
-        var subscriber = new FakeSubscriber();
-        var refusal = await watches.SubscribeAsync(subscriber, new HashSet<string> { "k" });
-        Assert.Contains("test failure", refusal, StringComparison.Ordinal);
-        watches.UnsubscribeAll(subscriber);
     }
 
     private static Task<RespTestClient> OpenAsync(InProcessCluster cluster, int protocol, params string[] command) =>

@@ -51,7 +51,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
         Assert.Equal(Message("all:1", "hi"), await remote.ReadAsync());
         Assert.Equal(PatternMessage("all:[0-9]", "all:1", "hi"), await ownPattern.ReadAsync());
         Assert.Equal(PatternMessage("all:*", "all:1", "hi"), await otherPattern.ReadAsync());
-        Assert.Equal("[\"all:1\", :1]", await publisher.ExecuteAsync("PUBSUB", "NUMSUB", "all:1"));
+        Assert.Equal("[\"all:1\", :2]", await publisher.ExecuteAsync("PUBSUB", "NUMSUB", "all:1"));
         await Cluster.UntilAsync(0, status => status.Counters["pubsubPublished"] >= 2 && status.Counters["pubsubDelivered"] > 0);
     }
 
@@ -137,7 +137,7 @@ public sealed class PublishTests(PublishFixture fixture) : IClassFixture<Publish
     {
         await using RespTestClient ann = await ConnectAsync("ann", 0),
             reader = await ConnectAsync("reader", 0),
-            bob = await ConnectAsync("bob", 0, "SUBSCRIBE", "bob:secret");
+            bob = await ConnectAsync("bob", 1, "SUBSCRIBE", "bob:secret");
         Assert.StartsWith("-NOPERM", await reader.ExecuteAsync("PUBLISH", "ann:1", "m"), StringComparison.Ordinal);
         foreach (var command in new[] { "PUBLISH bob:secret m", "SUBSCRIBE ann:1 bob:secret", "SUBSCRIBE an", "PSUBSCRIBE b*" })
             Assert.Equal([$"-{ChannelNames.NoPermission}"], await RunAsync(ann, command));

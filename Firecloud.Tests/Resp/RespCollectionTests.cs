@@ -53,17 +53,17 @@ public sealed class RespCollectionTests(RangeServerFixture fixture)
     }
 
     [Theory]
-    [InlineData("ZMPOP 1025 # MIN")]
-    [InlineData("SINTERCARD 1025 #")]
-    [InlineData("ZUNIONSTORE k 1025 #")]
+    [InlineData("ZMPOP 8193 # MIN")]
+    [InlineData("SINTERCARD 8193 #")]
+    [InlineData("ZUNIONSTORE k 8193 #")]
     public async Task Command_is_rejected_before_it_is_planned_when_its_key_count_exceeds_the_limit(string command)
     {
         await using var client = await fixture.ConnectAsync();
         var response = await RunAsync(
             client,
-            command.Replace("#", string.Join(' ', Enumerable.Range(0, 1025)), StringComparison.Ordinal)
+            command.Replace("#", string.Join(' ', Enumerable.Range(0, 8193)), StringComparison.Ordinal)
         );
-        Assert.Contains("the limit is 1024 (firecloud.resp.max-pipeline)", response, StringComparison.Ordinal);
+        Assert.Contains("the limit is 8192", response, StringComparison.Ordinal);
     }
 
     [Theory]

@@ -17,7 +17,7 @@ public sealed class RespLargeCommandTests
     [Fact]
     public void Parser_skips_an_oversized_option_without_allocating_it()
     {
-        var parser = new RespParser(32 << 20, CommandRules.CreateSizeRule(1024));
+        var parser = new RespParser(32 << 20, CommandRules.SizeRule);
         var bytes = RespClient.EncodeCommand("CLIENT", "SETNAME", Megabyte);
         Assert.NotNull(CommandTable.Find("CLIENT"u8));
         var input = new ReadOnlySequence<byte>(bytes, 0, 100);
@@ -104,13 +104,13 @@ public sealed class RespLargeCommandTests
     [Fact]
     public async Task Tracking_does_not_invalidate_the_keys_of_a_rejected_command()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("max-pipeline = 2", 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("HELLO", "3");
         Assert.Equal("+OK", await client.ExecuteAsync("CLIENT", "TRACKING", "ON", "BCAST"));
         Assert.StartsWith(
-            "-ERR DEL was called with 3 keys",
-            await client.ExecuteAsync("DEL", "a", "b", "c"),
+            "-ERR DEL was called with 8193 keys",
+            await client.ExecuteAsync(["DEL", .. Enumerable.Range(0, 8193).Select(i => $"{i}")]),
             StringComparison.Ordinal
         );
     }
@@ -129,8 +129,11 @@ public sealed class RespLargeCommandTests
         // The idle connection lets the test run EXEC itself, and so see the reservation before it is released.
         await UntilAsync(() => connection.IsWaiting);
         var exec = CommandTable.Find("EXEC"u8)!;
-        await exec.Run!(new CommandCall(connection, exec, ["EXEC"u8.ToArray()]));
-        Assert.Equal(32 * 2048, connection.Reservations.Output!.Bytes);
+        var call = new CommandCall(connection, exec, ["EXEC"u8.ToArray()]);
+        await exec.PlanInSteps!(call);
+        connection.Batch.Add(call);
+        await connection.Batch.RunAsync();
+        Assert.Equal(32 * "$2048\r\n\r\n".Length + 32 * 2048, connection.Reservations.Output!.Bytes);
 
         connection.Reservations.Close();
         Assert.False(await connection.Reservations.TryReserveOutputAsync(long.MaxValue));

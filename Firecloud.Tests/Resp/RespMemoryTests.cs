@@ -258,7 +258,7 @@ public sealed class RespMemoryTests
         }
     }
 
-    private static Task WaitUntilAsync(Func<bool> condition, string description) => WaitUntilAsync(condition, () => description);
+    internal static Task WaitUntilAsync(Func<bool> condition, string description) => WaitUntilAsync(condition, () => description);
 
     private static async Task WaitUntilAsync(Func<bool> condition, Func<string> description)
     {

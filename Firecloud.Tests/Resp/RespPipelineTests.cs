@@ -55,10 +55,8 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
         }
     }
 
-    // RespBatch coalesces adjacent writes and reads of the same key. The client must still see the results of sequential
-    // execution.
     [Fact]
-    public async Task Pipeline_of_coalesced_reads_and_writes_matches_sequential_execution()
+    public async Task Pipeline_of_reads_and_writes_matches_sequential_execution()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         var seed = Environment.TickCount;
@@ -87,7 +85,7 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
             }
             Assert.Equal(expected, await client.PipelineAsync([.. commands]));
         }
-        // The server merges the SETs and GETs that arrive together into one put and one get. The assertion allows more requests,
+        // The SETs and GETs that arrive together share one read and one write. The assertion allows more requests,
         // because the operating system may split the pipeline.
         var submittedBefore = cluster.Node(2).Counters.RequestsSubmitted;
         await client.PipelineAsync([
@@ -97,9 +95,8 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
         Assert.InRange(cluster.Node(2).Counters.RequestsSubmitted - submittedBefore, 2, 50);
     }
 
-    // Adjacent increments are coalesced into one operation, except for increments that would overflow.
     [Fact]
-    public async Task Pipeline_of_coalesced_increments_matches_sequential_execution()
+    public async Task Pipeline_of_increments_matches_sequential_execution()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         var seed = Environment.TickCount;

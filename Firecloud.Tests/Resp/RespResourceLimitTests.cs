@@ -1,9 +1,7 @@
 // Tests the limits on how much memory and log output an unprivileged client can make a node consume.
 using Akka.Actor;
 using Akka.Event;
-using Firecloud.Protocol.Model;
 using Firecloud.Server.Access;
-using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Shared;
 using Firecloud.TestSupport.Clusters;
@@ -13,25 +11,23 @@ namespace Firecloud.Tests.Resp;
 
 public sealed class RespResourceLimitTests
 {
-    // Regression test: a pipeline of 1,000 GET commands used to buffer all 1,000 values before the output limit closed the
-    // connection.
     [Fact]
-    public void RespBatch_stops_buffering_values_at_the_output_limit_of_the_client()
+    public async Task Pipeline_stops_buffering_values_at_the_output_limit_of_the_client()
     {
-        var batch = new RespBatch(
-            null!,
-            maxBytes: 2500,
-            RespMemoryTests.CreateAccount(new RespMemory(1 << 20), "a", System.Net.IPAddress.Loopback)
-        );
-        var gets = Enumerable
-            .Range(0, 10)
-            .Select(i => new RespRequest(batch, CommandTable.Find("GET"u8)!, new Key($"k{i}"), Operation.Get, 1000))
-            .ToList();
-        gets.ForEach(batch.Add);
-        foreach (var get in gets)
-            get.Complete(new OperationResult(ResultKind.Done) { Value = new byte[1000], ValueKnown = true });
-        Assert.Equal(2, gets.Count(g => g.Result.Value is not null));
-        Assert.Equal(10_000, batch.Bytes);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("max-output = 1 MiB", 1);
+        await using var client = await cluster.ConnectAsync();
+        // The value is created in the pipeline, so the node cannot know its size in advance.
+        string[] get = ["GET", "k"];
+        var responses = await client.PipelineAsync([
+            ["SETRANGE", "k", "399999", "v"],
+            get,
+            get,
+            get,
+            ["PING"],
+        ]);
+        Assert.Equal(2, responses.Count(response => response.StartsWith('"')));
+        Assert.Matches("^-ERR GET: .*firecloud.resp.max-output", responses[^2]);
+        Assert.Equal("+PONG", responses[^1]);
     }
 
     // Regression test: DEL used to fetch the values that it deleted. Large values then exceeded the output limit, so the server

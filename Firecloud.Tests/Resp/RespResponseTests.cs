@@ -61,9 +61,11 @@ public sealed class RespResponseTests(ITestOutputHelper output)
             Assert.Equal(key == "k" ? ":1" : ":0", await ExistsAsync(key));
         Assert.StartsWith("-BUSY MGET: ", await client.ExecuteAsync(["MGET", .. keys]), StringComparison.Ordinal);
         Assert.StartsWith("-BUSY EXISTS: ", await client.ExecuteAsync(["EXISTS", .. keys]), StringComparison.Ordinal);
-        // Pipelined single-key commands that exceed the limit on pending requests are rejected individually with BUSY.
+        // A pipeline that exceeds the limit on pending requests is repeated in smaller groups.
         var responses = await client.PipelineAsync([.. keys.Select(k => new[] { "INCR", k })]);
-        Assert.InRange(responses.Count(a => a == ":1"), 8, 19);
+        foreach (var (key, increment) in keys.Zip(responses))
+            Assert.Equal(increment == ":1" ? ":1" : ":0", await ExistsAsync(key));
+        Assert.Contains(":1", responses);
         Assert.All(responses.Where(a => a != ":1"), a => Assert.StartsWith("-BUSY INCR: ", a, StringComparison.Ordinal));
 
         // A refused transaction removes its locks in the background, which can keep this small gateway full for a moment.

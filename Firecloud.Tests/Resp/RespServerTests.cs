@@ -23,12 +23,12 @@ public sealed class RespServerTests(ITestOutputHelper output)
         var read = await client.PipelineAsync([.. Enumerable.Range(0, 500).Select(i => new[] { "GET", $"k{i}" })]);
         Assert.Equal(Enumerable.Range(0, 500).Select(i => $"\"{i}\""), read);
         Assert.Equal(
-            "-ERR MGET was called with 9 keys, but the limit is 8 (firecloud.resp.max-pipeline). Use fewer keys per command.",
-            await client.ExecuteAsync(["MGET", .. Enumerable.Range(0, 9).Select(i => $"k{i}")])
+            "-ERR MGET was called with 8193 keys, but the limit is 8192. Use fewer keys per command.",
+            await client.ExecuteAsync(["MGET", .. Enumerable.Range(0, 8193).Select(i => $"k{i}")])
         );
         Assert.Contains(
-            "the limit is 8",
-            await client.ExecuteAsync(["MSET", .. Enumerable.Range(0, 18).Select(i => $"k{i}")]),
+            "the limit is 8192",
+            await client.ExecuteAsync(["MSET", .. Enumerable.Range(0, 2 * 8193).Select(i => $"k{i}")]),
             StringComparison.Ordinal
         );
     }
@@ -137,8 +137,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         }
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", new string('x', 1_000_000)));
         await using var greedy = await cluster.ConnectAsync();
-        await greedy.SendAsync(RespClient.EncodeCommand("MGET"u8.ToArray(), "k"u8.ToArray(), "k"u8.ToArray()));
-        Assert.Null(await greedy.ReadAsync());
+        Assert.Matches("^-ERR MGET: .*firecloud.resp.max-output", await greedy.ExecuteAsync("MGET", "k", "k"));
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
     }
 
@@ -160,6 +159,20 @@ public sealed class RespServerTests(ITestOutputHelper output)
             Assert.True(DateTime.UtcNow < deadline, "The server did not disconnect the slow client within 30 s.");
         }
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
+    }
+
+    [Fact]
+    public async Task Server_buffers_limited_input_for_a_client_that_never_reads()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("output-timeout = 1 s, memory = 16 MiB", 1);
+        await using var client = await cluster.ConnectAsync();
+        var echo = RespClient.EncodeCommand("ECHO", new string('x', 30_000));
+        await Assert.ThrowsAsync<SocketException>(async () =>
+        {
+            while (true)
+                await client.Socket.SendAsync(echo);
+        });
+        Assert.Equal(0, cluster.Resp(0).Counters.Evicted);
     }
 
     // The client reads a 12 MB response so slowly that the transfer takes more than twice the output timeout.

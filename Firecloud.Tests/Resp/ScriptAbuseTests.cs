@@ -3,8 +3,8 @@ using System.Reflection;
 using System.Runtime.CompilerServices;
 using System.Text;
 using Firecloud.Actors.Settings;
-using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Scripts;
 using Xunit;
 using static Firecloud.Tests.Resp.ScriptServerFixture;
@@ -89,40 +89,23 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
     }
 
     [Fact]
-    public async Task KeyCommitQueue_releases_a_waiting_transaction_when_its_connection_ends()
+    public void GroupQueue_releases_the_commands_of_a_waiting_pipeline_when_its_connection_ends()
     {
-        var (queue, key) = (fixture.Cluster.Resp(0).KeyCommits, new Key(Encoding.UTF8.GetBytes(NewKey())));
-        var gate = new TaskCompletionSource<OperationResult?>(TaskCreationOptions.RunContinuationsAsynchronously);
-        var blocker = queue.RunAsync(new Flow("boss"), key, true, (_, _, _) => new(gate.Task));
-        using var termination = new CancellationTokenSource();
-        var (waiting, arguments) = Enqueue();
-        await termination.CancelAsync();
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => waiting.WaitAsync(TimeSpan.FromSeconds(30)));
-        // The wait must not block, because this code may be running on the stack of the method that has been canceled.
-        await RespFairnessTests.UntilAsync(IsCollected);
-        gate.SetResult(null);
-        await blocker;
-
-        bool IsCollected()
-        {
-            GC.Collect();
-            return !arguments.IsAlive;
-        }
+        var queue = new GroupQueue(new TransactionContext(() => 0, () => 0, () => new SizeLimits(100, 100), () => null), 1000);
+        Assert.NotNull(queue.Add(CreatePipeline(out _)));
+        var waiting = CreatePipeline(out var command);
+        Assert.Null(queue.Add(waiting));
+        waiting.Cancel();
+        GC.Collect();
+        Assert.False(command.IsAlive);
+        GC.KeepAlive(queue);
 
         [MethodImpl(MethodImplOptions.NoInlining)]
-        (Task, WeakReference) Enqueue()
+        static Pipeline CreatePipeline(out WeakReference command)
         {
-            var value = new byte[1000];
-            return (
-                queue.RunAsync(
-                    new Flow("boss"),
-                    key,
-                    true,
-                    (_, _, run) => new(run(key, Operation.Put(value))),
-                    termination.Token
-                ),
-                new(value)
-            );
+            var created = new GroupCommand { Keys = { new KeyUse(new Key("k"), MayWrite: true, NeedsValue: true) } };
+            command = new WeakReference(created);
+            return new IdlePipeline(created);
         }
     }
 
@@ -130,4 +113,9 @@ public sealed class ScriptAbuseTests(ScriptServerFixture fixture)
 
     private static string GetRefusal(string script) =>
         Assert.Throws<ScriptStoppedException>(() => Script.Translate(Encoding.ASCII.GetBytes(script))).Message;
+
+    private sealed class IdlePipeline(GroupCommand command) : Pipeline([command], priority: 1)
+    {
+        public override void Complete() => Assert.Fail("The pipeline has not run.");
+    }
 }

@@ -18,10 +18,8 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [Fact]
     public async Task Script_cannot_reach_files_processes_or_loaders()
     {
-        const string Globals =
-            "io os package require module dofile loadfile load loadstring debug coroutine print warn utf8 getfenv setfenv "
-            + "newproxy rawlen cmsgpack struct";
-        const string Members = "string.dump ('').dump string.pack string.unpack table.move table.pack rawget(_G,'io') next(_G)";
+        const string Globals = "io package require module dofile loadfile debug print warn utf8 getfenv setfenv newproxy rawlen";
+        const string Members = "os.execute os.getenv string.pack string.unpack table.move table.pack rawget(_G,'io') next(_G)";
         await using var client = await fixture.ConnectAsync();
         foreach (var name in Globals.Split(' '))
             Assert.Matches($"^-ERR .* nonexistent global variable '{name}'", await client.EvalAsync($"return {name}"));
@@ -126,7 +124,7 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("local s = string.rep('x', 1e6) table.concat({s, s, s, s, s})", Memory)]
     [InlineData("local s = string.rep('x', 1e6) redis.call('MGET', s, s, s, s, s)", Memory)]
     [InlineData("local k = KEYS[1] redis.call('SETRANGE', k, 1e6, 'x') redis.call('MGET', k, k, k, k, k)", Memory)]
-    [InlineData("for i = 1, 5 do redis.call('SETRANGE', KEYS[1] .. i, 1e6, 'x') end", Memory)]
+    [InlineData("for i = 1, 5 do redis.call('SETRANGE', KEYS[1] .. i, 1e6, 'x') end", "twice firecloud.limits.value")]
     [InlineData("local t = {} for i = 1, 32769 do t[-i] = 1 end", "more than 32768 keys")]
     [InlineData("string.rep('x', 24 * 2^16):upper()", Memory)] // The buffer has the size of a hash part, but is not one.
     [InlineData("redis.call('SETRANGE', KEYS[1], 2e6, 'x')", "firecloud.limits.value")]
@@ -136,6 +134,26 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
     [InlineData("redis.call('SADD', KEYS[1] .. 1, 'x') redis.call('SRANDMEMBER', KEYS[1] .. 1, -1e9)", "firecloud.limits.value")]
     [InlineData("redis.call('SET', string.rep('k', 1e5), 'x')", "firecloud.limits.key")]
     [InlineData("redis.call('LPUSH', KEYS[1], 'x')", "LPUSH, which Firecloud does not support")]
+    [InlineData("redis.pcall('LPUSH', KEYS[1], 'x')", "LPUSH, which Firecloud does not support")]
+    [InlineData("redis.pcall('json.set', KEYS[1], '$', 1)", "JSON.SET, which Firecloud does not support")]
+    [InlineData("redis.pcall('INFO')", "INFO, which cannot be part of a transaction")]
+    [InlineData("redis.pcall('SETRANGE', KEYS[1], 2e6, 'x')", "firecloud.limits.value")]
+    [InlineData("redis.pcall('SET', '', 'x')", "empty")]
+    [InlineData("redis.pcall('INCRBYFLOAT', KEYS[1], '1e30')", "-1e28 to 1e28")]
+    [InlineData("redis.pcall('SELECT', 1)", "only database 0")]
+    [InlineData("cmsgpack.pack(1)", "cmsgpack.pack, which Firecloud does not provide")]
+    [InlineData("struct.pack('b', 1)", "struct.pack")]
+    [InlineData("coroutine.wrap(type)", "coroutine.wrap")]
+    [InlineData("os.clock()", "os.clock")]
+    [InlineData("load('return 1')", "uses load,")]
+    [InlineData("loadstring('return 1')", "uses loadstring")]
+    [InlineData("string.dump(type)", "string.dump")]
+    [InlineData("table.foreach({}, type)", "table.foreach")]
+    [InlineData("cjson.encode_max_depth(5)", "cjson.encode_max_depth")]
+    [InlineData("redis.acl_check_cmd('GET', 'k')", "redis.acl_check_cmd")]
+    [InlineData("local function f(...) return arg.n end f()", "table arg")]
+    [InlineData("local n = #KEYS % #ARGV", "Lua 5.4")]
+    [InlineData("string.format('%5s', string.char(0))", "Lua 5.4")]
     [InlineData("redis.call('SCAN', 0)", "SCAN, which cannot be part of a transaction")]
     public async Task Script_is_stopped_and_writes_nothing_when_it_exceeds_a_limit(string body, string reason)
     {
@@ -157,11 +175,19 @@ public sealed class ScriptSandboxTests(ScriptServerFixture fixture)
         const string Write = "redis.call('SET', KEYS[1], 1) ";
         Assert.Matches(Memory, await client.ExecuteAsync("EVAL", Write, "1", key, large, large, large, large, large));
         Assert.Matches(Memory, await client.EvalAsync(Write + "local s = ('x'):rep(1e6) return {s, s, s, s, s}", key));
-        Assert.Matches(Instructions, await client.EvalAsync(Write + "local t = {} t[1], t[2] = t, t return {{}, t}", key));
-        string[] keys = [key, .. Enumerable.Range(0, 1024).Select(i => $"k{i}")];
-        Assert.Matches("^-ERR EVAL: .* 1025 keys, but the limit is 1024", await client.EvalAsync(Write, keys));
-        var reads = "for i = 1, 2000 do redis.call('GET', 'k' .. i) end";
-        Assert.Matches("^-ERR EVAL: .* 1025 keys, but the limit is 1024", await client.EvalAsync(Write + reads, key));
+        Assert.Matches(
+            Instructions,
+            await client.EvalAsync(Write + "local t = {} for _ = 1, 99 do t = {t, t} end return t", key)
+        );
+        Assert.Matches("more than 1000 levels", await client.EvalAsync(Write + "local t = {} t[1] = t return t", key));
+        string[] keys = [key, .. Enumerable.Range(0, 8192).Select(i => $"k{i}")];
+        Assert.Matches("^-ERR EVAL: .* 8193 keys, but the limit is 8192", await client.EvalAsync(Write, keys));
+        var reads =
+            "for i = 0, 9 do local t = {} for j = 1, 1000 do t[j] = ARGV[i * 1000 + j] end redis.call('EXISTS', unpack(t)) end";
+        Assert.Matches(
+            "^-ERR EVAL: .* 8193 keys, but the limit is 8192",
+            await client.ExecuteAsync(["EVAL", Write + reads, "1", key, .. Enumerable.Range(0, 10_000).Select(i => $"k{i}")])
+        );
         Assert.Equal("nil", await client.ExecuteAsync("GET", key));
     }
 

@@ -14,16 +14,17 @@ public sealed class ScriptServerFixture : IAsyncLifetime
 {
     internal const string Password = "sesame";
 
+    internal static string Hash { get; } = $"{PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000)}";
+
     internal InProcessCluster Cluster { get; private set; } = null!;
 
     // The time limits are high, so that a busy machine does not change which limit stops a script.
     public async Task InitializeAsync()
     {
-        var hash = PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000);
         Cluster = await InProcessCluster.StartWithRespAsync(
             $$"""
             scripts { max-instructions = 1000000, max-memory = 4 MiB, max-time = 60 s }
-            users = ["boss {{hash}} admin", "app {{hash}} write app:", "reader {{hash}} read", "plain {{hash}} write/no-scripts"]
+            users = ["boss {{Hash}} admin", "app {{Hash}} write app:", "reader {{Hash}} read", "plain {{Hash}} write/no-scripts"]
             """,
             "firecloud.request-timeout = 30 s",
             [1, 1, 1]

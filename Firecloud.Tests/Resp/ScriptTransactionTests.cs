@@ -99,7 +99,7 @@ public sealed class ScriptTransactionTests(ScriptServerFixture fixture)
 
     [Theory]
     [InlineData("while true do end", "instructions")]
-    [InlineData("redis.pcall('GET', 'undeclared')", "undeclared, which it did not declare")]
+    [InlineData("redis.pcall('SET', 'undeclared', 1) cmsgpack.pack(1)", "cmsgpack")]
     public async Task EXEC_writes_nothing_when_one_of_its_scripts_is_stopped(string script, string reason)
     {
         await using var client = await fixture.ConnectAsync();
@@ -107,7 +107,7 @@ public sealed class ScriptTransactionTests(ScriptServerFixture fixture)
         foreach (var declared in new[] { key, NewKey() })
         {
             var responses = await client.PipelineAsync(["MULTI"], ["SET", key, "1"], ["EVAL", script, "1", declared], ["EXEC"]);
-            Assert.Matches($"^-ERR EXEC: .*{reason}.* Nothing was written", responses[^1]);
+            Assert.Matches($"^-EXECABORT .*{reason}.* Nothing was written", responses[^1]);
             Assert.Equal("nil", await client.ExecuteAsync("GET", key));
         }
     }

@@ -71,23 +71,23 @@ public sealed class TransactionTests
     }
 
     [Fact]
+    public async Task Transaction_is_rejected_when_it_has_too_many_commands()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
+        await using var client = await cluster.ConnectAsync();
+        var responses = await client.PipelineAsync([
+            ["MULTI"],
+            .. Enumerable.Repeat<string[]>(["PING"], 32_769),
+            ["EXEC"],
+        ]);
+        Assert.Matches("^\\+QUEUED -ERR .* at most 32768 commands.* -EXECABORT ", string.Join(' ', responses[^3..]));
+    }
+
+    [Fact]
     public async Task Transaction_that_exceeds_a_size_limit_is_rejected_and_not_applied()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync(
-            "max-pipeline = 8\nmax-query-buffer = 1MiB\nmax-output = 1MiB",
-            2,
-            1
-        );
+        await using var cluster = await InProcessCluster.StartWithRespAsync("max-query-buffer = 1MiB\nmax-output = 1MiB", 2, 1);
         await using var client = await cluster.ConnectAsync();
-        Assert.Equal("+OK", await client.ExecuteAsync("MULTI"));
-        for (var i = 0; i < 8; i++)
-            Assert.Equal("+QUEUED", await client.ExecuteAsync("SET", "k", "v"));
-        Assert.Equal(
-            "-ERR A transaction can contain at most 8 commands (firecloud.resp.max-pipeline).",
-            await client.ExecuteAsync("SET", "k", "v")
-        );
-        Assert.StartsWith("-EXECABORT ", await client.ExecuteAsync("EXEC"), StringComparison.Ordinal);
-
         var large = new string('x', 600_000);
         Assert.Equal("+OK", await client.ExecuteAsync("MULTI"));
         Assert.Equal("+QUEUED", await client.ExecuteAsync("SET", "k", large));
@@ -102,7 +102,7 @@ public sealed class TransactionTests
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", large));
         var responses = await client.PipelineAsync(["MULTI"], ["GET", "k"], ["GET", "k"], ["GET", "k"], ["DEL", "k"], ["EXEC"]);
         Assert.Matches(
-            "^-ERR EXEC: The transaction would return at least 1200000 bytes of values, .* Nothing was written\\.",
+            "^-EXECABORT .* The command would return at least 1[28]00\\d{3} bytes of values, .* Nothing was written\\.",
             responses[^1]
         );
         Assert.Equal(":600000", await client.ExecuteAsync("STRLEN", "k"));

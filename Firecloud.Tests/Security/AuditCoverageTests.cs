@@ -23,7 +23,7 @@ public sealed partial class AuditCoverageTests
 {
     private const string Settings = """
         akka { loglevel = INFO, stdout-loglevel = OFF, loggers = [] }
-        firecloud { cluster = off, security.anonymous-access = write, http.listen = "127.0.0.1:0", limits.value = 1 KiB }
+        firecloud { security.anonymous-access = write, http.listen = "127.0.0.1:0", limits.value = 1 KiB }
         firecloud.resp { listen = "127.0.0.1:0" }
         firecloud.security.audit = writes
         """;

@@ -19,8 +19,7 @@ public sealed class AuthorizationMatrixTests
 {
     private const string Password = "open sesame";
     private const string Secret = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]\n";
-    private const string Listeners =
-        "firecloud { cluster = off, resp.listen = \"127.0.0.1:0\", http.listen = \"127.0.0.1:0\" }\n";
+    private const string Listeners = "firecloud { resp.listen = \"127.0.0.1:0\", http.listen = \"127.0.0.1:0\" }\n";
     private const string Users = "firecloud.security.users = [\"reader # read\", \"writer # write\", \"boss # admin\"]\n";
 
     private static readonly string[] Levels = ["none", "status", "read", "write", "admin"];
@@ -52,6 +51,7 @@ public sealed class AuthorizationMatrixTests
     [
         ("status", "GET", "/"),
         ("status", "GET", "/api/v1/status"),
+        ("status", "GET", "/API/v1/Status/"),
         ("status", "GET", "/metrics"),
         ("read", "GET", "/api/v1/keys"),
         ("read", "GET", "/API/v1/Keys/"),
@@ -132,7 +132,7 @@ public sealed class AuthorizationMatrixTests
             [1],
             $$"""
             {{Secret}}
-            firecloud { cluster = off, security.anonymous-access = admin }
+            firecloud { security.anonymous-access = admin }
             akka.remote.firecloud-udp.client-secrets = ["{{TestSecrets.Clients}}"]
             akka.remote.firecloud-udp.client-paths = ["/user/firecloud/clients", "/user/firecloud/master"]
             """
@@ -159,7 +159,7 @@ public sealed class AuthorizationMatrixTests
     public async Task Derived_client_secret_is_rejected_when_the_client_secrets_setting_is_an_empty_list()
     {
         const string Named = $"akka.remote.firecloud-udp.client-secrets = [{{ name = web, secret = \"{TestSecrets.Clients}\" }}]";
-        await using var cluster = await InProcessCluster.StartAsync([1], $"{Secret}firecloud.cluster = off\n{Named}");
+        await using var cluster = await InProcessCluster.StartAsync([1], $"{Secret}{Named}");
         await cluster.CrashAsync(0);
         cluster.StartNode(0, "akka.remote.firecloud-udp.client-secrets = []");
         await cluster.UntilAsync(0, status => status.Serving);

@@ -417,7 +417,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
               { name = reader, secret = "{{TestSecrets.Old}}" },
               { name = unlisted, secret = "{{TestSecrets.Other}}" }
             ]
-            firecloud { cluster = off, security.audit = writes, security.users = ["app - admin app:", "reader - read"] }
+            firecloud { security.audit = writes, security.users = ["app - admin app:", "reader - read"] }
             """;
 
         internal InProcessCluster Cluster { get; private set; } = null!;

@@ -1,9 +1,13 @@
+using System.Diagnostics;
+using System.Globalization;
 using System.Net;
 using System.Text;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
 using Firecloud.Client;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Server.Resp.Commands;
 using Firecloud.TestSupport.Clients;
@@ -30,7 +34,7 @@ public sealed class InformationLeakTests : IAsyncLifetime
             akka { loglevel = INFO, stdout-loglevel = OFF, loggers = [] }
             akka.remote.firecloud-udp.secrets = ["{{TestSecrets.Members}}"]
             akka.remote.firecloud-udp.client-secrets = ["{{TestSecrets.Clients}}"]
-            firecloud { cluster = off, http.listen = "127.0.0.1:0", resp.listen = "127.0.0.1:0" }
+            firecloud { http.listen = "127.0.0.1:0", resp.listen = "127.0.0.1:0" }
             firecloud.security.users = ["other {{Hash}} write", "clients {{Hash}} write app:"]
             """;
         _cluster = await InProcessCluster.StartAsync([1], settings);
@@ -85,7 +89,7 @@ public sealed class InformationLeakTests : IAsyncLifetime
             foreach (var command in spec.Subcommands.Select(name => $"{spec.Name} {name}").Append(spec.Name))
                 outputs.AddRange(await RunAsync(app, $"{command};{command} *;{command} 1"));
         }
-        foreach (var path in new[] { "/", "/metrics", "/api/v1/status", "/api/v1/keys?prefix=" })
+        foreach (var path in new[] { "/", "/api/v1/status", "/api/v1/keys?prefix=" })
             outputs.Add(await http.GetStringAsync(path));
         await using var mistaken = await RespTestClient.ConnectAsync(_port);
         outputs.AddRange(await RunAsync(mistaken, $"AUTH {Password} other;HELLO 3 AUTH {Password} other"));
@@ -116,6 +120,64 @@ public sealed class InformationLeakTests : IAsyncLifetime
         {
             Assert.Contains(field, unrestricted, StringComparison.Ordinal);
             Assert.All(restricted, status => Assert.DoesNotContain(field, status, StringComparison.Ordinal));
+        }
+    }
+
+    [Theory]
+    [InlineData("/metrics")]
+    [InlineData("/METRICS/")]
+    public async Task Metrics_are_refused_to_a_user_with_key_prefixes(string path)
+    {
+        using var http = await CreateHttpClientAsync();
+        using var response = await http.GetAsync(path);
+        Assert.Equal(HttpStatusCode.Forbidden, response.StatusCode);
+        Assert.DoesNotContain("firecloud_", await response.Content.ReadAsStringAsync(), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Status_has_the_size_of_the_store_only_for_users_without_prefixes()
+    {
+        var store = new StoreStatus("memory", null, 1, false, []) { SizeBytes = 2, PendingCompactionBytes = 3 };
+        var status = await _cluster.Node(0).StatusAsync(Timeout) with { Store = store };
+        var user = new Principal("app", AccessLevel.Read, []);
+        Assert.Equal(store, StatusFilter.Restrict(status, user).Store);
+        var restricted = StatusFilter.Restrict(status, user with { Prefixes = ["app:"u8.ToArray()] }).Store;
+        Assert.Equal(store with { SizeBytes = 0, PendingCompactionBytes = 0 }, restricted);
+    }
+
+    [Fact]
+    public async Task Only_administrators_see_the_paths_and_errors_of_a_store()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1], onDisk: true);
+        var path = cluster.GetDataDirectory(0);
+        cluster.Wipe(0);
+        await cluster.UntilAsync(0, s => s is { State: "failed", Store: not null });
+        var status = await cluster.Node(0).StatusAsync(Timeout);
+        status = status with { Store = status.Store! with { MovedAsideDirectories = [$"{path}.damaged"] } };
+        Assert.Contains(path, StatusFilter.Restrict(status, StatusView.Full).NotVotingReason, StringComparison.Ordinal);
+        string?[] outputs =
+        [
+            Encoding.UTF8.GetString(StatusFilter.Restrict(status, StatusView.Totals).ToJson()),
+            Encoding.UTF8.GetString(StatusFilter.Restrict(status, StatusView.Health).ToJson()),
+            new ReadinessGate().GetObstacle(status),
+        ];
+        Assert.All(outputs, output => Assert.Contains("stopped voting", output, StringComparison.Ordinal));
+        Assert.All(outputs, output => Assert.DoesNotContain(path, output, StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public async Task Client_IDs_increase_with_time_instead_of_counting_connections()
+    {
+        var first = await GetIdAsync();
+        var watch = Stopwatch.StartNew();
+        await GetIdAsync();
+        var elapsedMicros = (long)watch.Elapsed.TotalMicroseconds;
+        Assert.InRange(await GetIdAsync() - first, elapsedMicros, long.MaxValue);
+
+        async Task<long> GetIdAsync()
+        {
+            await using var app = await LogInAsync("clients");
+            return long.Parse((await app.ExecuteAsync("CLIENT", "ID"))[1..], CultureInfo.InvariantCulture);
         }
     }
 

@@ -102,6 +102,79 @@ public sealed class SettingsReloadTests
         await client.PutAsync("app:key", "1");
     }
 
+    [Theory]
+    [InlineData("[\"app - write\"]")]
+    [InlineData("[]")]
+    public async Task Unnamed_secret_has_no_rights_after_its_user_is_removed_and_after_a_restart(string remainingUsers)
+    {
+        var secrets = $"{Hocon("clients - write app:")}\nakka.remote.firecloud-udp.client-secrets = [\"{TestSecrets.Clients}\"]";
+        var removed = $"{secrets}\nfirecloud.security.users = {remainingUsers}";
+        await using var cluster = await InProcessCluster.StartAsync([1], secrets);
+        await PutAsync();
+        Reload(cluster, removed);
+        await AssertDeniedAsync();
+
+        await cluster.CrashAsync(0);
+        cluster.StartNode(0, removed);
+        await cluster.UntilAsync(0, status => status.Serving);
+        await AssertDeniedAsync();
+        Reload(cluster, secrets);
+        await PutAsync();
+
+        async Task PutAsync()
+        {
+            await using var client = await ConnectAsync(cluster, TestSecrets.Clients);
+            await client.WithTimeout(MaxWait).PutAsync("app:key", "1");
+        }
+
+        async Task AssertDeniedAsync() =>
+            Assert.Equal(RefusalReason.PermissionDenied, (await Assert.ThrowsAsync<FirecloudRefusedException>(PutAsync)).Reason);
+    }
+
+    [Fact]
+    public async Task Reload_is_refused_when_it_would_restore_the_default_rights_of_unnamed_secrets()
+    {
+        var settings = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]\n";
+        await using var cluster = await InProcessCluster.StartAsync([1], settings + "firecloud.security.users = []");
+        var error = Assert.Throws<ConfigurationException>(() => Reload(cluster, settings));
+        Assert.Contains("unnamed client secrets", error.Message, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("status", false)]
+    [InlineData("write", false)]
+    [InlineData("admin", true)]
+    public async Task Http_status_has_the_details_of_a_failed_reload_only_for_administrators(string rights, bool hasDetails)
+    {
+        var settings = Hocon($"app {OldHash} {rights}");
+        await using var cluster = await InProcessCluster.StartAsync([1], settings);
+        await using var servers = await FirecloudServers.StartAsync(cluster.System(0), cluster.Node(0));
+        Assert.Throws<ConfigurationException>(() => Reload(cluster, Hocon($"app {OldHash} {rights}", "file:/missing/path")));
+        using var http = CreateHttpClient(servers, "app:old");
+        var status = await http.GetStringAsync("/api/v1/status");
+        Assert.Equal(hasDetails, status.Contains("/missing/path", StringComparison.Ordinal));
+        Assert.Equal(!hasDetails, status.Contains("F341", StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public async Task Doctor_reports_client_secrets_that_differ_in_value_or_name_but_not_in_order()
+    {
+        var settings = Hocon("app - write", TestSecrets.Old, TestSecrets.Clients);
+        await using var cluster = await InProcessCluster.StartAsync([1], settings);
+        var before = await cluster.Node(0).StatusAsync(MaxWait);
+        Assert.False(await IsReportedAsync(Hocon("app - write", TestSecrets.Clients, TestSecrets.Old)));
+        Assert.True(await IsReportedAsync(Hocon("app - write", TestSecrets.Clients)));
+        Assert.True(await IsReportedAsync(settings.Replace("name = app", "name = web", StringComparison.Ordinal)));
+
+        async Task<bool> IsReportedAsync(string changed)
+        {
+            Reload(cluster, changed);
+            return ClusterChecks
+                .FindProblems([new("a:1", before, 0, 0), new("b:1", await cluster.Node(0).StatusAsync(MaxWait), 0, 0)])
+                .Any(finding => finding.Problem.Contains("client secrets", StringComparison.Ordinal));
+        }
+    }
+
     [Fact]
     public async Task Swapped_directory_link_is_reloaded_and_a_truncated_file_changes_nothing()
     {
@@ -166,7 +239,7 @@ public sealed class SettingsReloadTests
 
     private static string Hocon(string user, params string[] secrets) =>
         $$"""
-            firecloud { cluster = off, resp.listen = "127.0.0.1:0", http.listen = "127.0.0.1:0" }
+            firecloud { resp.listen = "127.0.0.1:0", http.listen = "127.0.0.1:0" }
             akka.remote.firecloud-udp.secrets = ["{{TestSecrets.Members}}"]
             akka.remote.firecloud-udp.client-secrets = [{{string.Join(
                 ", ",

@@ -65,7 +65,7 @@ public sealed class TlsListenerTests
         var settings = $$"""
             {{pki.GetSettings(pki.IssueServer(), requiresClientCertificate: true)}}
             akka { loglevel = INFO, stdout-loglevel = OFF, loggers = [] }
-            firecloud { cluster = off, http.listen = "127.0.0.1:0", resp.listen = "127.0.0.1:0" }
+            firecloud { http.listen = "127.0.0.1:0", resp.listen = "127.0.0.1:0" }
             firecloud.security.tls.subject-is-user = on
             firecloud.security.users = ["boss {{hash}} admin"]
             """;

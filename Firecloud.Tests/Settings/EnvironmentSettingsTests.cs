@@ -41,11 +41,11 @@ public sealed class EnvironmentSettingsTests
     [Fact]
     public void EnvironmentSettings_reads_numbered_variables_as_lists_and_takes_string_values_literally()
     {
-        var variables = Enumerable.Range(0, 11).ToDictionary(i => $"AKKA__CLUSTER__ROLES__{i}", i => $"r{i}");
+        var variables = Enumerable.Range(0, 11).ToDictionary(i => $"AKKA__EXTENSIONS__{i}", i => $"r{i}");
         variables.Add("FIRECLOUD__STORAGE__DATA_DIR", "{address}");
         variables.Add("FIRECLOUD__HTTP__LISTEN", "[::]:9808");
         var config = SettingsLayer.Merge(EnvironmentSettings.Read(variables));
-        Assert.Equal(Enumerable.Range(0, 11).Select(i => $"r{i}"), config.GetStringList("akka.cluster.roles"));
+        Assert.Equal(Enumerable.Range(0, 11).Select(i => $"r{i}"), config.GetStringList("akka.extensions"));
         Assert.Equal("{address}", config.GetString("firecloud.storage.data-dir"));
         Assert.Equal("[::]:9808", config.GetString("firecloud.http.listen"));
     }

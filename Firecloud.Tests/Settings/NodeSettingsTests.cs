@@ -206,7 +206,7 @@ public class NodeSettingsTests
     [Fact]
     public void SystemConfig_merges_the_node_address_with_the_user_settings()
     {
-        var config = FirecloudNode.SystemConfig(Parse("akka.remote.firecloud-udp.max-peers = 17\nfirecloud.cluster = off"));
+        var config = FirecloudNode.SystemConfig(Parse("akka.remote.firecloud-udp.max-peers = 17"));
         Assert.Equal(
             ("b", 2, 17),
             (
@@ -217,7 +217,6 @@ public class NodeSettingsTests
         );
         Assert.Equal(["a:1", "b:2", "c:3", "d:4"], config.GetStringList("akka.remote.firecloud-udp.members"));
         Assert.Equal("remote", config.GetString("akka.actor.provider"));
-        Assert.Equal("cluster", FirecloudNode.SystemConfig(Parse("")).GetString("akka.actor.provider"));
     }
 
     [Theory]

@@ -96,7 +96,11 @@ public sealed class ModelCheckerTests
     public void Every_injected_protocol_bug_is_model_checked_or_has_a_documented_exemption()
     {
         // The model has no transactions and a single cell.
-        var mutants = Mutant.All.Except(TransactionMutants.All).Except(MoveMutants.All);
+        var mutants = Mutant
+            .All.Except(TransactionMutants.All)
+            .Except(GroupMutants.All)
+            .Except(MoveMutants.All)
+            .Except(OutageSwarms.Mutants);
         Assert.Equal(mutants.Select(t => t.Name).Order(), NamedScope.ByMutant.Keys.Concat(NotModelled.Keys).Order());
         Assert.Equal(ModelRules.ByMutant.Keys.Order(), NamedScope.ByMutant.Keys.Order());
     }

@@ -23,10 +23,33 @@ public sealed class MoveSimulationTests
     }
 
     [Fact]
+    public void Simulation_finds_no_violation_when_cells_lose_their_state()
+    {
+        var losses = 0;
+        for (var seed = 0ul; seed < Runs / 2; seed++)
+        {
+            var result = new Simulation(seed, MoveSwarms.Losses).Run();
+            Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+            losses += result.Simulation.Cells!.Losses.Count;
+        }
+        Assert.InRange(losses, Runs / 4, int.MaxValue);
+    }
+
+    [Fact]
     public void Simulation_starts_the_final_operations_only_after_a_stalled_sync_has_completed()
     {
         var result = new Simulation(1501869, MoveSwarms.Mixed).Run();
         Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+    }
+
+    [Fact]
+    public void Simulation_finds_no_violation_when_a_whole_cell_fails()
+    {
+        for (var seed = 0ul; seed < 200; seed++)
+        {
+            var result = new Simulation(seed, OutageSwarms.All[(int)seed % 2]).Run();
+            Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+        }
     }
 
     [Fact]

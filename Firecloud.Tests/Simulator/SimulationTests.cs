@@ -130,6 +130,16 @@ public sealed class SimulationTests
     }
 
     [Fact]
+    public void Simulation_finds_no_violation_when_a_watcher_resumes_after_members_have_restarted()
+    {
+        for (var seed = 0ul; seed < 30; seed++)
+        {
+            var result = new Simulation(seed, WatchSwarms.ResumingAfterRestarts).Run();
+            Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+        }
+    }
+
+    [Fact]
     public void Simulation_finds_no_violation_and_covers_every_outcome_when_a_run_has_transactions()
     {
         var coverage = new TransactionCoverage();
@@ -147,6 +157,26 @@ public sealed class SimulationTests
             }
         }
         Assert.True(coverage.Counts.Values.Min() >= 5, $"Coverage is too low: {coverage}");
+    }
+
+    [Fact]
+    public void Simulation_finds_no_violation_and_covers_every_group_event_when_a_run_has_connections()
+    {
+        var coverage = new TransactionCoverage();
+        foreach (var swarm in GroupSwarms.All)
+        {
+            var seeds =
+                swarm == GroupSwarms.AllFaults ? 200ul
+                : swarm == GroupSwarms.LongHistories ? 2ul
+                : 20ul;
+            for (var seed = 0ul; seed < seeds; seed++)
+            {
+                var result = new Simulation(seed, swarm).Run();
+                Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+                coverage.Add(result.Simulation);
+            }
+        }
+        Assert.True(Enum.GetNames<GroupEvent>().All(name => coverage.Counts[name] >= 3), $"Coverage is too low: {coverage}");
     }
 
     private static bool HasExpired(Firecloud.Protocol.Model.Record record) =>

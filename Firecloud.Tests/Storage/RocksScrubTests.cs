@@ -37,7 +37,7 @@ public sealed class RocksScrubTests : IDisposable
         _fixture.ModifyDatabase(db =>
         {
             using var iterator = db.NewIterator();
-            iterator.SeekForPrev([(byte)(table + 1)]); // Seek to the last row of the table.
+            iterator.SeekForPrev([(byte)table, .. Enumerable.Repeat(byte.MaxValue, 32)]); // Seek to the last row of the table.
             var (key, value) = (iterator.Key(), iterator.Value());
             Assert.Equal((byte)table, key[0]);
             value[^1] ^= 1;

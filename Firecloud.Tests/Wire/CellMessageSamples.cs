@@ -10,8 +10,9 @@ internal static class CellMessageSamples
 {
     private const string NoCluster = "0000000000000000";
     private const string MembersHex = "01 0161 01 01 01";
-    private const string MapHex = $"03 0700000000000000 0503 04 {ShardsHex} 02 000101 {MembersHex} 030201 {MembersHex}";
-    private const string ShardsHex = "0309010000 000000 000000 000000";
+    private const string MapHex =
+        $"03 0100 0700000000000000 0503 04 {ShardsHex} 02 000101 {MembersHex} 01 030201 {MembersHex} 01";
+    private const string ShardsHex = "0309010000 00000000 00000000 00000000";
 
     private static readonly Configuration Members = new([new Member("a", 1)], new Votes([1]), shards: 4);
 
@@ -28,7 +29,7 @@ internal static class CellMessageSamples
                 },
                 $"0131 {NoCluster} 04 03 01 01 01 016101 02 01AC02"
             ),
-            ("map update", new MapUpdate(Placement(), IsResponse: true), $"0132 {NoCluster} 01 {MapHex}"),
+            ("map update", new MapUpdate(Placement(), IsResponse: true) { Nonce = 9 }, $"0132 {NoCluster} 01 {MapHex} 09"),
             (
                 "configuration update with a map",
                 new ConfigurationUpdate(new ConfigurationRecord(Members.WithPlacement(Placement()))),
@@ -61,10 +62,17 @@ internal static class CellMessageSamples
         if (kind == MessageKind.MapUpdate)
         {
             var placement = Placement((uint)random.Next(1, 1000), (CellState)random.Next(1, 4));
-            var map = random.Next(2) == 0 ? placement.Map : placement.Map.Release(source: 0);
-            return new MapUpdate(new Placement(3 * random.Next(2), map), random.Next(2) == 0);
+            var map = random.Next(2) == 0 ? placement.Map : placement.Map.Release(source: 0).Reclaim(0, 2000);
+            return new MapUpdate(
+                new Placement(3 * random.Next(2), map)
+                {
+                    Status = (PlacementStatus)random.Next(1, 6),
+                    AwaitsRestore = random.Next(2) == 0,
+                },
+                random.Next(2) == 0
+            );
         }
-        return new CellRequest((CellCommand)random.Next(1, 6))
+        return new CellRequest((CellCommand)random.Next(1, 9))
         {
             Cell = random.Next(100),
             Members = [.. Enumerable.Range(0, random.Next(5)).Select(i => new Member($"host{i}", random.Next(1, 65536)))],

@@ -208,13 +208,13 @@ internal static class GoldenMessages
             "heartbeat response",
             new HeartbeatResponse(1, Boot, 2, 3, 4, [5, 6], true, false),
             "011F 0000000000000000 01 0102030405060708 "
-                + "020000000000000003000000000000000400000000000000010205000000000000000600000000000000 00 00"
+                + "020000000000000003000000000000000400000000000000010205000000000000000600000000000000 00 00 00"
         ),
         (
             "heartbeat",
-            new Heartbeat(1, Boot, 0xF1) { StoreWatermarks = [new(0, 0), new(Boot, 300), new(2, 1), new(0, 0)] },
+            new Heartbeat(1, Boot, 0xF1) { StoreWatermarks = [new(0, 0), new(Boot, 300), new(2, 1), new(0, 0)], Revision = 7 },
             "011E 0000000000000000 "
-                + "01 0102030405060708 F100000000000000 04 0000000000000000 00 0102030405060708 AC02 0200000000000000 01 0000000000000000 00"
+                + "01 0102030405060708 F100000000000000 04 0000000000000000 00 0102030405060708 AC02 0200000000000000 01 0000000000000000 00 07"
         ),
         (
             "heartbeat response with a watermark from a member that lost its state",
@@ -223,9 +223,11 @@ internal static class GoldenMessages
                 NewestBatch = 300,
                 Incarnation = 2,
                 ReplacesLostStore = true,
+                DeclaredClusterId = 9,
             },
-            "011F 0000000000000000 01 0102030405060708 0200000000000000 0300000000000000 0000000000000000 06 00 AC02 02"
+            "011F 0000000000000000 01 0102030405060708 0200000000000000 0300000000000000 0000000000000000 06 00 AC02 02 09"
         ),
+        ("cleanup request", new CleanupRequest(), "0135 0000000000000000"),
         ("status request", new StatusRequest(), "0108 0000000000000000"),
         ("forward request", new ForwardRequest("a:1", [1, 8]), "012A 0000000000000000 03613A31 020108"),
         ("status reply", new StatusReply("{}"u8.ToArray()), "0109 0000000000000000 027B7D"),
@@ -464,7 +466,6 @@ internal static class GoldenMessages
                 new CrashVector([0, 1, 0, 0]),
                 default,
                 new ScanPosition(256, 0, null),
-                Ballot,
                 [
                     new(Key, Version, Version, false, false, 0, [0xAA]),
                     new(Key, Version, default, true, true, 0, null),
@@ -474,8 +475,8 @@ internal static class GoldenMessages
             {
                 RecordCount = 300,
             },
-            "011C00000000000000000101010203040506070800010000000000800200000"
-                + "1AC020201020304050607080302676F0101AC020201020304050607080501AA02676F0E01AC02020102030405060708"
+            "011C0000000000000000010101020304050607080001000000000080020000"
+                + "0302676F0101AC020201020304050607080501AA02676F0E01AC02020102030405060708"
                 + "050002676F1001AC020201020304050607080512AC02"
         ),
         (

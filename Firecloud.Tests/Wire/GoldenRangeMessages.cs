@@ -50,8 +50,8 @@ internal static class GoldenRangeMessages
             ),
             (
                 "cell range response",
-                new CellRangeResponse(7, new([], null) { Statistics = new(2, 3, 9) }, [new(4, ShardRole.Importing, 2)]),
-                "0137 0000000000000000 0700000000000000 04 02 03 0900000000000000 00 01 040202"
+                new CellRangeResponse(7, new([], null) { Statistics = new(2, 3, 9, 1, true) }, [new(4, ShardRole.Importing, 2)]),
+                "0137 0000000000000000 0700000000000000 04 02 03 12 02 01 00 01 040202"
             ),
             (
                 "range page request",
@@ -60,8 +60,11 @@ internal static class GoldenRangeMessages
             ),
             (
                 "range page",
-                new RangePage(2, 1, 7, new CrashVector([0, 1, 0, 0]), [new(key, version, version, true, true, 0, null)], true),
-                $"012C 0000000000000000 02 01 0700000000000000 00010000 01 02676F06{Version} 01"
+                new RangePage(2, 1, 7, new CrashVector([0, 1, 0, 0]), [new(key, version, version, true, true, 0, null)], true)
+                {
+                    Totals = new(3, 2, 1, 9),
+                },
+                $"012C 0000000000000000 02 01 0700000000000000 00010000 01 02676F06{Version} 01 06 04 02 0900000000000000"
             ),
         ];
 }

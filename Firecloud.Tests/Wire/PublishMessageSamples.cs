@@ -20,7 +20,40 @@ internal static class PublishMessageSamples
             ),
             ("publish acknowledgement", new PublishAck(2, Id, [0, 300]), $"012F {Header} 02 00 AC02"),
             ("publish rejection", new PublishRejection(2, Id, 9, 5), $"0130 {Header} 0900000000000000 0A"),
+            (
+                "subscription query",
+                new SubscriptionQuery(7, SubscriptionQueryKind.PatternsOfUser)
+                {
+                    User = "u",
+                    Channels =
+                    [
+                        [0x63],
+                    ],
+                },
+                "0133 0000000000000000 0700000000000000 04 0175 00 00 01 0163"
+            ),
+            (
+                "subscription report",
+                new SubscriptionReport(
+                    2,
+                    7,
+                    new(
+                        [300],
+                        [
+                            [0x63],
+                        ],
+                        HasMore: true
+                    )
+                ),
+                "0134 0000000000000000 02 0700000000000000 01 AC02 01 0163 01"
+            ),
         ];
+
+    public static bool Covers(MessageKind kind) =>
+        kind
+            is (>= MessageKind.PublishBatch and <= MessageKind.PublishRejection)
+                or MessageKind.SubscriptionQuery
+                or MessageKind.SubscriptionReport;
 
     public static object Next(MessageKind kind, Random random)
     {
@@ -34,6 +67,17 @@ internal static class PublishMessageSamples
                 FollowsLoss = random.Next(2) == 0,
             },
             MessageKind.PublishAck => new PublishAck(from, id, indexes.Select(_ => random.Next()).ToArray()),
+            MessageKind.SubscriptionQuery => new SubscriptionQuery(boot, (SubscriptionQueryKind)random.Next(1, 5))
+            {
+                User = id.User,
+                Interval = new(NextBytes(), random.Next(2) == 0 ? null : NextBytes()),
+                Channels = indexes.Select(_ => NextBytes()).ToArray(),
+            },
+            MessageKind.SubscriptionReport => new SubscriptionReport(
+                from,
+                boot,
+                new(indexes.Select(_ => random.Next()).ToArray(), indexes.Select(_ => NextBytes()).ToArray(), random.Next(2) == 0)
+            ),
             _ => new PublishRejection(from, id, boot, random.NextInt64()),
         };
 

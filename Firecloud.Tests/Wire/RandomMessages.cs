@@ -35,6 +35,7 @@ internal sealed class RandomMessages(Random random)
                 StoreWatermarks = RandomArray(() => new StoreWatermark(NextUInt64(), NextUInt64())),
             },
             MessageKind.HeartbeatResponse => HeartbeatResponse() with { NewestBatch = NextUInt64(), Incarnation = random.Next() },
+            MessageKind.CleanupRequest => new CleanupRequest(),
             MessageKind.StatusRequest => new StatusRequest(),
             MessageKind.StatusReply => new StatusReply(Bytes(200)),
             MessageKind.ForwardRequest => new ForwardRequest($"node-{Member()}:8808", Bytes(200)),
@@ -99,7 +100,6 @@ internal sealed class RandomMessages(Random random)
                 CrashVector(),
                 Position(),
                 Position(),
-                Ballot(),
                 RandomArray(ScanEntry)
             )
             {
@@ -111,6 +111,7 @@ internal sealed class RandomMessages(Random random)
                 WithValues = NextBool(),
                 WithStatistics = NextBool(),
                 ReadsReservedKeys = NextBool(),
+                MissingShards = NextBool() ? ShardSet.Of([random.Next(256)]) : default,
             },
             MessageKind.CellRangeRequest => new CellRangeRequest(
                 NextUInt64(),
@@ -127,10 +128,10 @@ internal sealed class RandomMessages(Random random)
             MessageKind.RangeResponse => NextBool()
                 ? new RangeResponse(RandomArray(() => RangeEntry(ScanEntry())), NextBool() ? Interval() : null)
                 {
-                    Statistics = NextBool() ? new(Epoch(), Epoch(), random.NextInt64()) : null,
+                    Statistics = NextBool() ? new(Epoch(), Epoch(), random.NextInt64(), random.Next(), NextBool()) : null,
                 }
                 : RangeResponse.Refused(Refusal() with { VotesReachable = Member(), VotesNeeded = Member() }),
-            >= MessageKind.PublishBatch and <= MessageKind.PublishRejection => PublishMessageSamples.Next(kind, random),
+            _ when PublishMessageSamples.Covers(kind) => PublishMessageSamples.Next(kind, random),
             MessageKind.ActivityReport => new ActivityReport(RandomArray(() => (ulong)random.NextInt64())),
             MessageKind.RangePageRequest => new RangePageRequest(
                 Member(),

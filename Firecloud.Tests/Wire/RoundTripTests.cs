@@ -152,7 +152,7 @@ public class RoundTripTests(ITestOutputHelper output)
                 [1, 24, .. noClusterId, 0, 0, .. count],
                 [1, 26, .. noClusterId, 1, .. count],
                 [1, 27, .. noClusterId, 1, .. eightBytes, 0, 0, .. count],
-                [1, 28, .. noClusterId, 0, 1, .. eightBytes, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, .. count],
+                [1, 28, .. noClusterId, 0, 1, .. eightBytes, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, .. count],
                 [1, 35, .. noClusterId, .. count],
                 [1, 36, .. noClusterId, 0, .. count],
                 [1, 43, .. noClusterId, 0, .. eightBytes, 0, .. count],

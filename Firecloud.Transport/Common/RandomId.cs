@@ -2,7 +2,7 @@ using System.Security.Cryptography;
 
 namespace Firecloud.Transport.Common;
 
-/// <summary>Generates cryptographically random 64-bit IDs, which are unpredictable and practically unique.</summary>
+/// <summary>Generates cryptographically random IDs, which are unpredictable and practically unique.</summary>
 internal static class RandomId
 {
     /// <summary>
@@ -15,4 +15,7 @@ internal static class RandomId
         var id = BitConverter.ToUInt64(bytes);
         return id is 0 or ulong.MaxValue ? 1 : id;
     }
+
+    /// <summary>Returns a random 128-bit ID.</summary>
+    public static UInt128 Next128() => new(Next(), Next());
 }

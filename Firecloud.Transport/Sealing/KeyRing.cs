@@ -4,6 +4,7 @@
 //
 // A key ID is one byte, so the IDs of different clients can collide. The handshake then tries each matching key. A session only
 // uses the keys of one identity (the cluster members or a single client), and the IDs of those keys are distinct.
+using System.Buffers.Binary;
 using System.Buffers.Text;
 using System.Security.Cryptography;
 using System.Text;
@@ -109,6 +110,7 @@ internal sealed class KeyRing
             Add(MemberOwner, secret);
         foreach (var (name, secret) in clients)
             Add(GetOrAddClient(name), secret);
+        ClientsChecksum = ComputeClientsChecksum();
     }
 
     /// <summary>Gets the identity that is assigned to peers that authenticate with a secret of the cluster members.</summary>
@@ -122,6 +124,11 @@ internal sealed class KeyRing
 
     /// <summary>Gets the client identities in configuration order.</summary>
     public IReadOnlyList<KeyOwner> Clients => _clients;
+
+    /// <summary>
+    /// Gets a checksum of the client secrets and their names, in any order. Each secret contributes only a one-way derivation.
+    /// </summary>
+    public uint ClientsChecksum { get; private set; }
 
     /// <summary>Returns the keys with the given ID, member keys first. The result is empty if the ID is unknown.</summary>
     public ReadOnlySpan<SecretKey> FindById(byte id) => _byId[id];
@@ -141,6 +148,7 @@ internal sealed class KeyRing
         // Sessions compare owners by reference, so a client that remains must keep its object.
         _clients = [.. next.Clients.Select(client => _clients.Find(old => old.Name == client.Name)?.Adopt(client) ?? client)];
         var keys = Members.Concat(_clients.SelectMany(client => client.Keys)).ToLookup(key => (int)key.Id);
+        ClientsChecksum = next.ClientsChecksum;
         _byId = [.. Enumerable.Range(0, _byId.Length).Select(id => keys[id].ToArray())];
         foreach (var key in previousKeys)
             key.IsRevoked = !keys[key.Id].Contains(key);
@@ -148,6 +156,18 @@ internal sealed class KeyRing
 
     private static byte[] ExtractRootKey(string secret) =>
         HKDF.Extract(HashAlgorithmName.SHA256, Encoding.UTF8.GetBytes(secret), "firecloud-udp 1"u8.ToArray());
+
+    private uint ComputeClientsChecksum()
+    {
+        var checksum = 0u;
+        Span<byte> derived = stackalloc byte[sizeof(uint)];
+        foreach (var key in _clients.SelectMany(client => client.Keys))
+        {
+            key.Expand(Encoding.UTF8.GetBytes($"firecloud-udp checksum {key.Owner.Name}"), derived);
+            checksum ^= BinaryPrimitives.ReadUInt32LittleEndian(derived);
+        }
+        return checksum;
+    }
 
     private KeyOwner GetOrAddClient(string name)
     {

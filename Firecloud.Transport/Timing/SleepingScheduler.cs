@@ -22,7 +22,6 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
 {
     // The scheduled jobs. The dictionary serves as a concurrent set, so its values are ignored.
     private readonly ConcurrentDictionary<Job, bool> _jobs = new();
-    private readonly SharedTimer _sharedTimer = new(TimeProvider.System);
     private volatile bool _isDisposed;
 
     /// <summary>
@@ -30,6 +29,9 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
     /// because existing timers and actors keep their original clock.
     /// </summary>
     internal TimeProvider Time { get; set; } = TimeProvider.System;
+
+    /// <summary>Gets or sets the timer of repeated messages. Actor systems that use the same timer wake up together.</summary>
+    internal SharedTimer SharedTimer { get; set; } = new(TimeProvider.System);
 
     /// <inheritdoc/>
     public override TimeSpan MonotonicClock => Time.GetElapsedTime(0);
@@ -72,8 +74,7 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
     {
         // Only messages share a timer, because an arbitrary action could block the other jobs. Virtual time has no wake-ups to
         // save.
-        var sharedTimer = Time == TimeProvider.System ? _sharedTimer : null;
-        Add(initialDelay, interval, () => receiver.Tell(message, sender), cancelable, sharedTimer);
+        Add(initialDelay, interval, () => receiver.Tell(message, sender), cancelable, sharesTimer: Time == TimeProvider.System);
     }
 
     /// <inheritdoc/>
@@ -100,13 +101,13 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         ICancelable cancelable
     ) => Add(initialDelay, interval, action.Run, cancelable);
 
-    private void Add(TimeSpan delay, TimeSpan? interval, Action action, ICancelable? cancelable, SharedTimer? sharedTimer = null)
+    private void Add(TimeSpan delay, TimeSpan? interval, Action action, ICancelable? cancelable, bool sharesTimer = false)
     {
         if (_isDisposed)
             throw new SchedulerException("Cannot schedule a job because the actor system has terminated.");
         if (cancelable is { IsCancellationRequested: true })
             return;
-        var job = new Job(this, interval, action, cancelable, sharedTimer);
+        var job = new Job(this, interval, action, cancelable, sharesTimer);
         _jobs.TryAdd(job, true);
         job.Start(delay);
     }
@@ -125,7 +126,7 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         private readonly ICancelable? _cancelable;
         private readonly Lock _gate = new();
         private readonly ITimer _timer;
-        private readonly SharedTimer? _sharedTimer;
+        private readonly bool _sharesTimer;
         private CancellationTokenRegistration _registration;
         private TimeSpan _delay;
         private long _armedAt; // The timestamp from which the delay is measured.
@@ -133,16 +134,10 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         // The job's lock protects this field and the timer, because a disposed timer must not be changed.
         private bool _isStopped;
 
-        public Job(
-            SleepingScheduler scheduler,
-            TimeSpan? interval,
-            Action action,
-            ICancelable? cancelable,
-            SharedTimer? sharedTimer
-        )
+        public Job(SleepingScheduler scheduler, TimeSpan? interval, Action action, ICancelable? cancelable, bool sharesTimer)
         {
             (_scheduler, _interval, _action, _cancelable) = (scheduler, interval, action, cancelable);
-            _sharedTimer = sharedTimer;
+            _sharesTimer = sharesTimer;
             _timer = scheduler.Time.CreateStoppedTimer(static job => ((Job)job!).OnTimer(), this);
         }
 
@@ -181,7 +176,7 @@ internal sealed class SleepingScheduler(Config config, ILoggingAdapter log)
                 || _scheduler._isDisposed
             )
                 Stop();
-            else if (_sharedTimer?.TryAdd(OnSharedTick, interval) != true)
+            else if (!_sharesTimer || !_scheduler.SharedTimer.TryAdd(OnSharedTick, interval))
                 Rearm(interval);
         }
 

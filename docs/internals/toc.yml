@@ -4,6 +4,8 @@
   href: cells.md
 - name: Transactions
   href: transactions.md
+- name: Command groups
+  href: command-groups.md
 - name: Backups and transactions
   href: backups.md
 - name: Lua sandbox

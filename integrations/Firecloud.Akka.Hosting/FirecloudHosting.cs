@@ -78,7 +78,7 @@ public static class FirecloudHosting
     }
 
     /// <summary>
-    /// Runs a Firecloud node inside the actor system. All remoting of the actor system, including Akka.Cluster, then uses UDP.
+    /// Runs a Firecloud node inside the actor system, which then uses UDP for remoting and must not run Akka.Cluster.
     /// The actor system must have the same name on all nodes. Call <see cref="AddFirecloudFromActorSystem"/> to make the
     /// node's client available for dependency injection.
     /// </summary>

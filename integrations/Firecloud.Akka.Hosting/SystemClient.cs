@@ -30,7 +30,7 @@ public sealed class SystemClient : IExtension
         // Dependency injection can request the client before Akka.Hosting has run the startup task that starts the node.
         if (nodes.Count == 0 && setup.Get<NodeSetup>().HasValue)
             FirecloudHosting.StartNode(system);
-        if (nodes.Count == 0 && LocalGateways.Find(system) is null)
+        if (nodes.Count == 0 && LocalNode.Find(system) is null)
         {
             throw new ConfigurationException(
                 $"The actor system {system.Name} does not know where Firecloud is running. Pass the node addresses to WithFirecloud, or run a node with WithFirecloudNode."

@@ -30,7 +30,6 @@ internal sealed class TestNode(int index, IReadOnlyList<string> members, TimePro
               votes = [{{string.Join(", ", members.Select(_ => "1"))}}]
               node = {{index}}
               storage.kind = memory
-              cluster = off
             }
             akka {
               loglevel = OFF

@@ -4,6 +4,7 @@ using Firecloud.Bench.Cluster;
 using Firecloud.Bench.Fairness;
 using Firecloud.Bench.Peers;
 using Firecloud.Bench.Peers.Ranges;
+using Firecloud.Bench.Peers.Scripts;
 using Firecloud.Bench.Peers.Transfers;
 using Firecloud.Bench.Storage;
 using Firecloud.Bench.Targets;

@@ -42,7 +42,7 @@ internal static class CombiningCommands
 
     /// <summary>
     /// Replaces the command's first key with a computed collection, and responds with its number of members. An empty collection
-    /// deletes the key. The command must set <see cref="CommandSpec.AlwaysRunsAsTransaction"/>.
+    /// deletes the key.
     /// </summary>
     /// <param name="call">The command, which has already submitted the reads of its inputs.</param>
     /// <param name="validate">Returns the error of the inputs, or null if they are valid.</param>
@@ -108,7 +108,6 @@ internal static class CombiningCommands
                 : stores ? KeyPositions.One with { CountAt = 2 }
                 : new KeyPositions { CountAt = 1 },
             Atomicity = CommandSpec.AtomicOverAllKeys,
-            AlwaysRunsAsTransaction = stores,
             IsExpensive = true,
         };
     }
@@ -178,7 +177,7 @@ internal static class CombiningCommands
                 foreach (ref var weight in weights.AsSpan())
                 {
                     if (!RespScore.TryParse(call[++i], out weight))
-                        return "ERR weight value is not a float";
+                        return RespFloats.GetScoreError(call[i], "ERR weight value is not a float");
                 }
             }
             else if (combinesScores && call.Is(i, "AGGREGATE") && i + 1 < call.Count)

@@ -25,9 +25,9 @@ internal static class CommandAudit
     {
         // If EXEC aborted the transaction, its queued commands have not been audited yet, so audit each of them with the error
         // that EXEC returned. An abort caused by a change to the watched key returns no error, so it is audited as EXECABORT.
-        if (call.Session.Executing is { } commands)
+        if (call.Queued is { } commands)
         {
-            call.Session.Executing = null;
+            call.Queued = null;
             foreach (var command in commands)
                 Log(command, error ?? "EXECABORT");
         }

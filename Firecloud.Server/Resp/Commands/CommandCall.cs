@@ -1,5 +1,6 @@
 using System.Text;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
 
@@ -13,17 +14,26 @@ namespace Firecloud.Server.Resp.Commands;
 /// </param>
 internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, byte[][] Arguments)
 {
-    /// <summary>
-    /// The list that collects the command's operations during a transaction. Null outside a transaction, where operations go to
-    /// the connection's batch.
-    /// </summary>
-    public List<RespRequest>? TransactionRequests { get; init; }
+    // Stands in for an empty or oversized key. Such a request is always refused, so this placeholder is never sent.
+    private static readonly Key PlaceholderKey = new([0]);
 
-    /// <summary>
-    /// The list that collects the command's effects outside the store during a transaction or a script. They run once, after the
-    /// commit. Null outside a transaction.
-    /// </summary>
-    public List<Action>? CommitActions { get; init; }
+    private RespRequest? _lastRequest;
+    private string? _violation;
+
+    /// <summary>Gets or sets the response, which is valid after the command's operations have completed.</summary>
+    public ResponseWriter Response { get; set; } = static _ => { };
+
+    /// <summary>Gets the first of the command's operations, which form a linked list.</summary>
+    public RespRequest? FirstRequest { get; private set; }
+
+    /// <summary>Gets or sets the message that the command publishes, or null.</summary>
+    public PendingMessage? Message { get; set; }
+
+    /// <summary>Gets or sets the form in which a group evaluates the command, or null if it has none yet.</summary>
+    public StoreCommand? Command { get; set; }
+
+    /// <summary>Gets or sets the commands of an EXEC that have not yet been written to the audit log.</summary>
+    public IReadOnlyList<CommandCall>? Queued { get; set; }
 
     /// <summary>True if a script has called the command. The limits of the script then bound the response.</summary>
     public bool IsInScript { get; init; }
@@ -78,19 +88,35 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     /// <summary>Parses the argument at the given index as a 64-bit integer.</summary>
     public bool TryGetInteger(int index, out long number) => RespNumber.TryParse(Arguments[index], out number);
 
-    /// <summary>
-    /// Adds an operation to the connection's batch. If the key or value violates a size limit, the request is refused without
-    /// being sent to the cluster.
-    /// </summary>
+    /// <summary>Runs the command's handler, which adds the operations and sets the response.</summary>
+    public void Plan()
+    {
+        Response = Spec.Plan!(this);
+        if (_violation is null)
+            return;
+        FirstRequest = null;
+        Fail(OperationResult.Refused(RefusalCode.BadRequest, _violation));
+    }
+
+    /// <summary>Replaces the response with the error for a result that is refused or unknown.</summary>
+    public void Fail(in OperationResult result) =>
+        Response = Responses.Fail(
+            Queued is not null && result.Reason == RefusalCode.BadRequest
+                ? $"EXECABORT Transaction discarded because of: {result.Message}"
+                : RespErrors.FromResult(Spec.Name, result)
+        );
+
+    /// <summary>Returns the use that one of the command's operations makes of its key.</summary>
+    public KeyUse GetUse(RespRequest request) =>
+        new(request.Key, !request.Operation.IsRead, !request.Operation.IsBlind && !Spec.IgnoresValues);
+
+    /// <summary>Adds an operation to the command. A key or value that violates a size limit fails the whole command.</summary>
     /// <param name="key">The key to operate on.</param>
     /// <param name="operation">The operation to perform on the key.</param>
     public RespRequest Submit(byte[] key, Operation operation) =>
         SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.Validate(key, operation.Value?.Length ?? 0));
 
-    /// <summary>
-    /// Adds a write that depends on the results of the command's earlier operations. Only a command that is planned for a
-    /// transaction may call this method.
-    /// </summary>
+    /// <summary>Adds a write that depends on the results of the command's earlier operations.</summary>
     /// <param name="key">The key that may be written.</param>
     /// <param name="createOperation">
     /// Returns the operation, or null to leave the key unchanged. The operation may depend on whether the key exists, but must
@@ -99,7 +125,7 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     public RespRequest SubmitDependent(byte[] key, Func<Operation?> createOperation) =>
         SubmitOrRefuse(key, Operation.Delete(), Server.Node.Settings.Limits.Validate(key, 0), createOperation);
 
-    /// <summary>Adds an operation on a lock to the connection's batch, as <see cref="Submit"/> does for a data key.</summary>
+    /// <summary>Adds an operation on a lock to the command, as <see cref="Submit"/> does for a data key.</summary>
     /// <param name="name">The name of the lock.</param>
     /// <param name="operation">The operation to perform on the key that stores the lock.</param>
     public RespRequest SubmitToLock(byte[] name, Operation operation)
@@ -108,39 +134,17 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
         return SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.ValidateKeyOrLock(key, operation.Value?.Length ?? 0));
     }
 
-    /// <summary>
-    /// Runs a single operation outside the connection's batch. Commands that run several operations in sequence use this method.
-    /// </summary>
-    public Task<OperationResult> RunAsync(Key key, Operation operation) => Server.RunAsync(Session.Flow, key, operation);
-
     private RespRequest SubmitOrRefuse(byte[] key, Operation operation, string? violation, Func<Operation?>? create = null)
     {
-        var name =
-            key.Length == 0 || (violation is not null && key.Length > Server.Node.Limits.MaxKeyBytes)
-                ? PlaceholderKey
-                : new Key(key);
+        _violation ??= violation;
+        var name = violation is null ? new Key(key) : PlaceholderKey;
         var request = new RespRequest(Connection.Batch, Spec, name, operation, Server.Node.Settings.RequestTimeoutMs)
         {
             Flow = Session.Flow,
             CreateOperation = create,
-            Watched = Session.Watched?.Find(name),
         };
-        if (violation is not null)
-            request.Refuse(violation);
-        if (TransactionRequests is not null)
-            TransactionRequests.Add(request);
-        else if (violation is null)
-        {
-            Connection.Notifications.Tracking?.OnSubmitted(request);
-            Connection.Batch.Add(request, operation.IsBlind ? 0 : Server.Node.LargeValues.Get(name));
-            // A coalesced request is not a further store operation. Only the first get that joins another one is not recognized.
-            if (request.Coalesced is null)
-                Connection.Cpu.CreditOperation(key.Length + (operation.Value?.Length ?? 0));
-        }
-        return request;
+        FirstRequest ??= request;
+        _lastRequest?.Next = request;
+        return _lastRequest = request;
     }
-
-    // Stands in for an empty or oversized key, which the session must not retain. Such a request is always refused, so this
-    // placeholder is never sent to the cluster.
-    private static readonly Key PlaceholderKey = new([0]);
 }

@@ -1,4 +1,5 @@
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
 
@@ -19,19 +20,17 @@ internal static class CommandRules
     /// </summary>
     public const int MaxArguments = 32 * 1024;
 
-    /// <summary>Returns the rule that rejects a command from its announced sizes, before its arguments are received.</summary>
-    /// <param name="maxKeys">The maximum number of keys per command. The argument limit leaves room for as many pairs.</param>
-    public static SizeRule CreateSizeRule(int maxKeys) =>
-        (name, count, bytes) =>
-        {
-            var (spec, maxCount) = (CommandTable.Find(name), Math.Max(MaxArguments, (2 * maxKeys) + 1));
-            var subject = spec?.Name ?? "An unknown command";
-            if (count > maxCount)
-                return $"ERR {subject} was called with {count} arguments, but the limit is {maxCount}. Split it into several commands.";
-            return bytes > MaxOptionBytes && (spec is null || HasOnlyOptions(spec))
-                ? $"ERR {subject} was called with an argument of {bytes} bytes, but the limit is {MaxOptionBytes}. Use a shorter argument."
-                : null;
-        };
+    /// <summary>The rule that rejects a command from its announced sizes, before its arguments are received.</summary>
+    public static readonly SizeRule SizeRule = (name, count, bytes) =>
+    {
+        var spec = CommandTable.Find(name);
+        var subject = spec?.Name ?? "An unknown command";
+        if (count > MaxArguments)
+            return $"ERR {subject} was called with {count} arguments, but the limit is {MaxArguments}. Split it into several commands.";
+        return bytes > MaxOptionBytes && (spec is null || HasOnlyOptions(spec))
+            ? $"ERR {subject} was called with an argument of {bytes} bytes, but the limit is {MaxOptionBytes}. Use a shorter argument."
+            : null;
+    };
 
     /// <summary>Returns the error with which the command must be rejected, or null if the command may run.</summary>
     public static string? GetRejectionReason(CommandCall call)
@@ -54,18 +53,40 @@ internal static class CommandRules
             return denied;
         if (spec.Group == ScriptCommands.Group && !(call.Server.Settings.Scripts.IsEnabled && call.Session.User!.MayRunScripts))
             return $"NOPERM User {call.Session.User!.Name} has no permissions to run the '{spec.LowerName}' command. Scripts need firecloud.resp.scripts.enabled and a user without /no-scripts.";
+        if (GetDatabaseError(call) is { } wrongDatabase)
+            return wrongDatabase;
         // A script is refused with its own error if it has too many keys.
         var hasKeyCount = spec.Keys.CountAt > 0 && !ScriptCommands.RunsScript(spec);
         if (spec.Keys.Last >= 0 && !hasKeyCount)
             return null;
-        var maxKeys = call.Server.Settings.MaxPipeline;
         var keyCount = hasKeyCount
             ? spec.Keys.GetKeys(call.Arguments).Count()
             : (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
-        return keyCount > maxKeys
-            ? $"ERR {spec.Name} was called with {keyCount} keys, but the limit is {maxKeys} (firecloud.resp.max-pipeline). Use fewer keys per command."
+        return keyCount > Transaction.MaxKeys
+            ? $"ERR {spec.Name} was called with {keyCount} keys, but the limit is {Transaction.MaxKeys}. Use fewer keys per command."
             : null;
     }
+
+    // Some clients continue after a refused SELECT, and would then use database 0 in place of the one that they selected.
+    private static string? GetDatabaseError(CommandCall call)
+    {
+        var (spec, session) = (call.Spec, call.Session);
+        if (session.Database != 0 && UsesKeys(spec))
+            return $"ERR {spec.Name} was refused, because this connection selected database {session.Database}, but Firecloud"
+                + " has only database 0. Send SELECT 0 first.";
+        if (session.Transaction is null || spec.Name != "SELECT" || !call.TryGetInteger(1, out var database) || database == 0)
+            return null;
+        var error = RespErrors.NoSuchDatabase(database);
+        return RespErrors.IsRaisedByRedis(error) ? null : error;
+    }
+
+    private static bool UsesKeys(CommandSpec spec) =>
+        !spec.Keys.IsEmpty
+        || (
+            (spec.Flags & (CommandFlags.Write | CommandFlags.ReadOnly)) != 0
+            && spec.Group != "pubsub"
+            && spec.Name != "FIRECLOUD.UNWATCH"
+        );
 
     // Handlers decode, copy and compare their options, so the length is bounded here for all of them.
     private static bool HasOnlyOptions(CommandSpec spec) =>

@@ -162,19 +162,28 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public bool IgnoresValues { get; init; }
 
     /// <summary>
-    /// True if the command runs as a transaction even if all of its keys are the same, so that it can always call
-    /// <see cref="CommandCall.SubmitDependent"/>.
+    /// True if the command reads or compares versions. The intermediate states of a group have no version, so the command runs
+    /// alone, and its operations are sent directly to the owners.
     /// </summary>
-    public bool AlwaysRunsAsTransaction { get; init; }
+    public bool UsesVersions { get; init; }
+
+    /// <summary>True if the command itself reads or writes keys.</summary>
+    public bool AccessesKeys => (Flags & (CommandFlags.ReadOnly | CommandFlags.Write)) != 0;
 
     /// <summary>True if the command only reads and is not fast, so that it may be stopped with an error at any time.</summary>
     public bool IsSlowRead => (Flags & (CommandFlags.ReadOnly | CommandFlags.Fast)) == CommandFlags.ReadOnly;
 
     /// <summary>
-    /// The handler of a pipelined command. The handler adds the command's operations to the connection's batch and returns a
+    /// The handler of a pipelined command. The handler adds the operations to the call and returns a
     /// delegate that writes the response.
     /// </summary>
     public Func<CommandCall, ResponseWriter>? Plan { get; init; }
+
+    /// <summary>
+    /// The handler of a pipelined command whose planning takes several steps. It sets either the response of the call or its
+    /// <see cref="CommandCall.Command"/>.
+    /// </summary>
+    public Func<CommandCall, Task>? PlanInSteps { get; init; }
 
     /// <summary>
     /// The handler of a command that cannot be pipelined, because it modifies the session or runs several operations in sequence.

@@ -36,11 +36,8 @@ internal static class CommandsMarkdown
 
         ## Before you start
         - **Atomicity.** A command with several keys, such as MSET or RENAME, and a transaction (MULTI, EXEC, WATCH) are atomic over all of their
-          keys. They can use at most 1,024 keys and, by default, write at most 2 MiB. See [Transactions](redis-protocol.md#transactions).
-        - **Pipelining.** Pipelined commands run concurrently, and their responses are returned in order. Commands on the same key run in the
-          order in which the client sent them. Commands on different keys may run in any order, so wait for a response if the order matters.
-          Consecutive pipelined SETs of the same key may be coalesced into the last one, and then no client observes the intermediate values.
-          KEYS, SCAN, FLUSHALL, FIRECLOUD.RANGE and FIRECLOUD.DELPREFIX run after all earlier commands of the connection and before all later ones.
+          keys. They can use at most 8,192 keys and, by default, write at most 2 MiB. See [Transactions](redis-protocol.md#transactions).
+        - **Pipelining.** The commands of a connection take effect in the order sent. See [Pipelines](redis-protocol.md#pipelines).
         - **Errors.** After an `UNKNOWN` or `PARTIAL` error, or if the connection is lost before the response arrives, the command may have been
           applied. Read the affected keys before you retry the write. Any other error means that the command was not applied.
         - **Implicit transactions.** Some client libraries wrap every pipeline in MULTI and EXEC. The limits of a transaction then apply to the

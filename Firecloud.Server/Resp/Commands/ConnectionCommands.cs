@@ -64,8 +64,17 @@ internal static class ConnectionCommands
             Syntax = "0",
             Group = Group,
             Summary = "Selects a database. Only database 0 exists.",
-            Differences = "Redis has 16 databases; Firecloud has one.",
+            Differences =
+                "Redis has 16 databases; Firecloud has one. After another database was refused, the connection refuses all commands "
+                + "on keys until SELECT 0 or RESET, so that a client that ignores the error cannot change database 0. In a "
+                + "transaction or a script, selecting a database from 1 to 15 aborts it and does not affect the connection.",
             Plan = Select,
+            RunsWhen = call =>
+                !call.IsInScript
+                && call.Session.Transaction is null
+                && call.TryGetInteger(1, out var database)
+                && database != call.Session.Database,
+            Run = ChangeDatabase,
         },
     ];
 
@@ -212,6 +221,7 @@ internal static class ConnectionCommands
     {
         var session = call.Session;
         (session.Protocol, session.Name, session.WantsReplies, session.RepliesToSkip) = (2, "", true, 0);
+        session.Database = 0;
         TransactionCommands.Discard(call);
         await call.Connection.StopNotificationsAsync();
         if (session.Anonymous is null)
@@ -221,12 +231,19 @@ internal static class ConnectionCommands
         return writer => writer.Simple("RESET");
     }
 
+    private static Task<ResponseWriter> ChangeDatabase(CommandCall call)
+    {
+        if (call.TryGetInteger(1, out var database))
+            call.Session.Database = database;
+        return Task.FromResult(Select(call));
+    }
+
     private static ResponseWriter Select(CommandCall call)
     {
         if (!call.TryGetInteger(1, out var database))
             return writer => writer.Error(RespErrors.NotAnInteger);
         if (database != 0)
-            return writer => writer.Error("ERR DB index is out of range");
+            return writer => writer.Error(RespErrors.NoSuchDatabase(database));
         return writer => writer.Ok();
     }
 }

@@ -88,7 +88,7 @@ internal static class CounterCommands
     private static ResponseWriter AddFloat(CommandCall call)
     {
         if (!Decimals.TryRead(call[2], out _))
-            return writer => writer.Error(RespErrors.NotAFloat);
+            return writer => writer.Error(RespFloats.GetIncrementError(call[2], RespErrors.NotAFloat));
         var request = call.Submit(call[1], Operation.FromUpdate(AddDecimal, call[2]));
         return writer =>
         {
@@ -103,10 +103,8 @@ internal static class CounterCommands
         };
     }
 
-    private static string GetIncrementError(RespRequest request)
-    {
-        var isNumber =
-            request.Result is { ValueKnown: true, Value: var value } && (value is null || Decimals.TryRead(value, out _));
-        return isNumber ? "ERR increment would produce a result outside the range -1e28 to 1e28" : RespErrors.NotAFloat;
-    }
+    private static string GetIncrementError(RespRequest request) =>
+        request.Result.ValueKnown
+            ? RespFloats.GetIncrementError(request.Result.Value ?? "0"u8, RespErrors.NotAFloat)
+            : RespErrors.NotAFloat;
 }

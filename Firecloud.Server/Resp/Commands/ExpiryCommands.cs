@@ -1,6 +1,5 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Transport.Timing;
 using static Firecloud.Server.Resp.Commands.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
@@ -25,8 +24,6 @@ internal static class ExpiryCommands
             Expiry = ExpiryRule.None,
             ExpiryIf = ExpiryConditions.Set,
         };
-
-    private static readonly Operation GetWithExpiry = Operation.Get with { ReturnsExpiry = true };
 
     public static readonly CommandSpec[] All =
     [
@@ -122,7 +119,8 @@ internal static class ExpiryCommands
 
     private static ResponseWriter GetExpiry(CommandCall call, long unitMs, bool isAbsolute)
     {
-        var get = call.Submit(call[1], GetWithExpiry);
+        // A Peek also returns the owner's time, by which the value expires.
+        var get = call.Submit(call[1], TransactionStep.WaitingPeek);
         return writer =>
         {
             if (get.Error is { } error)
@@ -132,7 +130,7 @@ internal static class ExpiryCommands
             else if (get.Result.ExpiresAt is var expiresAt && expiresAt == 0)
                 writer.Integer(-1);
             else
-                writer.Integer(RoundToUnit(isAbsolute ? expiresAt : Math.Max(0, expiresAt - call.Server.Time.UnixMs()), unitMs));
+                writer.Integer(RoundToUnit(isAbsolute ? expiresAt : Math.Max(0, expiresAt - get.Result.Number), unitMs));
         };
     }
 

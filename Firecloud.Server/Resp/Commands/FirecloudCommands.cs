@@ -23,6 +23,7 @@ internal static class FirecloudCommands
             Keys = KeyPositions.One,
             Summary =
                 "Returns the value of a key and its version, for use with FIRECLOUD.CAS. For a missing key, returns null and the version `none`. The versions of a key always increase, even if the key is deleted and created again. Returns WRONGTYPE for a value that is not a string.",
+            UsesVersions = true,
             Plan = Get,
         },
         new("FIRECLOUD.CAS", 4, CommandFlags.Write | CommandFlags.Fast)
@@ -34,6 +35,7 @@ internal static class FirecloudCommands
             Summary =
                 "Sets the value only if the key has the given version, where `none` means that the key must not exist. Returns the new version, or null if the version does not match. "
                 + "The command is safe to retry after UNKNOWN, because versions are never reused.",
+            UsesVersions = true,
             Plan = CompareAndSet,
         },
         new("FIRECLOUD.STATUS", 1, CommandFlags.None)

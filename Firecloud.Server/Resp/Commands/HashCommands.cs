@@ -277,8 +277,9 @@ internal static class HashCommands
 
     private static ResponseWriter IncrementFloat(CommandCall call)
     {
+        const string NotAFloat = "ERR hash value is not a float";
         if (!Decimals.TryRead(call[3], out _))
-            return Fail(RespErrors.NotAFloat);
+            return Fail(RespFloats.GetIncrementError(call[3], RespErrors.NotAFloat));
         return UpdateFields(
             call,
             UpdateChange.HashAddDecimal,
@@ -287,7 +288,7 @@ internal static class HashCommands
             {
                 var fields = new HashFields(request.Result.Value);
                 if (!request.Applied)
-                    writer.Error("ERR hash value is not a float");
+                    writer.Error(RespFloats.GetIncrementError(fields.Find(call[2]) ? fields.Value : "0"u8, NotAFloat));
                 else if (request.Result.ValueKnown && fields.Find(call[2]))
                     writer.Bulk(fields.Value);
                 else
@@ -306,17 +307,6 @@ internal static class HashCommands
         var previousIndex = 0;
         foreach (var i in Enumerable.Range(2, call.Count - 2).OrderBy(i => call[i], HashValue.ByName))
         {
-            // Reject duplicate fields in a transaction. EXEC assumes that a response is no larger than the value that was read,
-            // and repeating a field would break that assumption.
-            if (
-                call is { TransactionRequests: not null, IsInScript: false }
-                && previousIndex > 0
-                && call[previousIndex].AsSpan().SequenceEqual(call[i])
-            )
-            {
-                writer.Error("ERR HMGET cannot request the same field twice inside a transaction.");
-                return;
-            }
             found[i] =
                 !fields.Find(call[i]) ? null
                 : previousIndex > 0 && call[previousIndex].AsSpan().SequenceEqual(call[i]) ? found[previousIndex]
@@ -337,7 +327,8 @@ internal static class HashCommands
     /// <summary>Handles HSCAN, and also SSCAN and ZSCAN, whose values have the encoding of a hash.</summary>
     public static ResponseWriter Scan(CommandCall call)
     {
-        if (!call.TryGetInteger(2, out var cursor) || cursor < 0)
+        // The response is always complete, so the cursor has no effect. Redis parses it with strtoul.
+        if (call[2].Length > 0 && !ulong.TryParse(call[2], out _) && !long.TryParse(call[2], out _))
             return Fail("ERR invalid cursor");
         var kind = call.Spec.RequiredKind;
         var (pattern, includeValues) = (default(byte[]), kind != ValueKind.Set);

@@ -186,7 +186,7 @@ internal static class KeyCommands
     private static ResponseWriter Rename(CommandCall call, bool replace)
     {
         var source = call.Submit(call[1], Operation.Get with { ReturnsExpiry = true });
-        var put = MultiKeyBatch.IsRequiredFor(call) ? SubmitCopy(call, source, replace) : null;
+        var put = call[1].AsSpan().SequenceEqual(call[2]) ? null : SubmitCopy(call, source, replace);
         if (put is not null)
             call.SubmitDependent(call[1], () => put.Applied ? ClientOperations.Delete : null);
         return writer =>
@@ -216,7 +216,7 @@ internal static class KeyCommands
                 if (!call.TryGetInteger(++i, out var database))
                     return Fail(RespErrors.NotAnInteger);
                 if (database != 0)
-                    return Fail("ERR DB index is out of range");
+                    return Fail(RespErrors.NoSuchDatabase(database));
             }
             else
             {

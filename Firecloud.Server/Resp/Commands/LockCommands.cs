@@ -54,6 +54,7 @@ internal static class LockCommands
             Since = RespInfo.Version,
             Keys = KeyPositions.One,
             Summary = summary,
+            UsesVersions = true,
             Plan = plan,
         };
 

@@ -1,99 +1,137 @@
 using System.Buffers;
 using System.Diagnostics;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;
 
-/// <summary>A command of a transaction, with its operations and its response.</summary>
-internal sealed class PlannedCommand : ITransactionCommand
+/// <summary>A command whose operations are evaluated in a group instead of being sent to the owners.</summary>
+internal sealed class PlannedCommand : StoreCommand
 {
     private const int MinCompactedBytes = 16 * 1024;
 
     private static readonly OperationResult Skipped = new(ResultKind.Done) { Outcome = Outcome.NotMatched };
 
     private readonly ResponseWriter _planned;
+    private ResponseWriter _response;
+    private (Workspace Workspace, int Number)? _evaluation; // Kept only for a client that tracks keys.
 
-    /// <param name="call">The command.</param>
-    /// <param name="error">The error that the command returns instead of being planned, or null.</param>
-    public PlannedCommand(CommandCall call, string? error = null)
+    /// <param name="call">The command, which has been planned or rejected.</param>
+    public PlannedCommand(CommandCall call)
+        : base(call)
     {
-        Call = call;
-        var planned = error is null
-            ? call.Spec.Plan!(call with { TransactionRequests = Requests, CommitActions = CommitActions })
-            : null;
-        // One invalid key or value fails the whole command.
-        if (Requests.Find(request => request.Result.Kind == ResultKind.Refused)?.Failure is { } failure)
-        {
-            Requests.Clear();
-            (error, IsRefused) = (failure, true);
-        }
-        Response = _planned = error is null ? planned! : Responses.Fail(error);
+        (_planned, _response, Publishes) = (call.Response, call.Response, call.Message is not null);
+        Bytes = call.Message?.Message.Size ?? 0;
+        for (var request = call.FirstRequest; request is not null; request = request.Next)
+            Declare(call.GetUse(request), request.Operation.Value?.Length ?? 0);
     }
 
-    public CommandCall Call { get; }
-
-    public List<RespRequest> Requests { get; } = [];
-
-    /// <inheritdoc cref="CommandCall.CommitActions"/>
-    public List<Action> CommitActions { get; } = [];
-
-    public ResponseWriter Response { get; private set; }
-
-    /// <summary>Gets a value indicating whether the command was refused because of an invalid key or value.</summary>
-    public bool IsRefused { get; }
+    /// <summary>Gets a value indicating whether an error that Redis would not raise aborts the enclosing EXEC.</summary>
+    public bool IsInExec { get; init; }
 
     /// <inheritdoc/>
-    public IEnumerable<(Key Key, bool MayWrite, bool NeedsValue)> KeyUses =>
-        Requests.Select(request =>
-            (request.Key, !request.Operation.IsGet, !request.Operation.IsBlind && !Call.Spec.IgnoresValues)
-        );
+    public override ResponseWriter Response => _response;
+
+    /// <inheritdoc/>
+    public override IEnumerable<PendingMessage> Messages => Call.Message is { } message ? [message] : [];
+
+    /// <inheritdoc/>
+    public override OperationKind Kind =>
+        Call.FirstRequest is { Next: null, CreateOperation: null, Operation: { IsRead: false } only } ? only.Kind : base.Kind;
 
     /// <summary>Evaluates the command in one step, for a caller that accounts for the time itself.</summary>
-    public void Evaluate(Func<Key, Operation, OperationResult> run) => Requests.ForEach(request => Evaluate(request, run));
+    public void Evaluate(Func<Key, Operation, OperationResult> run)
+    {
+        for (var request = Call.FirstRequest; request is not null; request = request.Next)
+            request.Result = GetOperation(request) is { } operation ? run(request.Key, operation) : Skipped;
+    }
 
     /// <inheritdoc/>
-    public async ValueTask<long> EvaluateAsync(Func<Key, Operation, OperationResult> run)
+    public override async ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline)
     {
-        var (cpu, bytes) = (Call.Connection.Cpu, 0L);
-        foreach (var request in Requests)
+        var (cpu, valueBytes) = (Call.Connection.Cpu, 0L);
+        for (var request = Call.FirstRequest; request is not null; request = request.Next)
         {
-            var isExpensive = Call.Spec.IsExpensive && request.CreateOperation is not null;
-            if ((cpu.IsExhausted || isExpensive) && !await cpu.TakeTurn(canRefuse: false))
-                throw new OperationCanceledException();
-            var startedAt = Stopwatch.GetTimestamp();
-            Evaluate(request, run);
-            if (request == Requests[^1])
-                bytes = PrepareResponse();
-            cpu.Charge(startedAt);
+            await TakeTurnIfDueAsync(Call.Spec.IsExpensive && request.CreateOperation is not null);
+            var (startedAt, processedBefore) = (Stopwatch.GetTimestamp(), workspace.ProcessedBytes);
+            request.Result = GetOperation(request) is { } operation ? workspace.Run(request.Key, operation) : Skipped;
+            valueBytes += request.Result.Value?.Length ?? 0;
+            if (CpuMeter.MustMeasure(Call, workspace.ProcessedBytes - processedBefore))
+                cpu.Charge(startedAt);
         }
+        _response = _planned;
+        if (!IsInExec && Call.Connection.Notifications.Tracking is not null)
+            _evaluation = (workspace, workspace.CommandNumber);
+        // The response of PUBLISH contains the number of receivers, which is known only after the commit.
+        if (Publishes || !(IsInExec || (valueBytes >= MinCompactedBytes && !Call.Spec.IsExpensive)))
+            return valueBytes;
+        await TakeTurnIfDueAsync(Call.Spec.IsExpensive);
+        var encodedAt = Stopwatch.GetTimestamp();
+        var bytes = Encode(valueBytes);
+        cpu.Charge(encodedAt);
         return bytes;
     }
 
-    private static void Evaluate(RespRequest request, Func<Key, Operation, OperationResult> run)
+    /// <inheritdoc/>
+    public override void ReleaseWorkspace()
     {
-        var operation = request.CreateOperation is { } create ? create() : request.Operation;
-        request.SetResult(operation is null ? Skipped : run(request.Key, operation));
+        // Tracking recognizes the client's own writes by their versions.
+        if (Result is { Kind: ResultKind.Done } && _evaluation is var (workspace, number))
+        {
+            foreach (var request in GetTrackedRequests())
+                request.Result = request.Result with { Version = workspace.GetVersionWrittenBy(number, request.Key) };
+        }
+        _evaluation = null;
     }
 
-    // A short response about a large value, such as that of STRLEN, is encoded immediately, so that the intermediate value does
-    // not stay in memory until the transaction commits.
-    private long PrepareResponse()
+    /// <inheritdoc/>
+    public override void SetResponse(in OperationResult result)
     {
-        Response = _planned;
-        var valueBytes = Requests.Sum(request => (long)(request.Result.Value?.Length ?? 0));
-        if (valueBytes < MinCompactedBytes || Call.Spec.IsExpensive)
-            return valueBytes;
+        base.SetResponse(result);
+        if (result.Kind != ResultKind.Done || Call.Connection.Notifications.Tracking is not { } tracking)
+            return;
+        foreach (var request in GetTrackedRequests())
+            tracking.OnSubmitted(request);
+    }
+
+    private IEnumerable<RespRequest> GetTrackedRequests()
+    {
+        for (var request = Call.FirstRequest; request is not null; request = request.Next)
+        {
+            if (request is { CreateOperation: null, Operation.DeletesKey: false })
+                yield return request;
+        }
+    }
+
+    private static Operation? GetOperation(RespRequest request) =>
+        request.CreateOperation is { } create ? create() : request.Operation;
+
+    private async ValueTask TakeTurnIfDueAsync(bool isExpensive)
+    {
+        var cpu = Call.Connection.Cpu;
+        if ((cpu.IsExhausted || isExpensive) && !await cpu.TakeTurn(canRefuse: false))
+            throw new OperationCanceledException();
+    }
+
+    // Encoding the response reveals its errors before the commit. A short response about a large value, such as that of STRLEN,
+    // is kept in this form, so that the intermediate value does not stay in memory.
+    private long Encode(long valueBytes)
+    {
         var buffer = new ArrayBufferWriter<byte>();
         var encoder = new RespWriter(buffer) { Protocol = Call.Session.Protocol };
         _planned(encoder);
-        if (encoder.HasPending || buffer.WrittenCount >= MinCompactedBytes)
+        var error = encoder.FirstError;
+        if (IsInExec && error is not null && !RespErrors.IsRaisedByRedis(error))
+            throw new ScriptStoppedException(OperationResult.Refused(RefusalCode.BadRequest, error));
+        if (encoder.HasPending || (buffer.WrittenCount >= MinCompactedBytes && !Call.Spec.IsExpensive))
             return valueBytes;
-        var (encoded, error) = (buffer.WrittenSpan.ToArray(), encoder.FirstError);
-        Response = writer => writer.Encoded(encoded, error);
-        foreach (var request in Requests)
-            request.SetResult(request.Result with { Value = null });
+        var encoded = buffer.WrittenSpan.ToArray();
+        _response = writer => writer.Encoded(encoded, error);
+        for (var request = Call.FirstRequest; request is not null; request = request.Next)
+            request.Result = request.Result with { Value = null };
         return encoded.Length;
     }
 }

@@ -79,7 +79,7 @@ internal static class PushCommands
         byte[][] channels = [.. call.Arguments.Skip(1)];
         if (channels.Select(c => ValidateSubscription(call, c, isPattern)).FirstOrDefault(e => e is not null) is { } invalid)
             return Fail(invalid);
-        string?[] prefixes = [.. channels.Select(c => GetKeyPrefix(c, isPattern) is { } p ? Encoding.UTF8.GetString(p) : null)];
+        string?[] prefixes = [.. channels.Select(c => GetWatchedPrefix(c, isPattern))];
         if (pushes.ValidateCount(channels.Length, isPattern, prefixes.Count(p => p is not null)) is { } tooMany)
             return Fail(tooMany);
         var error = await ApplyAsync(call, [.. prefixes.OfType<string>()], () =>
@@ -179,6 +179,11 @@ internal static class PushCommands
             ? $"ERR The prefix of {prefix.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.MaxKeyBytes} bytes."
         : call.Session.User?.CanSeeAnyKeyWithPrefix(prefix) != true ? NoPermission
         : null;
+
+    private static string? GetWatchedPrefix(byte[] channel, bool isPattern) =>
+        GetKeyPrefix(channel, isPattern) is not { } prefix ? null
+        : isPattern || prefix.Length == 0 ? Encoding.UTF8.GetString(prefix)
+        : KeyWatches.ForKey(Encoding.UTF8.GetString(prefix));
 
     // Returns the common prefix of the keys that a channel or channel pattern covers. Returns null if no key notification can
     // match the channel or pattern.

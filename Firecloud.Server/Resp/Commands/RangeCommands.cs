@@ -144,6 +144,15 @@ internal static class RangeCommands
             : $"PARTIAL {command} deleted only {deletion.Deleted} keys. It is safe to retry. {error}";
     }
 
+    // A delete with an unknown outcome could still take effect after a later command, so the connection runs no further one.
+    private static async Task<RangeDeletion> DeleteAsync(CommandCall call, UserRanges ranges, KeyInterval interval, long limit)
+    {
+        var deletion = await ranges.DeleteAsync(interval, limit);
+        if (deletion.Failure is { Kind: ResultKind.Unknown })
+            call.Connection.Close();
+        return deletion;
+    }
+
     private static async Task<ResponseWriter> KeysAsync(CommandCall call, UserRanges ranges)
     {
         if (Glob.Validate(call[1]) is { } invalid)
@@ -202,7 +211,7 @@ internal static class RangeCommands
                 $"ERR {call.Spec.Name} is disabled. Set firecloud.resp.allow-flushall = on for this node, or delete the keys with SCAN and DEL."
             );
         }
-        var deletion = await ranges.DeleteAsync(KeyInterval.All, UserRanges.NoLimit);
+        var deletion = await DeleteAsync(call, ranges, KeyInterval.All, UserRanges.NoLimit);
         return GetDeletionError(call.Spec.Name, deletion) is { } error ? Fail(error) : writer => writer.Ok();
     }
 
@@ -216,7 +225,7 @@ internal static class RangeCommands
         var query = CreateQuery(options) with { Prefix = call[1] };
         if (query.Validate(UserRanges.NoLimit, UserRanges.NoLimit, out var interval, out var limit) is { } invalid)
             return Fail($"ERR {call.Spec.Name}: {invalid}");
-        var deletion = await ranges.DeleteAsync(interval, limit);
+        var deletion = await DeleteAsync(call, ranges, interval, limit);
         if (GetDeletionError(call.Spec.Name, deletion) is { } error)
             return Fail(error);
         ResponseWriter count = writer => writer.Integer(deletion.Deleted);

@@ -104,19 +104,24 @@ internal static class RespInfo
             _ => await GetFirecloudFieldsAsync(server),
         };
 
-    // The section is empty if a cell does not respond, so that INFO still works during an outage.
+    // Clients send INFO whenever they connect, so only a request that names this section waits for the replicas. INFO must also
+    // work during an outage, in which the section has the counts of the local replica, or is empty if there are other cells.
     private static async Task<(string, object)[]> GetKeyspaceFieldsAsync(CommandCall call)
     {
+        var (node, isNamed) = (call.Server.Node, call.Arguments.Any(argument => CommandCall.Is(argument, "keyspace")));
+        var hasCells = node.Configuration.Placement.HasOtherCells;
+        var (keys, expiring) = hasCells ? (0, 0) : (node.Counters.UserKeys, node.Counters.ExpiringUserKeys);
         try
         {
-            var ranges = new UserRanges(call.Server.Node, call.Session.User!, call.Server.Stopping, call.Session.Flow);
-            var keys = await ranges.CountRecordsAsync((int)StatusTimeout.TotalMilliseconds);
-            return keys > 0 ? [("db0", $"keys={keys},expires=0,avg_ttl=0")] : [];
+            var ranges = new UserRanges(node, call.Session.User!, call.Server.Stopping, call.Session.Flow);
+            if (hasCells || isNamed)
+                (keys, expiring) = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, waitsForReplicas: isNamed);
         }
         catch (KeyScanException)
         {
-            return [];
+            // The counts from above remain.
         }
+        return keys > 0 ? [("db0", $"keys={keys},expires={expiring},avg_ttl=0")] : [];
     }
 
     private static (string, object)[] GetServerFields(RespServer server)

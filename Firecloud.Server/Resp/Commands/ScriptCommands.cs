@@ -1,4 +1,3 @@
-using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
 using static Firecloud.Server.Resp.Commands.Responses;
@@ -19,7 +18,9 @@ internal static class ScriptCommands
         {
             Differences =
                 "Scripts are limited in size, instructions, time and memory, and a script that exceeds a limit writes nothing. The "
-                + "cmsgpack, struct and coroutine libraries and loadstring are missing. See [Lua scripts](../guides/lua.md).",
+                + "cmsgpack, struct and coroutine libraries and loadstring are missing. A script that calls a missing "
+                + "function or "
+                + "command also writes nothing, even with pcall. See [Lua scripts](../guides/lua.md).",
         },
         CreateSpec("EVAL_RO", CommandFlags.ReadOnly, "Runs a Lua script that must not write."),
         CreateSpec("EVALSHA", CommandFlags.None, "Runs a cached script, or returns NOSCRIPT if this node does not have it."),
@@ -41,16 +42,6 @@ internal static class ScriptCommands
     /// <summary>Returns true for EVAL and its variants.</summary>
     public static bool RunsScript(CommandSpec spec) => spec.Keys.CountAt > 0 && spec.Group == Group;
 
-    /// <summary>Returns the script of an EVAL or one of its variants if it is in the cache, and otherwise null.</summary>
-    public static Script? FindCached(CommandCall call) =>
-        TakesHash(call.Spec) ? FindByHash(call, 1)
-        : call[1].Length <= Script.MaxBytes ? call.Server.GetScripts(call.Session).Find(Script.ComputeHash(call[1]))
-        : null;
-
-    /// <summary>Plans an EVAL or one of its variants as a part of a MULTI transaction.</summary>
-    public static ITransactionCommand PlanInTransaction(CommandCall call) =>
-        Prepare(call, out var error) ?? (ITransactionCommand)new PlannedCommand(call, error);
-
     private static bool TakesHash(CommandSpec spec) => spec.Name is "EVALSHA" or "EVALSHA_RO";
 
     private static Script? FindByHash(CommandCall call, int index) =>
@@ -66,10 +57,7 @@ internal static class ScriptCommands
             Keys = new KeyPositions { CountAt = 2 },
             Summary = summary,
             Atomicity = "Atomic over all keys that the script uses.",
-            Plan = call =>
-                Prepare(call, out var error) is { } invocation
-                    ? ((ScriptBatch)(call.Connection.Batch.Transactions ??= new ScriptBatch(call.Connection))).Add(invocation)
-                    : Fail(error!),
+            Plan = call => (call.Command = Prepare(call, out var error))?.Response ?? Fail(error!),
         };
 
     private static ScriptInvocation? Prepare(CommandCall call, out string? error)

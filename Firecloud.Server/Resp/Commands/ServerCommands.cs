@@ -33,7 +33,9 @@ internal static class ServerCommands
             Summary =
                 "Returns information and statistics about this node, in the sections server, clients, memory, persistence, stats, replication, cpu, keyspace and firecloud.",
             Differences =
-                "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because every node accepts writes.",
+                "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because "
+                + "every node accepts writes. `INFO keyspace` counts like DBSIZE, but other forms of INFO do not wait for "
+                + "the replicas to agree. `avg_ttl` is always 0.",
             Run = RespInfo.RunAsync,
         },
         new("CONFIG", -2, CommandFlags.None)
@@ -56,19 +58,25 @@ internal static class ServerCommands
             Since = "2.6.0",
             Summary = "Returns the current time of this node as a Unix timestamp in seconds, plus microseconds.",
             Plan = call => writer => WriteTime(writer, call.Server.Time),
+            // The responses of a batch are written after all its commands, which would read the clock too late.
+            RunsWhen = call => !call.IsInScript && call.Session.Transaction is null,
+            Run = call => Task.FromResult(call.Spec.Plan!(call)),
         },
         new("DBSIZE", 1, CommandFlags.ReadOnly | CommandFlags.Fast)
         {
             Group = Group,
             Summary =
-                "Returns the number of keys in this node's replica. In a cluster with cells, returns the sum over one replica of each cell. For a user with key prefixes, reads and counts only the keys with those prefixes, which is not allowed inside a transaction.",
+                "Returns the number of keys, without locks and internal records. The replicas keep counters, so the cost "
+                + "does not depend on the number of keys. For a user with key prefixes, reads and counts only the keys with"
+                + " those prefixes.",
             Atomicity =
-                "Not linearizable. The count may be out of date, and it includes locks, internal records, and deleted keys until their tombstones are purged.",
+                "The count includes every completed write if the replicas of a quorum agree within about 250 ms. "
+                + "Otherwise, for example under continuous writes, it is the count of one replica. An expired key counts "
+                + "until it is removed, about one second later.",
             Differences =
-                "Redis returns an exact count. In a cluster with cells, a key that is moving can be counted twice, and the command is not allowed inside a transaction.",
-            Plan = call => writer => writer.Integer(call.Server.Node.Counters.Keys),
-            RunsWhen = call => call.Server.Node.Configuration.Placement is not null || call.Session.User!.Prefixes.Count > 0,
-            Run = call => RangeCommands.RunAsync(call, CountRecordsAsync),
+                "The command is not allowed inside a transaction. In a cluster with cells, a key that is moving can be "
+                + "counted twice.",
+            Run = call => RangeCommands.RunAsync(call, CountKeysAsync),
         },
         new("MEMORY", -2, CommandFlags.ReadOnly)
         {
@@ -84,12 +92,12 @@ internal static class ServerCommands
         },
     ];
 
-    private static async Task<ResponseWriter> CountRecordsAsync(CommandCall call, UserRanges ranges)
+    private static async Task<ResponseWriter> CountKeysAsync(CommandCall call, UserRanges ranges)
     {
         var count =
             ranges.User.Prefixes.Count > 0
                 ? (await ranges.CountAsync(KeyInterval.All, UserRanges.NoLimit, isReverse: false)).Count
-                : await ranges.CountRecordsAsync(call.Server.Node.Settings.RequestTimeoutMs);
+                : (await ranges.CountAllAsync(call.Server.Node.Settings.RequestTimeoutMs, waitsForReplicas: true)).Keys;
         return writer => writer.Integer(count);
     }
 

@@ -89,7 +89,6 @@ internal static class SetCommands
         {
             Keys = new KeyPositions(1, 2, 1),
             Atomicity = CommandSpec.AtomicOverAllKeys,
-            AlwaysRunsAsTransaction = true,
         },
         DefineScan("SSCAN", "members of a set"),
     ];

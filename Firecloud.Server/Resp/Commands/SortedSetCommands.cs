@@ -75,22 +75,28 @@ internal static class SortedSetCommands
         ),
         Define(
             "ZRANK",
-            3,
+            -3,
             Reads | Fast,
             "2.0.0",
-            "key member",
+            "key member [WITHSCORE]",
             "Returns the zero-based position of a member in ascending order, or null if the member does not exist.",
             call => Rank(call, 1)
-        ),
+        ) with
+        {
+            Differences = "Redis has WITHSCORE only in version 7.2 and later.",
+        },
         Define(
             "ZREVRANK",
-            3,
+            -3,
             Reads | Fast,
             "2.0.0",
-            "key member",
+            "key member [WITHSCORE]",
             "Returns the zero-based position of a member in descending order, or null if the member does not exist.",
             call => Rank(call, -1)
-        ),
+        ) with
+        {
+            Differences = "Redis has WITHSCORE only in version 7.2 and later.",
+        },
         Define(
             "ZPOPMIN",
             -2,
@@ -149,7 +155,7 @@ internal static class SortedSetCommands
         for (var i = first; i < call.Count; i += 2)
         {
             if (!RespScore.TryParse(call[i], out var score))
-                return Fail(RespErrors.NotAFloat);
+                return Fail(RespFloats.GetScoreError(call[i], RespErrors.NotAFloat));
             members.Add((call[i + 1], score));
         }
         var add = CollectionEdit.Add(members, options);
@@ -176,17 +182,30 @@ internal static class SortedSetCommands
 
     private static ResponseWriter GetScores(CommandCall call) => LookUp(call, (writer, score) => writer.Score(score));
 
-    private static ResponseWriter Rank(CommandCall call, int direction) => Read(call, (writer, value) =>
+    private static ResponseWriter Rank(CommandCall call, int direction)
+    {
+        var withScore = call.Count == 4 && call.Is(3, "WITHSCORE");
+        if (call.Count > 3 && !withScore)
+            return Fail(call.Count == 4 ? RespErrors.Syntax : RespErrors.WrongArity(call.Spec.LowerName));
+        return Read(call, (writer, value) =>
         {
             var fields = new HashFields(value);
             if (!fields.Find(call[2]))
             {
-                writer.Null();
+                if (withScore)
+                    writer.NullArray();
+                else
+                    writer.Null();
                 return;
             }
             var member = new CollectionMember(call[2], CollectionValue.ReadScore(fields.Value));
+            if (withScore)
+                writer.Array(2);
             writer.Integer(CollectionValue.Decode(value).Count(other => Math.Sign(member.CompareTo(other)) == direction));
+            if (withScore)
+                writer.Score(member.Score);
         });
+    }
 
     private static ResponseWriter PopFirst(CommandCall call)
     {

@@ -34,7 +34,6 @@ internal static class SortedSetRangeCommands
         {
             Keys = new KeyPositions(1, 2, 1),
             Atomicity = CommandSpec.AtomicOverAllKeys,
-            AlwaysRunsAsTransaction = true,
         },
         Define("ZREVRANGE", -4, Reads, "1.2.0", "key start stop [WITHSCORES]", "Acts like ZRANGE with REV.", call =>
             Range(call, By.Rank, true)
@@ -102,12 +101,12 @@ internal static class SortedSetRangeCommands
     private static ResponseWriter CountRange(CommandCall call, By by) =>
         ParseRange(by, call[2], call[3]) is { } query
             ? Read(call, (writer, value) => writer.Integer(query.Select(value).Count))
-            : FailRange(by);
+            : FailRange(by, call[2], call[3]);
 
     private static ResponseWriter RemoveRange(CommandCall call, By by) =>
         ParseRange(by, call[2], call[3]) is { } query
             ? Edit(call, CollectionEdit.Remove(ValueKind.SortedSet, query))
-            : FailRange(by);
+            : FailRange(by, call[2], call[3]);
 
     // The options may set the kind of range and the direction only if the name of the command does not imply them.
     private static ResponseWriter Range(CommandCall call, By? by, bool? isReversed, bool stores = false)
@@ -133,7 +132,7 @@ internal static class SortedSetRangeCommands
             return Fail($"{RespErrors.Syntax}, WITHSCORES not supported in combination with BYLEX");
         var (min, max) = isReversed == true && by != By.Rank ? (start + 1, start) : (start, start + 1);
         if (ParseRange(by.Value, call[min], call[max]) is not { } range)
-            return FailRange(by.Value);
+            return FailRange(by.Value, call[min], call[max]);
         var query = (by == By.Rank ? range : range.Take(offset, count)) with
         {
             Order = isReversed == true ? CollectionOrder.Descending : CollectionOrder.Ascending,
@@ -167,11 +166,12 @@ internal static class SortedSetRangeCommands
             _ => null,
         };
 
-    private static ResponseWriter FailRange(By by) =>
+    private static ResponseWriter FailRange(By by, byte[] min, byte[] max) =>
         Fail(
             by == By.Rank ? RespErrors.NotAnInteger
-            : by == By.Score ? "ERR min or max is not a float"
-            : "ERR min or max not valid string range item"
+            : by == By.Name ? "ERR min or max not valid string range item"
+            : RespFloats.TryGetBoundError(min, out var error) || RespFloats.TryGetBoundError(max, out error) ? error
+            : "ERR min or max is not a float"
         );
 
     // Converts a bound to an inclusive one, which is NaN if no score can satisfy it. As in Redis, an empty number means 0.

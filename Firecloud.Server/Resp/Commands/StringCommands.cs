@@ -191,8 +191,8 @@ internal static class StringCommands
     {
         if (GetPairsError(call) is { } error)
             return Fail(error);
-        if (!MultiKeyBatch.IsRequiredFor(call))
-            return RespondWithApplied(call.Submit(call[1], Operation.CompareAndSet(null, call[call.Count - 1])));
+        if (call.Count == 3)
+            return RespondWithApplied(call.Submit(call[1], Operation.CompareAndSet(null, call[2])));
         var gets = GetPairs(call).Select(pair => call.Submit(pair.Key, Operation.Get)).ToArray();
         RespRequest? first = null;
         foreach (var (key, value) in GetPairs(call))
@@ -304,15 +304,7 @@ internal static class StringCommands
                 writer.Error(error);
                 return;
             }
-            // A transaction encodes the start of each response to see whether it is short, so it must not encode all values.
-            if (call.TransactionRequests is not null)
-            {
-                writer.StreamArray(Array.ConvertAll(gets, get => get.Error is null ? get.Result.Value : null));
-                return;
-            }
-            writer.Array(gets.Length);
-            foreach (var get in gets)
-                writer.Bulk(get.Error is null ? get.Result.Value : null);
+            writer.StreamArray(Array.ConvertAll(gets, get => get.Error is null ? get.Result.Value : null));
         };
     }
 
@@ -320,7 +312,7 @@ internal static class StringCommands
     {
         if (GetPairsError(call) is { } error)
             return Fail(error);
-        // The puts share one outcome, because they either belong to a transaction or are coalesced on their only key.
+        // The puts share one outcome, because they belong to one transaction.
         var puts = GetPairs(call).Select(pair => call.Submit(pair.Key, Operation.Put(pair.Value))).ToArray();
         return Ok(puts[^1]);
     }

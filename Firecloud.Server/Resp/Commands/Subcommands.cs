@@ -8,6 +8,16 @@ namespace Firecloud.Server.Resp.Commands;
 /// </summary>
 internal static class Subcommands
 {
+    // The subcommands that Redis has and Firecloud lacks.
+    private static readonly Dictionary<string, string[]> Missing = new()
+    {
+        ["CLIENT"] = ["PAUSE", "UNPAUSE", "UNBLOCK"],
+        ["COMMAND"] = ["GETKEYSANDFLAGS"],
+        ["MEMORY"] = ["DOCTOR", "MALLOC-STATS", "PURGE", "STATS"],
+        ["PUBSUB"] = ["SHARDCHANNELS", "SHARDNUMSUB"],
+        ["SCRIPT"] = ["DEBUG"],
+    };
+
     /// <summary>
     /// Handles a subcommand that the command's own handler did not match. HELP returns the command's documentation, and anything
     /// else returns an error.
@@ -21,7 +31,9 @@ internal static class Subcommands
         var error =
             name == "HELP" || spec.Subcommands.Contains(name)
                 ? RespErrors.WrongArity($"{spec.LowerName}|{name.ToLowerInvariant()}")
-                : RespErrors.UnknownSubcommand(spec.Name, call[1]);
+            : Missing.GetValueOrDefault(spec.Name, []).Contains(name)
+                ? $"ERR {spec.Name} {name} is not supported by Firecloud. {spec.Name} HELP lists the supported subcommands."
+            : RespErrors.UnknownSubcommand(spec.Name, call[1]);
         return writer => writer.Error(error);
     }
 

@@ -1,4 +1,4 @@
-// The commands between MULTI and EXEC are queued in the session. EXEC plans them and runs them as a CommandTransaction.
+// The commands between MULTI and EXEC are queued in the session. EXEC plans them and runs them as an ExecCommand.
 using System.Diagnostics;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
@@ -16,11 +16,13 @@ internal sealed class QueuedCommands
     private static readonly CommandSpec Queued = new("QUEUED", -1, CommandFlags.None) { Summary = "", Group = "" };
 
     private readonly List<CommandCall> _calls = [];
-    private long _bytes;
     private int _keyArguments;
 
     /// <summary>Gets the number of queued commands.</summary>
     public int Count => _calls.Count;
+
+    /// <summary>Gets the size of the queued commands, in bytes.</summary>
+    public long Bytes { get; private set; }
 
     /// <summary>Gets the queued commands in the order in which the client sent them.</summary>
     public IReadOnlyList<CommandCall> Calls => _calls;
@@ -33,19 +35,20 @@ internal sealed class QueuedCommands
     /// <param name="error">
     /// The error that the caller found when it validated the command, or null if the command is valid.
     /// </param>
-    /// <returns>The call to audit and the immediate response, which is QUEUED or an error.</returns>
-    public (CommandCall Call, ResponseWriter Response) Add(CommandCall call, string? error)
+    /// <returns>The call to audit. Its response is QUEUED or an error.</returns>
+    public CommandCall Add(CommandCall call, string? error)
     {
         error ??= GetRejectionReason(call);
         if (error is not null)
         {
             Refuse(call);
-            return (call, writer => writer.Error(error));
+            call.Response = Fail(error);
+            return call;
         }
         if (!IsRefused)
             _calls.Add(call);
-        call.Connection.ChargeQueuedBytes(IsRefused ? 0 : _bytes);
-        return (call with { Spec = Queued }, writer => writer.Simple("QUEUED"));
+        call.Connection.ChargeQueuedBytes(IsRefused ? 0 : Bytes);
+        return call with { Spec = Queued, Response = writer => writer.Simple("QUEUED") };
     }
 
     private string? GetRejectionReason(CommandCall call)
@@ -54,19 +57,19 @@ internal sealed class QueuedCommands
         if (spec.GetPlan(call) is null || call.IsAdmin || spec.Group is "firecloud" or UnsupportedCommands.Group)
             return $"ERR {spec.Name} is not allowed inside a transaction.";
         // EXEC creates a request for each key argument, which takes much more memory than the argument.
-        var maxKeyArguments = Math.Max(CommandRules.MaxArguments, settings.MaxPipeline);
         _keyArguments += spec.Keys.GetKeys(call.Arguments).Count();
-        if (_keyArguments > maxKeyArguments)
-            return $"ERR The commands of the transaction have {_keyArguments} key arguments, but the limit is {maxKeyArguments}. Split it into smaller ones.";
-        _bytes += call.Arguments.Sum(a => (long)a.Length + RespParser.ArgumentOverheadBytes);
-        return _calls.Count >= settings.MaxPipeline
-                ? $"ERR A transaction can contain at most {settings.MaxPipeline} commands (firecloud.resp.max-pipeline)."
-            : _bytes > settings.MaxQueryBytes
+        if (_keyArguments > CommandRules.MaxArguments)
+            return $"ERR The commands of the transaction have {_keyArguments} key arguments, but the limit is {CommandRules.MaxArguments}. Split it into smaller ones.";
+        Bytes += call.Arguments.Sum(a => (long)a.Length + RespParser.ArgumentOverheadBytes);
+        return _calls.Count >= CommandRules.MaxArguments
+                ? $"ERR A transaction can contain at most {CommandRules.MaxArguments} commands. Split it into smaller ones."
+            : Bytes > settings.MaxQueryBytes
                 ? $"ERR A transaction can contain at most {settings.MaxQueryBytes} bytes (firecloud.resp.max-query-buffer)."
             : null;
     }
 
-    private void Refuse(CommandCall call)
+    /// <summary>Discards the queued commands and makes EXEC abort.</summary>
+    public void Refuse(CommandCall call)
     {
         IsRefused = true;
         _calls.Clear();
@@ -87,7 +90,7 @@ internal static class TransactionCommands
             Since = "1.2.0",
             Summary = "Starts a transaction. Subsequent commands are queued, and EXEC runs them atomically.",
             Differences =
-                "Commands that operate on a range of keys (such as SCAN) and FIRECLOUD.* commands are refused, and EXEC then aborts the transaction. A script must declare all its keys.",
+                "Commands that operate on a range of keys (such as SCAN) and FIRECLOUD.* commands are refused, and EXEC then aborts the transaction.",
             Plan = Multi,
         },
         // EXEC has no flags, because permissions are checked for each queued command.
@@ -96,20 +99,11 @@ internal static class TransactionCommands
             Group = Group,
             Since = "1.2.0",
             Summary = "Runs the queued commands and returns their responses. Returns null if a watched key has changed.",
-            Differences = $"A transaction can use at most {Transaction.MaxKeys} keys, including the watched keys.",
+            Differences =
+                $"A transaction can use at most {Transaction.MaxKeys} keys, including the watched keys. An error that Redis would not raise, such as an exceeded limit, aborts the whole transaction with EXECABORT. So does a script that is not in the node's cache.",
             Atomicity =
                 "The entire transaction is atomic, so other clients see all of its keys either before or after it. An UNKNOWN error means that either all of the commands or none of them were applied.",
-            Run = async call =>
-            {
-                try
-                {
-                    return await ExecuteAsync(call);
-                }
-                finally
-                {
-                    call.Connection.ChargeQueuedBytes(0);
-                }
-            },
+            PlanInSteps = PlanExecAsync,
         },
         new("DISCARD", 1, CommandFlags.Fast)
         {
@@ -127,7 +121,8 @@ internal static class TransactionCommands
             Summary = "Watches keys, so that the next EXEC aborts if any of them has changed.",
             Atomicity = "Each key is watched from some point between the request and the response.",
             Differences =
-                $"At most {Transaction.MaxKeys} keys can be watched at a time. If WATCH fails, the next EXEC aborts unless UNWATCH is sent first. A key that is missing at both WATCH and EXEC counts as unchanged even if it existed in between, unless a command of this connection read or wrote that value.",
+                $"At most {Transaction.MaxKeys} keys can be watched at a time. If WATCH fails, the next EXEC aborts unless UNWATCH is sent first. A missing key can count as changed although it was not written, if the WATCH lasts for several seconds or if many transactions lock the key.",
+            UsesVersions = true,
             Plan = Watch,
         },
         new("UNWATCH", 1, CommandFlags.Fast)
@@ -151,6 +146,22 @@ internal static class TransactionCommands
         return Unwatch(call.Session);
     }
 
+    /// <summary>Returns the response to a rejected command, and aborts the transaction that depends on it, if any.</summary>
+    public static ResponseWriter Reject(CommandCall call, string error)
+    {
+        var session = call.Session;
+        if (session.Transaction is not null && call.Spec.Name == "EXEC")
+        {
+            Discard(call);
+            var reason = error.StartsWith("ERR ", StringComparison.Ordinal) ? error["ERR ".Length..] : error;
+            return Fail($"EXECABORT Transaction discarded because of: {reason}");
+        }
+        session.Transaction?.Refuse(call);
+        if (call.Spec.Name == "WATCH" && session.User is not null && !RespErrors.IsRaisedByRedis(error))
+            (session.Watched ??= new WatchedKeys(call.Connection.MemoryAccount)).MarkFailed();
+        return Fail(error);
+    }
+
     private static ResponseWriter Multi(CommandCall call)
     {
         if (call.Session.Transaction is not null)
@@ -171,48 +182,42 @@ internal static class TransactionCommands
         var session = call.Session;
         if (session.Transaction is not null)
             return Fail("ERR WATCH inside MULTI is not allowed");
-        var gets = call.Arguments[1..].Select(key => call.Submit(key, Operation.Get)).ToArray();
-        return (session.Watched ??= new WatchedKeys(call.Connection.MemoryAccount)).Add(gets);
+        var peeks = call.Arguments[1..].Select(key => call.Submit(key, TransactionStep.WaitingPeek)).ToArray();
+        return (session.Watched ??= new WatchedKeys(call.Connection.MemoryAccount)).Add(peeks);
     }
 
-    private static async Task<ResponseWriter> ExecuteAsync(CommandCall call)
+    private static async Task PlanExecAsync(CommandCall call)
     {
-        var session = call.Session;
+        var (session, connection) = (call.Session, call.Connection);
         var (transaction, watched) = (session.Transaction, session.Watched);
         if (transaction is null)
-            return Fail("ERR EXEC without MULTI");
-        (session.Transaction, session.Watched, session.Executing) = (null, null, transaction.Calls);
-        watched?.Release();
-        if (transaction.IsRefused)
-            return Fail("EXECABORT Transaction discarded because of previous errors.");
-        if (watched is { HasFailed: true })
-            return Fail("EXECABORT Transaction discarded because WATCH failed.");
-        // The user may have changed since WATCH.
-        if (watched is not null && !watched.MayBeReadBy(session.User))
-            return Fail("NOPERM No permissions to access a key");
-        var (commands, cpu) = (new List<ITransactionCommand>(), call.Connection.Cpu);
+        {
+            call.Response = Fail("ERR EXEC without MULTI");
+            return;
+        }
+        Discard(call);
+        call.Queued = transaction.Calls;
+        var error =
+            transaction.IsRefused ? "EXECABORT Transaction discarded because of previous errors."
+            : watched is { HasFailed: true } ? "EXECABORT Transaction discarded because WATCH failed."
+            : watched?.MayBeReadBy(session.User) == false ? "NOPERM No permissions to access a key" // The user may have changed.
+            : null;
+        if (error is not null)
+        {
+            call.Response = Fail(error);
+            return;
+        }
+        connection.Batch.ChargeQueuedBytes(transaction.Bytes);
+        List<StoreCommand> commands = [];
         foreach (var queued in transaction.Calls)
         {
-            if (cpu.MustWait(queued) && !await cpu.TakeTurn(canRefuse: false))
+            if (connection.Cpu.MustWait(queued) && !await connection.Cpu.TakeTurn(canRefuse: false))
                 throw new OperationCanceledException();
             var startedAt = Stopwatch.GetTimestamp();
-            commands.Add(
-                ScriptCommands.RunsScript(queued.Spec) ? ScriptCommands.PlanInTransaction(queued) : new PlannedCommand(queued)
-            );
-            cpu.Charge(startedAt);
+            queued.Plan();
+            commands.Add(queued.Command ?? new PlannedCommand(queued) { IsInExec = true });
+            connection.Cpu.Charge(startedAt);
         }
-        var abortResponse = await new CommandTransaction(call, commands, watched).RunAsync(reportedRequests: 1);
-        if (abortResponse is not null)
-            return abortResponse;
-        foreach (var action in commands.SelectMany(command => command.CommitActions))
-            action();
-        return writer => WriteResponses(writer, call.Connection, commands);
-    }
-
-    private static void WriteResponses(RespWriter writer, RespConnection connection, List<ITransactionCommand> commands)
-    {
-        connection.Session.Executing = null;
-        writer.Array(commands.Count);
-        connection.AddElements(commands.ConvertAll(command => (command.Call, command.Response)));
+        call.Command = new ExecCommand(call, commands, watched);
     }
 }

@@ -63,6 +63,7 @@ internal static class UnsupportedCommands
                 "HSETEX",
             ]
         ),
+        ("Other string commands", "Use SET with an expiration for each key, inside MULTI and EXEC.", ["MSETEX"]),
         ("Other hash commands", "Read the hash with HGETALL.", ["HRANDFIELD", "HGETDEL"]),
         (
             "Blocking commands for sorted sets",
@@ -80,6 +81,8 @@ internal static class UnsupportedCommands
                 "XREVRANGE",
                 "XLEN",
                 "XDEL",
+                "XDELEX",
+                "XACKDEL",
                 "XTRIM",
                 "XACK",
                 "XCLAIM",
@@ -107,7 +110,9 @@ internal static class UnsupportedCommands
                 "GEOSEARCH",
                 "GEOSEARCHSTORE",
                 "GEORADIUS",
+                "GEORADIUS_RO",
                 "GEORADIUSBYMEMBER",
+                "GEORADIUSBYMEMBER_RO",
             ]
         ),
         (

@@ -18,6 +18,9 @@ internal sealed class ClientInput(PipeReader pipe)
     // subsequent AdvanceTo call must mark at least these bytes as examined.
     private long _examinedBytes;
 
+    /// <summary>Gets the size of the input that has been read ahead and not yet parsed, in bytes.</summary>
+    public long ReadAheadBytes => _examinedBytes;
+
     /// <summary>
     /// Waits for new input from the client. A canceled result means that the caller must parse the bytes that are already
     /// buffered.
@@ -76,10 +79,22 @@ internal sealed class ClientInput(PipeReader pipe)
     public async Task<T> RunWhileReadingAsync<T>(Func<CancellationToken, Task<T>> operation)
     {
         using var cancellation = new CancellationTokenSource();
-        var pending = operation(cancellation.Token);
+        return await ReadAheadDuringAsync(
+            operation(cancellation.Token),
+            bytes => !ExceedsUnauthenticatedLimit(bytes),
+            cancellation
+        );
+    }
+
+    /// <summary>Awaits a task while buffering the client's input.</summary>
+    /// <param name="pending">The task to await.</param>
+    /// <param name="mayContinue">Receives the number of buffered bytes, and returns false to stop reading.</param>
+    /// <param name="stopped">A source that is canceled if the input ends or reaches its limit, or null.</param>
+    public async Task<T> ReadAheadDuringAsync<T>(Task<T> pending, Func<long, bool> mayContinue, CancellationTokenSource? stopped)
+    {
         if (pending.IsCompleted)
             return await pending;
-        var reading = ReadAheadAsync(cancellation);
+        var reading = ReadAheadAsync(pending, mayContinue, stopped);
         try
         {
             return await pending;
@@ -93,18 +108,19 @@ internal sealed class ClientInput(PipeReader pipe)
         }
     }
 
-    private async Task ReadAheadAsync(CancellationTokenSource cancellation)
+    private async Task ReadAheadAsync(Task pending, Func<long, bool> mayContinue, CancellationTokenSource? stopped)
     {
         while (true)
         {
             var read = await pipe.ReadAsync();
             _examinedBytes = read.Buffer.Length;
             pipe.AdvanceTo(read.Buffer.Start, read.Buffer.End);
-            if (read.IsCanceled)
+            if (pending.IsCompleted)
                 return;
-            if (!read.IsCompleted && !ExceedsUnauthenticatedLimit(_examinedBytes))
+            if (mayContinue(_examinedBytes) && !read.IsCompleted)
                 continue;
-            await cancellation.CancelAsync();
+            if (stopped is not null)
+                await stopped.CancelAsync();
             return;
         }
     }

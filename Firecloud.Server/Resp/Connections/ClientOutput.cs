@@ -9,7 +9,7 @@ namespace Firecloud.Server.Resp.Connections;
 /// <summary>Sends the output of one connection and waits for the client to read it.</summary>
 /// <param name="connection">The connection that is charged for unread output.</param>
 /// <param name="context">The transport of the connection.</param>
-/// <param name="input">The input, which is still read while an unauthenticated client's output is waiting.</param>
+/// <param name="input">The input, which is still read while the output is waiting.</param>
 /// <param name="writer">The writer that fills the output buffer.</param>
 /// <param name="evicted">A token that is canceled when the client is evicted.</param>
 internal sealed class ClientOutput(
@@ -23,6 +23,9 @@ internal sealed class ClientOutput(
     // The minimum number of bytes that a client must read per output-timeout. Without this minimum, a client that reads one byte
     // at a time could hold max-output bytes indefinitely.
     private const long MinProgressBytes = 64 * 1024;
+
+    // A client that reads while it sends rarely blocks a flush for this long, so TCP flow control still slows it down.
+    private static readonly TimeSpan ReadAheadDelay = TimeSpan.FromMilliseconds(100);
 
     private long _unflushedBytes;
 
@@ -63,7 +66,20 @@ internal sealed class ClientOutput(
     private Task<FlushResult> WaitForFlushAsync(Task<FlushResult> flush) =>
         connection.Session.User is null
             ? input.RunWhileReadingAsync(token => WaitWhileClientReadsAsync(flush, token))
-            : WaitWhileClientReadsAsync(flush, evicted);
+            : ReadAheadIfStalledAsync(WaitWhileClientReadsAsync(flush, evicted));
+
+    // Synchronous clients send a whole pipeline before they read any response, so both sides would wait for each other.
+    private async Task<FlushResult> ReadAheadIfStalledAsync(Task<FlushResult> flush)
+    {
+        await ((Task)flush).WaitAsync(ReadAheadDelay).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return await input.ReadAheadDuringAsync(flush, TryBufferInput, stopped: null);
+    }
+
+    // This input has no reservation, so it may use only memory that is far from causing an eviction.
+    private bool TryBufferInput(long bytes) =>
+        connection.ChargeInput(bytes)
+        && bytes < connection.Server.Settings.MaxQueryBytes
+        && connection.Server.Memory.Bytes < connection.Server.Settings.MemoryBytes / 4;
 
     private async Task<FlushResult> WaitWhileClientReadsAsync(Task<FlushResult> flush, CancellationToken cancellationToken)
     {

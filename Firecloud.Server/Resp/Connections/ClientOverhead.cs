@@ -32,14 +32,13 @@ internal static class ClientOverhead
         Math.Clamp(settings.MemoryBytes / settings.MaxClients, MinReadAheadBytes, MaxReadAheadBytes);
 
     /// <summary>Frees the capacity that a long pipeline has left in a connection, if the server has many clients.</summary>
-    public static void Trim<TCommand, TResponse>(RespConnection connection, List<TCommand> commands, Queue<TResponse> responses)
+    public static void Trim<TCommand>(RespConnection connection, List<TCommand> commands)
     {
         if (connection.Server.Limiter.ClientCount <= MaxClientsWithSpareCapacity)
             return;
         if (commands.Capacity > SmallCapacity)
             commands.TrimExcess();
-        if (responses.Capacity > SmallCapacity)
-            responses.TrimExcess();
+        connection.PendingResponses.Trim();
         connection.Batch.Trim();
     }
 

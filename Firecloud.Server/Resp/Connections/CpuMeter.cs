@@ -8,7 +8,7 @@
 // Overhead is the time of steps that are cheap but can be repeated without limit: reading input, dispatching a command, and the
 // first microseconds of a measured step. An operation that is sent to the store pays for a fixed amount of overhead, because the
 // store already makes it wait for its user's share. Overhead therefore adds up only for commands that fail, are served locally,
-// or are coalesced. Without this debt, their connection would never wait, and would keep the thread that serves all sockets.
+// or repeat a key. Without this debt, their connection would never wait, and would keep the thread that serves all sockets.
 // Reads and commands have fixed prices, because a clock would also count garbage collections and the time of other processes.
 using System.Diagnostics;
 using Firecloud.Server.Resp.Commands;

@@ -1,7 +1,7 @@
 // The connection reads the available input, runs the parsed commands as one batch, writes the responses in order, flushes, and
 // then reads again. Nothing is read while a batch runs, so TCP flow control slows down a client that sends too fast.
 //
-// Per client, memory is limited to max-pipeline in-flight operations, one partially read command of max-query-buffer bytes, and
+// Per client, memory is limited to max-pipeline in-flight operations, max-query-buffer bytes of unparsed input, and
 // max-output bytes of responses. Exceeding a size limit closes the connection. ClientInput limits unauthenticated clients
 // further, and RespMemory limits all clients together. Large buffers are reserved before they are filled (ClientReservations),
 // and expensive steps wait for their turn (CpuMeter).
@@ -34,7 +34,6 @@ internal sealed class RespConnection
     private readonly RespParser _parser;
     private readonly RespWriter _writer;
     private readonly List<(byte[][] Arguments, string? Rejection)> _commands = [];
-    private readonly Queue<(CommandCall Call, ResponseWriter Response)> _responses = [];
     private readonly CancellationTokenSource _eviction = new();
     private readonly CancellationTokenSource _termination = new();
     private readonly CancellationTokenSource _readsStopped = new();
@@ -51,16 +50,13 @@ internal sealed class RespConnection
     {
         (Server, _context, _slot, Session) = (server, context, slot, session);
         _input = new ClientInput(context.Transport.Input);
-        _parser = new RespParser(server.Settings.MaxQueryBytes, CommandRules.CreateSizeRule(server.Settings.MaxPipeline));
+        _parser = new RespParser(server.Settings.MaxQueryBytes, CommandRules.SizeRule);
         _writer = new RespWriter(context.Transport.Output);
         _output = new ClientOutput(this, context, _input, _writer, _eviction.Token);
         MemoryAccount = new ClientMemoryAccount(server.Memory, slot.Address, () => session.User?.Name ?? "", OnEvicted);
-        Batch = new RespBatch(server.Node, server.Settings.MaxOutputBytes, MemoryAccount)
-        {
-            SmallBatchScheduler = context.Features.Get<PipeScheduler>() ?? PipeScheduler.ThreadPool,
-        };
+        Batch = new RespBatch(this, context.Features.Get<PipeScheduler>() ?? PipeScheduler.ThreadPool);
+        PendingResponses = new ResponseQueue(this, _writer, _output);
         Notifications = new ClientNotifications(this, _input.Wake);
-        Publisher = new ClientPublisher(this);
         var timeout = TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs);
         Cpu = new CpuMeter(server.Work, server.CpuDebts, session, timeout, ReadsStopped);
         Reservations = new ClientReservations(server, session, Terminated);
@@ -72,9 +68,9 @@ internal sealed class RespConnection
 
     public RespBatch Batch { get; }
 
-    public CpuMeter Cpu { get; }
+    public ResponseQueue PendingResponses { get; }
 
-    public ClientPublisher Publisher { get; }
+    public CpuMeter Cpu { get; }
 
     public ClientReservations Reservations { get; }
 
@@ -112,11 +108,6 @@ internal sealed class RespConnection
         StopWork();
     }
 
-    /// <summary>
-    /// Adds the elements of an array whose header is being written. Each element is written as a separate step.
-    /// </summary>
-    public void AddElements(List<(CommandCall Call, ResponseWriter Response)> elements) => elements.ForEach(_responses.Enqueue);
-
     /// <summary>Charges the client for the memory that a non-pipelined command holds until its response is written.</summary>
     /// <param name="bytes">The total number of bytes that the command retains.</param>
     /// <returns>False if the client has been evicted, in which case the command must stop.</returns>
@@ -125,6 +116,10 @@ internal sealed class RespConnection
     /// <summary>Charges the client for the memory of the commands that are queued for EXEC.</summary>
     /// <param name="bytes">The total size of the queued commands, in bytes.</param>
     public void ChargeQueuedBytes(long bytes) => MemoryAccount.SetUsage(ref _queuedBytes, bytes);
+
+    /// <summary>Charges the client for its input, and returns false if the client has been evicted.</summary>
+    /// <param name="unparsedBytes">The size of the buffered input that the parser has not consumed, in bytes.</param>
+    public bool ChargeInput(long unparsedBytes) => MemoryAccount.SetUsage(ref _inputBytes, unparsedBytes + _parser.RetainedBytes);
 
     /// <summary>Marks the connection as authenticated as the given user.</summary>
     /// <returns>Null on success. If the client limit has been reached, returns an error and closes the connection.</returns>
@@ -182,10 +177,7 @@ internal sealed class RespConnection
             Session.Flow.Close();
             Interlocked.MemoryBarrier();
             await LeaveEventLoop(); // Removing many subscriptions takes milliseconds.
-            // Commands that were in flight when the connection closed may have been applied, so they are audited with an unknown
-            // outcome.
-            foreach (var (call, _) in _responses)
-                CommandAudit.Log(call, RespErrors.ConnectionClosedInFlight);
+            PendingResponses.AuditAsUnknown();
             // Release the client's memory and subscriptions explicitly. Garbage collection is not enough, because the node still
             // references the batch while any of its operations is in flight.
             Notifications.MarkDisconnected();
@@ -252,7 +244,7 @@ internal sealed class RespConnection
             if (Reservations.Input is null)
                 Cpu.ChargeRead(read.Buffer.Length - unparsedBytes);
             _input.Advance(read.Buffer, buffer, hasMore, isUnauthenticated);
-            MemoryAccount.SetUsage(ref _inputBytes, unparsedBytes + _parser.RetainedBytes);
+            ChargeInput(unparsedBytes);
             var evictionError = MemoryAccount.IsEvicted ? RespErrors.Evicted : null;
             try
             {
@@ -261,7 +253,7 @@ internal sealed class RespConnection
                     // Do not move these three calls into an async helper method. Batch.RunAsync usually completes asynchronously,
                     // so the helper would allocate a state machine for every batch.
                     await ExecuteAsync();
-                    await Batch.RunAsync(Reservations);
+                    await Batch.RunAsync();
                     await WriteResponsesAsync();
                 }
             }
@@ -270,10 +262,10 @@ internal sealed class RespConnection
                 evictionError = RespErrors.EvictedWithCommandsInFlight;
             }
             _parser.Release();
-            ClientOverhead.Trim(this, _commands, _responses);
+            ClientOverhead.Trim(this, _commands);
             if (hasCommands)
                 Reservations.ReleaseInput();
-            MemoryAccount.SetUsage(ref _inputBytes, unparsedBytes + _parser.RetainedBytes);
+            ChargeInput(Math.Max(unparsedBytes, _input.ReadAheadBytes));
             var error = evictionError
                 ?? _parser.Error
                 ?? (exceedsInputLimit && Session.User is null ? RespErrors.UnauthenticatedInputTooLarge : null);
@@ -354,56 +346,72 @@ internal sealed class RespConnection
                 Cpu.Charge(startedAt);
             if (Session.Transaction is { } transaction && !TransactionCommands.BypassesQueue(call.Spec))
             {
-                _responses.Enqueue(transaction.Add(call, error));
+                PendingResponses.Add(transaction.Add(call, error));
             }
             else if (error is not null)
             {
-                _responses.Enqueue((call, Responses.Fail(error)));
+                call.Response = TransactionCommands.Reject(call, error);
+                PendingResponses.Add(call);
             }
-            else if (spec!.GetPlan(call) is { } plan)
+            else if (spec!.PlanInSteps is not null || spec.GetPlan(call) is not null)
             {
-                if (Batch.Transactions?.MustRunBefore(call) == true)
+                if (spec.UsesVersions)
                     await CompleteBatchAsync();
-                if (MultiKeyBatch.IsRequiredFor(call))
-                    plan = ((MultiKeyBatch)(Batch.Transactions ??= new MultiKeyBatch(call))).Add;
-                _responses.Enqueue((call, isMeasured ? Measure(plan, call) : plan(call)));
-                if (Batch.Count >= Server.Settings.MaxPipeline || Batch.IsLarge)
+                PendingResponses.Add(call);
+                if (spec.PlanInSteps is not null)
+                    await spec.PlanInSteps(call);
+                AddToBatch(call, isMeasured);
+                if (spec.UsesVersions || Batch.IsFull)
                     await CompleteBatchAsync();
             }
             else
             {
-                await CompleteBatchAsync();
-                if (isMeasured)
-                    await LeaveEventLoop(); // A small batch completes on the loop.
-                _responses.Enqueue((call, _ => { }));
-                var response = await Measure(spec.Run!, call).WaitAsync(_eviction.Token);
-                if (Notifications.MustPrecedeResponse)
-                    await Notifications.WriteAsync(_writer, _output);
-                ThrowIfEvicted();
-                _responses.Dequeue();
-                WriteResponse(call, response, isMeasured);
-                await WriteResponsesAsync(areElements: true);
-                ChargeRetainedBytes(0);
-                await _output.FlushIfFullAsync();
-                Reservations.ReleaseOutput();
+                await RunAloneAsync(call, isMeasured);
             }
         }
         Server.Counters.CountCommands(_commands.Count);
         _commands.Clear();
     }
 
-    // Continues on the thread pool if the current thread serves other clients, which would otherwise wait for a long step.
-    private static ConfiguredTaskAwaitable LeaveEventLoop() =>
+    /// <summary>Continues on the thread pool if this thread serves other clients, which would wait for a long step.</summary>
+    public static ConfiguredTaskAwaitable LeaveEventLoop() =>
         Task.CompletedTask.ConfigureAwait(
             InlineWorkQueue.IsInlineThread ? ConfigureAwaitOptions.ForceYielding : ConfigureAwaitOptions.None
         );
 
-    private T Measure<T>(Func<CommandCall, T> handler, CommandCall call)
+    private void AddToBatch(CommandCall call, bool isMeasured)
     {
-        var startedAt = Stopwatch.GetTimestamp();
-        var result = handler(call);
-        Cpu.Charge(startedAt);
-        return result;
+        var startedAt = isMeasured ? Stopwatch.GetTimestamp() : 0;
+        if (call.Spec.Plan is not null)
+            call.Plan();
+        Batch.Add(call);
+        if (isMeasured)
+            Cpu.Charge(startedAt);
+    }
+
+    private async Task RunAloneAsync(CommandCall call, bool isMeasured)
+    {
+        await CompleteBatchAsync();
+        if (isMeasured)
+            await LeaveEventLoop(); // A small batch completes on the loop.
+        PendingResponses.Add(call);
+        if (call.Spec.AccessesKeys && await Batch.FenceAsync() is { } refusal)
+        {
+            call.Fail(refusal);
+        }
+        else
+        {
+            var startedAt = Stopwatch.GetTimestamp();
+            var running = call.Spec.Run!(call);
+            Cpu.Charge(startedAt);
+            call.Response = await running.WaitAsync(_eviction.Token);
+        }
+        if (Notifications.MustPrecedeResponse)
+            await Notifications.WriteAsync(_writer, _output);
+        ThrowIfEvicted();
+        await PendingResponses.WriteNextAsync(isMeasured);
+        ChargeRetainedBytes(0);
+        Reservations.ReleaseOutput();
     }
 
     // The parser reuses one name array for consecutive commands with the same name, so a reference comparison can skip the
@@ -417,18 +425,13 @@ internal sealed class RespConnection
 
     private async Task CompleteBatchAsync()
     {
-        await Batch.RunAsync(Reservations);
+        await Batch.RunAsync();
         await WriteResponsesAsync();
         Reservations.ReleaseOutput();
     }
 
-    private async Task WriteResponsesAsync(bool areElements = false)
+    private Task WriteResponsesAsync()
     {
-        if (Publisher.HasWork)
-        {
-            await LeaveEventLoop();
-            await Publisher.SendAsync();
-        }
         ThrowIfEvicted();
         if (Batch.Bytes > Server.Settings.MaxOutputBytes)
         {
@@ -438,28 +441,7 @@ internal sealed class RespConnection
                     + "(firecloud.resp.max-output). Request fewer keys at a time."
             );
         }
-        var valueBytes = Batch.Bytes + _retainedBytes;
-        while (_responses.TryPeek(out var next))
-        {
-            await CommandAudit.WaitForLogAsync(next.Call, Terminated);
-            var (spec, isMeasured) = (next.Call.Spec, CpuMeter.MustMeasure(next.Call, valueBytes));
-            if (isMeasured)
-                await LeaveEventLoop();
-            if (isMeasured && (Cpu.MustWait(next.Call) || spec.IsExpensive) && !await Cpu.TakeTurn(spec.IsSlowRead))
-                next.Response =
-                    Session.Flow.IsClosed || !spec.IsSlowRead
-                        ? throw new OperationCanceledException()
-                        : Responses.Fail(RespErrors.NoTurn(next.Call));
-            _responses.Dequeue();
-            WriteResponse(next.Call, next.Response, isMeasured, areElements);
-            for (; _writer.HasPending; _writer.WritePending())
-                await _output.FlushIfFullAsync();
-            // After the last response, all values have been copied to the output buffer. Clear the batch before flushing, so that
-            // the client is not charged for both copies.
-            if (_responses.Count == 0)
-                Batch.Clear();
-            await _output.FlushIfFullAsync();
-        }
+        return PendingResponses.WriteAllAsync(Batch.Bytes + _retainedBytes);
     }
 
     // Throws if the client was evicted to free memory. No further responses may be written, because eviction can discard the
@@ -468,25 +450,5 @@ internal sealed class RespConnection
     {
         if (MemoryAccount.IsEvicted)
             throw new OperationCanceledException(RespErrors.EvictedWithCommandsInFlight);
-    }
-
-    private void WriteResponse(CommandCall call, ResponseWriter response, bool isMeasured, bool isElement = false)
-    {
-        var (startedAt, writtenBefore) = (isMeasured ? Stopwatch.GetTimestamp() : 0, _writer.BytesWritten);
-        if (!isElement)
-        {
-            _writer.Protocol = Session.Protocol;
-            _writer.IsMuted = !Session.WantsReplies || Session.RepliesToSkip > 0;
-            if (Session.RepliesToSkip > 0)
-                Session.RepliesToSkip--;
-            Notifications.Tracking?.WriteOwnInvalidations(call, _writer);
-        }
-        _writer.FirstError = null;
-        response(_writer);
-        if (isMeasured)
-            Cpu.Charge(startedAt, _writer.BytesWritten - writtenBefore);
-        if (_writer.FirstError is { } error)
-            Cpu.ChargeFailedCommand(call, error);
-        CommandAudit.Log(call, _writer.FirstError);
     }
 }

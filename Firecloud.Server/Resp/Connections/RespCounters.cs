@@ -3,6 +3,7 @@ namespace Firecloud.Server.Resp.Connections;
 /// <summary>The statistics of the Redis protocol server, which the INFO command reports.</summary>
 internal sealed class RespCounters
 {
+    private int _busyConnections;
     private long _connections;
     private long _commands;
     private long _rejected;
@@ -41,4 +42,7 @@ internal sealed class RespCounters
     public void CountOutput(long bytes) => Interlocked.Add(ref _output, bytes);
 
     public void CountEvicted() => Interlocked.Increment(ref _evicted);
+
+    /// <summary>Changes the number of connections that are running a pipeline, and returns the new number.</summary>
+    public int AddBusyConnections(int count) => Interlocked.Add(ref _busyConnections, count);
 }

@@ -10,9 +10,6 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Client;
-using Firecloud.Protocol.Fairness;
-using Firecloud.Protocol.Gateways;
-using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Commands;
@@ -42,7 +39,6 @@ internal sealed class RespServer : IAsyncDisposable
     private readonly ConcurrentDictionary<long, RespConnection> _clients = new();
     private readonly ConcurrentDictionary<string, UserScripts> _scripts = new(StringComparer.Ordinal);
     private readonly CancellationTokenSource _stopping = new();
-    private readonly Lazy<FirecloudClient> _client;
     private readonly WebApplication _web;
     private readonly ITimer _timeoutTimer;
     private readonly ServerTls? _tls;
@@ -51,7 +47,7 @@ internal sealed class RespServer : IAsyncDisposable
     private readonly RateLimitedWarning _disconnectWarning;
     private readonly RateLimitedWarning _evictionWarning;
     private readonly RateLimitedWarning _certificateWarning;
-    private long _lastId;
+    private readonly ClientIds _ids = new(TimeProvider.System);
 
     private RespServer(
         ActorSystem system,
@@ -92,10 +88,9 @@ internal sealed class RespServer : IAsyncDisposable
         OutputReservations = MemoryReservation.CreatePool(settings.MemoryBytes / 4, Time);
         PublishReservations = MemoryReservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 8 << 20), Time);
         Channels = new ChannelHub(Work, node.Counters);
-        (ScanAnchors, KeyCommits) = (new ScanAnchors(node), new KeyCommitQueue(this));
+        (ScanAnchors, Groups) = (new ScanAnchors(node), new GroupExecutor(this));
         Users = users;
-        _client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
-        Watches = new KeyWatches(() => _client.Value, Work, Time, new RateLimitedWarning(Log, 315, Time).Log);
+        Watches = new KeyWatches(StoreOperations.ForLocalNode(system), Work, Time, new RateLimitedWarning(Log, 315, Time).Log);
         Audit = new AuditLog(node.Settings.Security.Audit, Log, Time);
         _certificateWarning = new RateLimitedWarning(Log, 310, Time);
         _tls = tls;
@@ -144,13 +139,10 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>Gets the subscriptions to published messages.</summary>
     public ChannelHub Channels { get; }
 
-    /// <summary>Gets the host of the transactions over several keys.</summary>
-    public TransactionRunner Transactions => _client.Value.Transactions;
-
     /// <summary>Gets the positions of recent SCAN iterations.</summary>
     public ScanAnchors ScanAnchors { get; }
 
-    public KeyCommitQueue KeyCommits { get; }
+    public GroupExecutor Groups { get; }
 
     public AuditLog Audit { get; }
 
@@ -220,6 +212,7 @@ internal sealed class RespServer : IAsyncDisposable
         try
         {
             node.SetSubscribers(server.DeliverAsync);
+            node.SetSubscriptions(query => server.Channels.Report(query, node.Settings.FrameSize));
             await server._web.StartAsync();
             var bound = new Uri(
                 server._web.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First()
@@ -237,6 +230,7 @@ internal sealed class RespServer : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         Node.SetSubscribers(null);
+        Node.SetSubscriptions(null);
         await _timeoutTimer.DisposeAsync();
         _tls?.Dispose();
         await _stopping.CancelAsync();
@@ -256,14 +250,6 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>Returns the scripts of a session's user.</summary>
     public UserScripts GetScripts(RespSession session) =>
         _scripts.GetOrAdd(session.User!.Name, static (_, server) => new UserScripts(server.Settings.Scripts, server.Work), this);
-
-    /// <summary>Runs a single operation outside the batch of a connection.</summary>
-    public Task<OperationResult> RunAsync(Flow flow, Key key, Operation operation)
-    {
-        var call = new PendingCall(key, operation, Node.Settings.RequestTimeoutMs) { Flow = flow };
-        Node.Submit(call);
-        return call.Task.WaitAsync(Stopping);
-    }
 
     /// <summary>Gives a client slot to a connection, and closes a connection of another user if that is necessary.</summary>
     /// <returns>False if all slots are in use and no other user holds more of them.</returns>
@@ -330,7 +316,7 @@ internal sealed class RespServer : IAsyncDisposable
     {
         var session = new RespSession(Time)
         {
-            Id = Interlocked.Increment(ref _lastId),
+            Id = _ids.Next(),
             RemoteEndPoint = context.RemoteEndPoint,
             LocalEndPoint = context.LocalEndPoint,
             Anonymous = GetAnonymousPrincipal((context.RemoteEndPoint as IPEndPoint)?.Address),

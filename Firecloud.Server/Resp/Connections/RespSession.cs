@@ -17,7 +17,7 @@ internal sealed class RespSession(TimeProvider time)
 {
     private CancellationTokenRegistration _revocation;
 
-    /// <summary>The client ID, which the server assigns sequentially, starting at 1.</summary>
+    /// <summary>The client ID, which comes from <see cref="ClientIds"/>.</summary>
     public required long Id { get; init; }
 
     /// <summary>The remote endpoint of the connection.</summary>
@@ -34,6 +34,9 @@ internal sealed class RespSession(TimeProvider time)
 
     /// <summary>The RESP protocol version of the connection, 2 or 3.</summary>
     public int Protocol { get; set; } = 2;
+
+    /// <summary>The database of the latest SELECT. If it is not 0, that SELECT was refused and no key is accessible.</summary>
+    public long Database { get; set; }
 
     /// <summary>The connection name that the client set with CLIENT SETNAME.</summary>
     public string Name { get; set; } = "";
@@ -69,9 +72,6 @@ internal sealed class RespSession(TimeProvider time)
     /// The principal that applies while the client is not logged in, or null if anonymous access is not allowed.
     /// </summary>
     public Principal? Anonymous { get; init; }
-
-    /// <summary>The commands of the running EXEC that have not yet been written to the audit log.</summary>
-    public IReadOnlyList<CommandCall>? Executing { get; set; }
 
     /// <summary>The lower-case name of the client's most recent command.</summary>
     public string LastCommand { get; set; } = "NULL";

@@ -7,6 +7,7 @@ using System.Numerics;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Server.Resp.Commands;
@@ -26,8 +27,9 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
 
     private readonly Lock _lock = new(); // Serializes the changes of subscriptions.
     private readonly SubscriptionIndex _patternsByPrefix = new();
-    private readonly Dictionary<byte[], int> _patternUses = new(BytesComparer.Instance);
-    private readonly ConcurrentDictionary<string, Dictionary<byte[], int>> _patternUsesByUser = [];
+    private readonly SortedNames _channelNames = new();
+    private readonly PatternUses _patternUses = new();
+    private readonly ConcurrentDictionary<string, PatternUses> _patternUsesByUser = [];
     private readonly int[] _prefixLengthUses = new int[MaxIndexedPrefixBytes + 1];
     private readonly ConcurrentDictionary<string, ChannelFeed> _feeds = [];
     private ulong _prefixLengths; // Bit N is set if an indexed prefix has N bytes.
@@ -38,10 +40,23 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
     /// <summary>Returns the number of distinct patterns that have subscribers.</summary>
     /// <remarks>A user with key prefixes sees only its own, because it could otherwise test which patterns others use.</remarks>
     public int CountPatterns(Principal user) =>
-        user.Prefixes.Count == 0 ? _patternUses.Count : _patternUsesByUser.GetValueOrDefault(user.Name)?.Count ?? 0;
+        user.Prefixes.Count == 0 ? _patternUses.Names.Count : _patternUsesByUser.GetValueOrDefault(user.Name)?.Names.Count ?? 0;
 
     /// <summary>Returns the number of clients that subscribe to a channel by its name.</summary>
     public int CountSubscribers(byte[] channel) => Channels.Find(channel).Sum(group => group.Subscriptions.Count);
+
+    /// <summary>Returns this node's part of the result of a query, without applying any rights.</summary>
+    /// <param name="query">The query.</param>
+    /// <param name="maxBytes">The approximate maximum size of a page of names, in bytes.</param>
+    public SubscriptionPage Report(SubscriptionQuery query, int maxBytes) =>
+        query.Kind switch
+        {
+            SubscriptionQueryKind.Subscribers => new([.. query.Channels.Select(CountSubscribers)], [], HasMore: false),
+            SubscriptionQueryKind.Channels => _channelNames.GetPage(query.Interval, maxBytes),
+            SubscriptionQueryKind.Patterns => _patternUses.Names.GetPage(query.Interval, maxBytes),
+            _ => _patternUsesByUser.GetValueOrDefault(query.User)?.Names.GetPage(query.Interval, maxBytes)
+                ?? SubscriptionPage.Empty,
+        };
 
     /// <summary>Adds a subscription, which receives all messages that reach this node afterwards.</summary>
     public void Add(Subscription subscription) => Update(subscription, 1);
@@ -125,6 +140,7 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
             if (!subscription.IsPattern)
             {
                 Channels.Update(subscription.Name, subscription, change > 0);
+                _channelNames.Update(subscription.Name, Channels.Find(subscription.Name).Length > 0);
                 return;
             }
             var prefix = Glob.GetLiteralPrefix(subscription.Name);
@@ -132,14 +148,23 @@ internal sealed class ChannelHub(FairWorkQueue work, NodeCounters counters)
             _patternsByPrefix.Update(prefix[..length], subscription, change > 0);
             var (bit, isUsed) = (1UL << length, (_prefixLengthUses[length] += change) > 0);
             Volatile.Write(ref _prefixLengths, isUsed ? _prefixLengths | bit : _prefixLengths & ~bit);
-            CountUse(_patternUses);
-            CountUse(_patternUsesByUser.GetOrAdd(subscription.User.Name, _ => new(BytesComparer.Instance)));
+            _patternUses.Add(subscription.Name, change);
+            _patternUsesByUser.GetOrAdd(subscription.User.Name, _ => new()).Add(subscription.Name, change);
         }
+    }
 
-        void CountUse(Dictionary<byte[], int> uses)
+    private sealed class PatternUses
+    {
+        private readonly Dictionary<byte[], int> _uses = new(BytesComparer.Instance);
+
+        public SortedNames Names { get; } = new();
+
+        public void Add(byte[] pattern, int change)
         {
-            if ((uses[subscription.Name] = uses.GetValueOrDefault(subscription.Name) + change) == 0)
-                uses.Remove(subscription.Name);
+            var isUsed = (_uses[pattern] = _uses.GetValueOrDefault(pattern) + change) > 0;
+            if (!isUsed)
+                _uses.Remove(pattern);
+            Names.Update(pattern, isUsed);
         }
     }
 }

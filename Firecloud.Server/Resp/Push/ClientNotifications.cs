@@ -211,7 +211,7 @@ internal sealed class ClientNotifications : IKeySubscriber
         lock (_lock)
         {
             if (isGap)
-                OnGap(prefix);
+                OnGap(prefix, isDelay: watchEvent.Stall is not null);
             else
                 OnChange(prefix, watchEvent.Key.Bytes, watchEvent);
             UpdateMemoryUsage();
@@ -315,13 +315,14 @@ internal sealed class ClientNotifications : IKeySubscriber
         UpdateMemoryUsage();
     }
 
-    private void OnGap(string prefix)
+    private void OnGap(string prefix, bool isDelay)
     {
         if (_watchedPrefix == prefix)
             Enqueue(CreateWatchMessage(UserFeed.Gap), 0);
         // Redis pub/sub has no message that reports missed changes, so disconnect the subscriber instead. Redis clients assume
-        // that they have missed messages after a lost connection, and subscribe again.
-        if (_channels.ContainsValue(prefix) || _patterns.ContainsValue(prefix))
+        // that they have missed messages after a lost connection, and subscribe again. The changes of a stalled cell are not
+        // missed yet: they are delivered when the cell returns, or another gap follows.
+        if (!isDelay && (_channels.ContainsValue(prefix) || _patterns.ContainsValue(prefix)))
             Disconnect("The client may have missed key change notifications and must reconnect and subscribe again.");
     }
 

@@ -119,7 +119,7 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
     {
         // A watch may merge another client's write into a later write of this client. With NOLOOP the client receives nothing for
         // a recognized change, which is safe only if its write has replaced the whole value.
-        if (IsNoLoop ? request.Operation is { Kind: OperationKind.Put } or { DeletesKey: true } : !request.Operation.IsGet)
+        if (IsNoLoop ? request.Operation is { Kind: OperationKind.Put } or { DeletesKey: true } : !request.Operation.IsRead)
             _ownWrites.Add(request);
     }
 
@@ -136,7 +136,7 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
         }
         if (IsNoLoop || call.IsRejected)
             return;
-        var transaction = call.Session.Executing;
+        var transaction = call.Queued;
         if (transaction is null && call.ChangedKeys is null)
             return;
         var writes = (transaction ?? [call]).Where(c => c.ChangedKeys is not null).ToArray();

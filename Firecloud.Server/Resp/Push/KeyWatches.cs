@@ -37,25 +37,32 @@ internal interface IKeySubscriber
 /// <summary>
 /// Manages the key watches of one Redis protocol server. All clients that subscribe to the same prefix share a single watch.
 /// </summary>
-/// <param name="client">
-/// A function that returns the client used to run the watches. The client reads from the local node, and falls back to other
-/// nodes while the local node is unavailable.
+/// <param name="store">
+/// The operations that run the watches. They use the local node, and fall back to other nodes while it is unavailable.
 /// </param>
 /// <param name="work">The queue that divides the time for delivering notifications among the users.</param>
 /// <param name="time">
 /// The clock that measures how long a prefix still counts against a user's quota after its watch has ended.
 /// </param>
 /// <param name="warn">A callback that logs the reason why a watch failed.</param>
-internal sealed class KeyWatches(Func<FirecloudClient> client, FairWorkQueue work, TimeProvider time, Action<string>? warn = null)
+internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, TimeProvider time, Action<string>? warn = null)
     : IDisposable
 {
     private const int MaxPrefixes = 512;
     private const int MaxPrefixesPerClient = 64;
+
+    // Marks a prefix that stands for exactly one key. No decoded prefix starts with an unpaired surrogate.
+    private const char ExactKeyMarker = '\uDC00';
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     // Make a stalled watch fail, so that its subscribers learn that they may have missed changes. Otherwise, the clients of a
     // partitioned node would keep using stale cache entries.
-    private static readonly WatchOptions Options = new() { OnlyChanges = true, OnStall = WatchOptions.FailOnStall };
+    private static readonly WatchOptions Options = new()
+    {
+        OnlyChanges = true,
+        OnStall = WatchOptions.FailOnStall,
+        ReportsPartialStalls = true,
+    };
 
     private readonly Lock _lock = new();
     private readonly Dictionary<string, KeyWatch> _byPrefix = [];
@@ -65,6 +72,9 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, FairWorkQueue wor
     private readonly UserPrefixQuota _quota = new(MaxPrefixes);
     private readonly Dictionary<string, UserFeed> _feedsByUser = [];
     private readonly CancellationTokenSource _stopping = new();
+
+    /// <summary>Returns the value to use as a prefix in order to watch only one key, which depends on only one cell.</summary>
+    public static string ForKey(string key) => StoreKey.FromString(key).ValidationError is null ? ExactKeyMarker + key : key;
 
     /// <summary>
     /// Subscribes to additional key prefixes and waits until their watches are established. Afterwards, the caller must call
@@ -98,7 +108,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, FairWorkQueue wor
             {
                 ownedPrefixes[prefix] = user;
                 if (!_byPrefix.TryGetValue(prefix, out var watch))
-                    _byPrefix[prefix] = watch = new KeyWatch(client, prefix, warn, _stopping.Token);
+                    _byPrefix[prefix] = watch = new KeyWatch(store, prefix, warn, _stopping.Token);
                 watch.Add(subscriber, feed);
             }
             established = [.. prefixes.Select(p => _byPrefix[p].Established)];
@@ -146,11 +156,11 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, FairWorkQueue wor
         private volatile TaskCompletionSource<string?> _attempt = NewAttempt();
         private volatile SubscriberGroup[] _groups = [];
 
-        public KeyWatch(Func<FirecloudClient> client, string prefix, Action<string>? warn, CancellationToken stopping)
+        public KeyWatch(StoreOperations store, string prefix, Action<string>? warn, CancellationToken stopping)
         {
             _prefix = prefix;
             _cancellation = CancellationTokenSource.CreateLinkedTokenSource(stopping);
-            _ = RunAsync(client, warn, _cancellation.Token);
+            _ = RunAsync(store, warn, _cancellation.Token);
         }
 
         /// <summary>
@@ -185,20 +195,25 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, FairWorkQueue wor
 #pragma warning disable CA1031 // Catch all exceptions: if the loop ended, subscribed clients would silently miss changes.
         // Runs the watch until it is stopped. After each failure, notifies the subscribers that they may have missed changes and
         // restarts the watch.
-        private async Task RunAsync(Func<FirecloudClient> client, Action<string>? warn, CancellationToken stop)
+        private async Task RunAsync(StoreOperations store, Action<string>? warn, CancellationToken stop)
         {
             var options = Options with { NeedsValue = NeedsValue };
             for (var hasFailed = false; !stop.IsCancellationRequested; hasFailed = true)
             {
                 try
                 {
-                    await foreach (var watchEvent in client().WatchAsync(_prefix, options, stop))
+                    var events = _prefix is [ExactKeyMarker, .. var key]
+                        ? FirecloudWatches.WatchKeyAsync(store, key, options, stop)
+                        : FirecloudWatches.WatchPrefixAsync(store, _prefix, options, stop);
+                    await foreach (var watchEvent in events)
                     {
                         // The watch has recovered from a failure. Notify the subscribers again that they may have missed changes,
                         // because they may have cached more keys since the failure was first reported.
                         if (hasFailed)
                             Notify(UserFeed.Gap);
                         hasFailed = false;
+                        if (watchEvent.Stall is { } stall)
+                            warn?.Invoke(stall);
                         if (watchEvent.Kind == WatchEventKind.CaughtUp)
                             _attempt.TrySetResult(null);
                         else

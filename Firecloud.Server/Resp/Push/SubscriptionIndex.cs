@@ -37,9 +37,6 @@ internal sealed class SubscriptionIndex
     /// <summary>Gets the number of names that have subscriptions.</summary>
     public int Count { get; private set; }
 
-    /// <summary>Gets the names that have subscriptions. The enumeration may reflect concurrent changes.</summary>
-    public IEnumerable<byte[]> Names => _byName.Select(entry => entry.Key);
-
     /// <summary>Gets all subscriptions. The enumeration may reflect concurrent changes.</summary>
     public IEnumerable<Subscription> Subscriptions =>
         _byName.SelectMany(entry => entry.Value).SelectMany(group => group.Subscriptions);

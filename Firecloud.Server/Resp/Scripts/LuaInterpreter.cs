@@ -32,6 +32,9 @@ internal enum LuaStep
 
     /// <summary>The script has returned its response.</summary>
     Done = 5,
+
+    /// <summary>The script needs a feature of Redis that Firecloud lacks. The request contains the reason.</summary>
+    Unsupported = 6,
 }
 
 /// <summary>A sandboxed Lua state, which runs one script at a time in short steps. It is not thread-safe.</summary>
@@ -150,7 +153,7 @@ internal sealed class LuaInterpreter : IDisposable
     }
 
     /// <summary>Runs the script until it needs the host, which takes about a millisecond at most.</summary>
-    /// <exception cref="ScriptStoppedException">The script has exceeded the limit for instructions, memory or tables.</exception>
+    /// <exception cref="ScriptStoppedException">The script has exceeded a limit, or needs a missing feature.</exception>
     public LuaStep Resume()
     {
         (_isRunning, _isPaused, _refusedAllocations, _resumedAt) = (true, false, 0, Stopwatch.GetTimestamp());
@@ -172,6 +175,8 @@ internal sealed class LuaInterpreter : IDisposable
             LuaStatus.Yield => _isPaused ? LuaStep.Paused : (LuaStep)_thread.ToInteger(-results),
             _ => LuaStep.OutOfMemory,
         };
+        if (step == LuaStep.Unsupported)
+            throw new ScriptStoppedException(Encoding.UTF8.GetString(GetRequest()[0]));
         return step == LuaStep.OutOfMemory ? throw CreateMemoryError(_settings) : step;
     }
 

@@ -32,10 +32,11 @@ internal sealed partial class Script
     /// <summary>Gets a value indicating whether the script declares the no-writes flag.</summary>
     public bool IsReadOnly { get; }
 
-    /// <summary>
-    /// Gets or sets a value indicating whether the script has used a key that it did not declare. Null until it has run.
-    /// </summary>
-    public bool? UsesUndeclaredKeys { get; set; }
+    /// <summary>Gets or sets a value indicating whether any run of the script has used a key that it did not declare.</summary>
+    public bool UsesUndeclaredKeys { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether the latest run of the script has published a message.</summary>
+    public bool Publishes { get; set; }
 
     /// <summary>Returns the hash by which the Redis protocol identifies a script.</summary>
     public static string ComputeHash(byte[] text) =>

@@ -1,40 +1,48 @@
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Transport.Logs;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Scripts;
 
 /// <summary>A call of EVAL or one of its variants. The script can run several times, and its last run counts.</summary>
-internal sealed class ScriptInvocation : ITransactionCommand
+internal sealed class ScriptInvocation : StoreCommand
 {
     private const int FirstKeyIndex = 3;
 
     private readonly int _keyCount;
-    private ScriptRun? _lastRun;
+    private readonly HashSet<Key> _declaredKeys = [];
     private HashSet<int>? _auditedDenials;
+
+    // The run itself is not kept, because it refers to all values of the workspace.
+    private (byte[] Response, List<PendingMessage> Messages) _lastRun;
 
     /// <param name="call">The command, whose declared keys have been authorized.</param>
     /// <param name="script">The script.</param>
     /// <param name="keyCount">The number of declared keys.</param>
     public ScriptInvocation(CommandCall call, Script script, int keyCount)
+        : base(call)
     {
-        (Call, Script, _keyCount) = (call, script, keyCount);
+        (Script, _keyCount) = (script, keyCount);
         (User, Flow, Protocol) = (call.Server.GetScripts(call.Session), call.Session.Flow, call.Session.Protocol);
         IsReadOnly = script.IsReadOnly || call.Spec.Flags.HasFlag(CommandFlags.ReadOnly);
         MayWrite = !IsReadOnly && call.Session.MayWrite;
-        DeadlineMs = call.Server.Time.MonotonicMs() + call.Server.Node.Settings.RequestTimeoutMs;
-        // A command on an invalid key is refused before it reaches the key.
-        var validKeys = call
-            .Spec.Keys.GetKeys(call.Arguments)
-            .Where(key => call.Server.Node.Settings.Limits.Validate(key, 0) is null);
-        DeclaredKeys = [.. validKeys.Select(key => new Key(key))];
+        (MayUseAnyKey, Publishes) = (true, script.Publishes);
+        // Calls of one script probably use the same undeclared keys.
+        UndeclaredKeys = script.UsesUndeclaredKeys ? ReservedKeys.Create(script.Hash) : null;
+        foreach (var key in KeyArguments)
+        {
+            // A command on an invalid key is refused before it reaches the key.
+            if (call.Server.Node.Settings.Limits.Validate(key, 0) is null && _declaredKeys.Add(new Key(key)))
+                Declare(new KeyUse(new Key(key), MayWrite, NeedsValue: true), 0);
+        }
+        foreach (var argument in Arguments)
+            Bytes += argument.Length;
     }
-
-    public CommandCall Call { get; }
 
     public Script Script { get; }
 
@@ -51,54 +59,45 @@ internal sealed class ScriptInvocation : ITransactionCommand
     /// <summary>Gets a value indicating whether the script may write, which also depends on the rights of the user.</summary>
     public bool MayWrite { get; }
 
-    /// <summary>Gets the time after which no run continues, on the server's monotonic clock in milliseconds.</summary>
-    public long DeadlineMs { get; }
-
-    /// <summary>Gets the distinct valid keys among <see cref="Keys"/>.</summary>
-    public HashSet<Key> DeclaredKeys { get; }
+    /// <summary>Gets the time at which the current run is stopped, on the server's monotonic clock in milliseconds.</summary>
+    public long DeadlineMs { get; private set; }
 
     /// <summary>Gets the contents of KEYS.</summary>
-    public ReadOnlySpan<byte[]> Keys => Call.Arguments.AsSpan(FirstKeyIndex, _keyCount);
+    public ReadOnlySpan<byte[]> KeyArguments => Call.Arguments.AsSpan(FirstKeyIndex, _keyCount);
 
     /// <summary>Gets the contents of ARGV.</summary>
     public ReadOnlySpan<byte[]> Arguments => Call.Arguments.AsSpan(FirstKeyIndex + _keyCount);
 
     /// <inheritdoc/>
-    public IEnumerable<(Key Key, bool MayWrite, bool NeedsValue)> KeyUses => DeclaredKeys.Select(key => (key, MayWrite, true));
+    public override ResponseWriter Response => WriteResponse;
 
     /// <inheritdoc/>
-    public ResponseWriter Response => WriteResponse;
+    public override IEnumerable<PendingMessage> Messages => _lastRun.Messages;
 
     /// <inheritdoc/>
-    public List<Action> CommitActions => _lastRun!.CommitActions;
-
-    /// <inheritdoc/>
-    /// <remarks>The keys of a MULTI transaction are fixed, so the script is stopped if it uses an undeclared key.</remarks>
-    public ValueTask<long> EvaluateAsync(Func<Key, Operation, OperationResult> run) =>
-        EvaluateAsync(run, key =>
-            DeclaredKeys.Contains(key)
-                ? default
-                : throw new ScriptStoppedException(
-                    $"The script used the key {Escaping.Word(key.Span)}, which it did not declare. Inside MULTI, pass every key in KEYS."
-                )
-        );
-
-    /// <summary>Runs the script once, and returns the number of bytes that the run retains.</summary>
-    /// <inheritdoc cref="ScriptRun.ExecuteAsync" path="/exception"/>
-    public async ValueTask<long> EvaluateAsync(Func<Key, Operation, OperationResult> run, KeyProvider provide)
+    public override async ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline)
     {
-        _lastRun = new ScriptRun(this, provide, run);
+        DeadlineMs = Call.Server.Time.MonotonicMs() + Call.Server.Node.Settings.RequestTimeoutMs;
+        var run = new ScriptRun(
+            this,
+            key => ProvideAsync(workspace, key),
+            (key, operation) =>
+                workspace.Run(key, operation) is var result && workspace.Violation is { } violation
+                    ? throw new ScriptStoppedException(violation)
+                    : result
+        );
         try
         {
-            await _lastRun.ExecuteAsync();
-            Call.WrittenKeys = _lastRun.WrittenKeys;
+            await run.ExecuteAsync();
+            (_lastRun, Call.WrittenKeys) = ((run.Response, run.Messages), run.WrittenKeys);
+            Script.Publishes = Publishes = _lastRun.Messages.Count > 0;
             // A connection that ends closes its flow and then audits the written keys. It may have missed those of this run.
             Interlocked.MemoryBarrier();
-            return Flow.IsClosed ? throw new OperationCanceledException() : _lastRun.RetainedBytes;
+            return Flow.IsClosed ? throw new OperationCanceledException() : run.ResultBytes;
         }
         catch
         {
-            (_lastRun, Call.WrittenKeys) = (null, null);
+            (_lastRun, Call.WrittenKeys) = (default, null);
             throw;
         }
     }
@@ -125,10 +124,26 @@ internal sealed class ScriptInvocation : ITransactionCommand
     public OperationResult CreateTimeout() =>
         OperationResult.Refused(
             RefusalCode.TimedOut,
-            $"The script did not complete within {Call.Server.Node.Settings.RequestTimeoutMs} ms, because its keys kept changing or "
+            $"The script did not complete within {Call.Server.Node.Settings.RequestTimeoutMs} ms, because "
                 + "other scripts of this user were running. Nothing was written, so it is safe to retry."
         );
 
+    // The read is only a hint. It must not wait for a lock, whose holder may be waiting for the locks of this script.
+    private async ValueTask ProvideAsync(Workspace workspace, Key key)
+    {
+        if (_declaredKeys.Contains(key))
+            return;
+        Script.UsesUndeclaredKeys = true;
+        if (!workspace.WantsHints || workspace.Contains(key))
+            return;
+        var peek = new Phase(
+            [(key, TransactionStep.CreatePeek(TransactionStep.NeverWaits))],
+            DeadlineMs - Call.Server.Time.MonotonicMs()
+        );
+        await Call.Server.Groups.SendAsync(peek, Flow);
+        workspace.Guess(key, peek.Results[0]);
+    }
+
     // The audit log must not record an error response as a refusal, because the writes of the script have been committed.
-    private void WriteResponse(RespWriter writer) => writer.Encoded(_lastRun!.Response, firstError: null);
+    private void WriteResponse(RespWriter writer) => writer.Encoded(_lastRun.Response, firstError: null);
 }

@@ -1,14 +1,17 @@
 using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Scripts;
 
 /// <summary>Decides which commands a script may call.</summary>
 internal static class ScriptRules
 {
-    /// <summary>Returns the reason why Firecloud cannot run a command in a script although Redis can, or null.</summary>
+    /// <summary>Returns the reason why a command that Redis may allow in a script cannot run, or null.</summary>
+    /// <remarks>An unknown command counts as well, because a newer Redis version or a module may have it.</remarks>
     public static string? GetUnsupportedReason(CommandCall call) =>
-        call.Spec.Group == UnsupportedCommands.Group ? $"The script called {call.Spec.Name}, which Firecloud does not support."
-        : call.Spec.Group is "generic" or "firecloud" && !IsAllowed(call)
+        ReferenceEquals(call.Spec, CommandTable.Unknown) || call.Spec.Group == UnsupportedCommands.Group
+            ? $"The script called {RespErrors.Excerpt(call[0]).ToUpperInvariant()}, which Firecloud does not support."
+        : !IsAllowed(call) && !IsForbiddenByRedis(call)
             ? $"The script called {call.Spec.Name}, which cannot be part of a transaction. Call it outside the script."
         : call.Count > CommandRules.MaxArguments
             ? $"The script called {call.Spec.Name} with {call.Count} arguments, but the limit is {CommandRules.MaxArguments}."
@@ -20,11 +23,18 @@ internal static class ScriptRules
     /// <param name="call">The command that the script has called.</param>
     /// <param name="isReadOnly">True if the script must not write, whatever the rights of its user are.</param>
     public static string? GetRejectionReason(CommandCall call, bool isReadOnly) =>
-        ReferenceEquals(call.Spec, CommandTable.Unknown) ? "ERR Unknown Redis command called from script"
-        : !call.Spec.AcceptsArgumentCount(call.Count) ? "ERR Wrong number of args calling Redis command from script"
+        !call.Spec.AcceptsArgumentCount(call.Count) ? "ERR Wrong number of args calling Redis command from script"
         : !IsAllowed(call) ? "ERR This Redis command is not allowed from script"
         : isReadOnly && call.Spec.Flags.HasFlag(CommandFlags.Write) ? "ERR Write commands are not allowed from read-only scripts."
         : CommandRules.GetRejectionReason(call);
+
+    // These are the supported commands that have the noscript flag in Redis.
+    private static bool IsForbiddenByRedis(CommandCall call) =>
+        (
+            call.Spec.Group is "transactions" or ScriptCommands.Group
+            || call.Spec.Name is "AUTH" or "HELLO" or "QUIT" or "RESET" or "CLIENT" or "CONFIG"
+            || call.Spec.Name.EndsWith("SUBSCRIBE", StringComparison.Ordinal)
+        ) && !(call.Spec.Subcommands.Count > 0 && call.Count == 2 && call.Is(1, "HELP"));
 
     // Commands are allowed by their group, so that a new command that changes the connection or the node is excluded by default.
     private static bool IsAllowed(CommandCall call) =>

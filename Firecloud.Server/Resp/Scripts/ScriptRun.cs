@@ -25,7 +25,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
 
     private readonly Dictionary<Key, int> _writtenBytesByKey = [];
     private readonly HashSet<byte[]> _channels = new(BytesComparer.Instance);
-    private long _retainedBytes; // The size of the written values and of the commit actions.
+    private long _retainedBytes; // The size of the written values and of the messages.
     private long _chargedBytes;
 
     /// <summary>Gets the response of the script, encoded as RESP.</summary>
@@ -34,11 +34,12 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
     /// <summary>Gets the keys of the commands that write, and the channels of published messages.</summary>
     public byte[][] WrittenKeys => [.. _writtenBytesByKey.Keys.Select(key => key.Bytes), .. _channels];
 
-    /// <inheritdoc cref="CommandCall.CommitActions"/>
-    public List<Action> CommitActions { get; } = [];
+    /// <summary>Gets the messages that the script has published.</summary>
+    public List<PendingMessage> Messages { get; } = [];
 
-    /// <summary>Gets the memory that the run retains after it has ended, in bytes.</summary>
-    public long RetainedBytes => _retainedBytes + Response.Length;
+    /// <summary>Gets the size of the response, the messages and the names of the written keys, in bytes.</summary>
+    public long ResultBytes =>
+        Response.Length + _retainedBytes - _writtenBytesByKey.Sum(pair => (long)pair.Value - pair.Key.Length);
 
     private RespConnection Connection => invocation.Call.Connection;
 
@@ -59,11 +60,9 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
             var (step, time) = (LuaStep.Paused, TimeSpan.Zero);
             while (step != LuaStep.Done)
             {
-                var command = step is LuaStep.Call or LuaStep.ProtectedCall
-                    ? Measure(() => Plan(interpreter!, step), ref time)
-                    : null;
-                foreach (var request in command?.Requests ?? [])
-                    await provide(request.Key);
+                var command = step is LuaStep.Call or LuaStep.ProtectedCall ? Measure(() => Plan(interpreter!), ref time) : null;
+                foreach (var use in command?.Keys ?? [])
+                    await provide(use.Key);
                 var isExpensive = command?.Call.Spec.IsExpensive == true || interpreter?.HasLargeObjects == true;
                 if (user.TakeTurnIfDue(invocation.Flow, isExpensive) is { } turn && !await turn)
                     throw new OperationCanceledException();
@@ -116,12 +115,12 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
         if (interpreter is null)
         {
             interpreter = invocation.User.Rent();
-            interpreter.Start(invocation.Script, invocation.Keys, invocation.Arguments, invocation.Protocol);
+            interpreter.Start(invocation.Script, invocation.KeyArguments, invocation.Arguments, invocation.Protocol);
         }
         if (step == LuaStep.Hash)
             interpreter.Respond(Encoding.ASCII.GetBytes(Script.ComputeHash(interpreter.GetRequest()[0])));
         else if (command is not null)
-            interpreter.Respond(Evaluate(command, step, interpreter.CallProtocol));
+            interpreter.Respond(Evaluate(command, interpreter.CallProtocol));
         // A slow step must not occupy a thread that serves other clients.
         if (interpreter.HasLargeObjects && !Connection.Server.Work.IsCurrentThread)
             return LuaStep.Paused;
@@ -131,7 +130,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
         return step;
     }
 
-    private PlannedCommand Plan(LuaInterpreter interpreter, LuaStep step)
+    private PlannedCommand Plan(LuaInterpreter interpreter)
     {
         var arguments = interpreter.GetRequest();
         var call = new CommandCall(Connection, CommandTable.Find(arguments[0]) ?? CommandTable.Unknown, arguments)
@@ -142,38 +141,37 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
         if (rejection is not null)
             invocation.AuditIfDenied(call);
         if (ScriptRules.GetUnsupportedReason(call) is { } unsupported)
-            return step == LuaStep.Call
-                ? throw new ScriptStoppedException(unsupported)
-                : new PlannedCommand(call, $"ERR {unsupported}");
-        return new PlannedCommand(call, rejection);
+            throw new ScriptStoppedException(unsupported);
+        if (rejection is null)
+            call.Plan();
+        else
+            call.Response = Responses.Fail(rejection);
+        return new PlannedCommand(call);
     }
 
-    private byte[] Evaluate(PlannedCommand command, LuaStep step, int protocol)
+    private byte[] Evaluate(PlannedCommand command, int protocol)
     {
         command.Evaluate(Run);
         var buffer = new BoundedBuffer(Settings);
         var writer = new RespWriter(buffer) { Protocol = protocol };
         for (command.Response(writer); writer.HasPending; writer.WritePending())
             writer.ResetBytesWritten();
-        // Redis has no such size limits, so the author of a script does not expect it to end halfway because of one.
-        if (step == LuaStep.Call && writer.FirstError is { } error && (command.IsRefused || NamesSizeLimit(error)))
+        // The author of a script does not expect an error that Redis never raises, so the script must not continue after it.
+        if (writer.FirstError is { } error && !RespErrors.IsRaisedByRedis(error))
             throw new ScriptStoppedException(error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..]);
-        if (command.CommitActions.Count > 0)
+        if (command.Call.Message is { } message)
         {
-            CommitActions.AddRange(command.CommitActions);
+            Messages.Add(message);
             _channels.Add(command.Call[1]);
             _retainedBytes += command.Call.Arguments.Sum(argument => argument.Length + (8L * RespParser.ArgumentOverheadBytes));
         }
         return buffer.ToArray();
     }
 
-    // Handlers check the size limits in many places, but each of their errors names the setting.
-    private static bool NamesSizeLimit(string error) => error.Contains("firecloud.limits.", StringComparison.Ordinal);
-
     private OperationResult Run(Key key, Operation operation)
     {
         var result = run(key, operation);
-        if (operation.IsGet)
+        if (operation.IsRead)
             return result;
         var bytes = key.Length + (run(key, Operation.Get).Value?.Length ?? 0);
         (_retainedBytes, _writtenBytesByKey[key]) = (_retainedBytes + bytes - _writtenBytesByKey.GetValueOrDefault(key), bytes);

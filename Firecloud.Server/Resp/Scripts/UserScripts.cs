@@ -12,7 +12,7 @@ namespace Firecloud.Server.Resp.Scripts;
 /// </summary>
 /// <param name="settings">The limits of a script.</param>
 /// <param name="work">The queue for expensive computation.</param>
-[SuppressMessage("Design", "CA1001", Justification = "The semaphores create no wait handles.")]
+[SuppressMessage("Design", "CA1001", Justification = "The semaphore creates no wait handle.")]
 internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
 {
     /// <summary>The maximum number of scripts that one user runs at the same time.</summary>
@@ -33,12 +33,6 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
 
     /// <summary>Gets the semaphore that a script holds while it has an interpreter.</summary>
     public SemaphoreSlim Running { get; } = new(MaxRunning);
-
-    /// <summary>
-    /// Gets the semaphore for the runs that read keys on demand. Such a run can wait for the lock of another script, which must
-    /// still get an interpreter.
-    /// </summary>
-    public SemaphoreSlim Discovering { get; } = new(MaxRunning / 2);
 
     /// <summary>Returns the cached script with the given hash, or null.</summary>
     public Script? Find(string hash)

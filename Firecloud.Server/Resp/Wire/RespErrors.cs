@@ -14,6 +14,7 @@ internal static class RespErrors
     public const string Syntax = "ERR syntax error";
     public const string NotAnInteger = "ERR value is not an integer or out of range";
     public const string Overflow = "ERR increment or decrement would overflow";
+    public const string DatabaseOutOfRange = "ERR DB index is out of range";
     public const string NotLoggedIn = "NOAUTH Authentication required. " + AccessPolicy.Remedy;
 
     public const string TooManyClients = "ERR max number of clients reached";
@@ -50,6 +51,7 @@ internal static class RespErrors
         + "written since. Read the key before you retry the write.";
 
     private const int MaxExcerptLength = 128;
+    private const int RedisDatabases = 16;
 
     /// <summary>
     /// Gets the error prefixes that have a Firecloud-specific meaning, with their descriptions for the generated command
@@ -86,6 +88,20 @@ internal static class RespErrors
         ),
         ("NOPERM", "The user has no permission to run this command or to access this key (`firecloud.security.users`)."),
     ];
+
+    /// <summary>
+    /// Returns true if Redis raises the error for the same input, so that a transaction or a script may continue after it. Any
+    /// error that is not known to be of this kind counts as specific to Firecloud.
+    /// </summary>
+    /// <param name="error">The error of a command, without the leading "-". It must not be the response of a script.</param>
+    public static bool IsRaisedByRedis(string error) => RedisErrorTexts.Contains(error);
+
+    /// <summary>Returns the error for a database other than 0.</summary>
+    public static string NoSuchDatabase(long database) =>
+        database is > 0 and < RedisDatabases
+            ? $"ERR Database {database} does not exist, because Firecloud has only database 0. Separate the data with "
+                + "key prefixes."
+            : DatabaseOutOfRange;
 
     /// <summary>Formats the Redis error for an operation that was refused or whose outcome is unknown.</summary>
     /// <param name="command">The name of the command that issued the operation.</param>

@@ -96,6 +96,7 @@ const getAllRoutes = () => nodes.flatMap(from => nodes.filter(to => to !== from)
 
 function describeNode({ status }) {
     if (!status) return { severity: "bad", text: "not responding" };
+    if (status.suspensionReason) return { severity: "bad", text: "suspended" };
     if (status.serving && status.state === "voting")
         return status.store?.full ? { severity: "warn", text: "serving, disk full" } : { severity: "good", text: "serving" };
     if (status.votesReachable < status.votesNeeded) return { severity: "bad", text: "without a quorum" };
@@ -116,6 +117,8 @@ const formatVotes = status => `reachable votes: ${status.votesReachable}, quorum
 
 function summarize(routes) {
     const s = localNode?.status, serving = nodes.filter(n => n.status?.serving).length, down = findDownLinks(routes);
+    const faults = (s?.scaleOut?.cells ?? []).map(c => c.fault).filter(Boolean);
+    if (faults.length) return { severity: "bad", text: faults.join(" ") };
     if (s && !s.serving)
         return { severity: "bad", text: s.votesReachable < s.votesNeeded
             ? `This node has no quorum and is not serving requests (${formatVotes(s)}).`
@@ -170,14 +173,23 @@ function buildNotes(routes) {
 
 // ---- Cells ----
 
+function buildCellHealth(cell) {
+    const responding = `${cell.responsive.length} of ${cell.members.length} members respond`;
+    const [severity, text] = cell.fault ? ["bad", cell.fault]
+        : !cell.quorumReachable ? ["bad", `no reachable quorum, ${responding}`]
+        : cell.responsive.length < cell.members.length ? ["warn", `degraded, ${responding}`] : ["good", "healthy"];
+    return h("td", { class: severity }, severityIcon(severity), " ", text);
+}
+
 function showCells() {
     const map = localNode?.status?.scaleOut, control = map?.controlPlane;
-    $("cells").closest("section").hidden = !map;
+    $("cells").closest("section").hidden = !map?.clusterId;
     if (!map) return;
     const progress = nodes.map(n => n.status?.scaleOut?.exportProgress).find(p => typeof p === "number");
     update($("cells").tBodies[0], map.cells.map(c => h("tr", null,
         h("th", { scope: "row" }, String(c.id), c.id === map.cell && h("span", { class: "soft" }, " · this cell")),
-        h("td", { class: c.quorumReachable ? null : "bad" }, c.state, !c.quorumReachable && ", no reachable quorum"),
+        h("td", null, c.state),
+        buildCellHealth(c),
         h("td", null, formatNumber(c.shards), c.importing > 0 && `, importing ${c.importing}`,
             c.exporting > 0 && `, exporting ${c.exporting}`,
             c.exporting > 0 && c.id === map.cell && progress !== undefined && ` (${formatNumber(progress * 100)}% copied)`),

@@ -141,9 +141,10 @@ public class DatagramLayoutTests
         );
         // A Hello from a newer, compatible protocol version is parsed even though it has additional trailing bytes.
         byte[] later = [.. bytes[..length], 7, 7, 7];
-        (later[45], later[47]) = (6, 47);
+        var supported = VersionRange.Supported.Max;
+        (later[45], later[47]) = (supported, 47);
         Assert.True(Hello.TryRead(later, out var read));
-        Assert.Equal((new VersionRange(3, 6), 6UL), (read.Versions, read.Session));
+        Assert.Equal((new VersionRange(3, supported), 6UL), (read.Versions, read.Session));
         Assert.Equal(ComputeDigest(later[..16], later[32..49], later[57..]), read.Digest);
         Assert.Equal(ComputeDigest(bytes[..16], bytes[32..49], bytes[57..length]), hello.WithDigest().Digest);
         // For a Hello from an incompatible version, only the version range is parsed, because the remaining layout is unknown.
@@ -152,10 +153,10 @@ public class DatagramLayoutTests
         Assert.Equal(new VersionRange(200, 200), read.Versions);
         // Each case corrupts one byte. The first makes the length too small, the second makes it too large, and the third makes
         // the minimum version exceed the maximum version.
-        foreach (var (offset, value) in new[] { (47, 43), (47, 250), (46, 7) })
+        foreach (var (offset, value) in new[] { (47, 43), (47, 250), (46, supported + 1) })
         {
             var bad = bytes[..length];
-            bad[45] = 6; // The length is checked only if the maximum version is supported.
+            bad[45] = supported; // The length is checked only if the maximum version is supported.
             bad[offset] = (byte)value;
             Assert.False(Hello.TryRead(bad, out _));
         }

@@ -28,7 +28,7 @@ internal sealed class FirecloudNodes : IAsyncDisposable
     private readonly ProcessCluster _cluster;
     private readonly MonitoringClients? _monitoring;
 
-    private FirecloudNodes(string host, string directory, bool onDisk, bool monitored)
+    private FirecloudNodes(string host, string directory, bool onDisk, bool monitored, string settings)
     {
         _monitoring = monitored ? new MonitoringClients(Nodes) : null;
         _cluster = ProcessCluster.Create(
@@ -38,6 +38,7 @@ internal sealed class FirecloudNodes : IAsyncDisposable
                 RootDirectory = directory,
                 OnDisk = onDisk,
                 RespPorts = RespPorts,
+                Settings = settings,
             }
         );
     }
@@ -55,15 +56,17 @@ internal sealed class FirecloudNodes : IAsyncDisposable
     /// <param name="onDisk">True to store data on disk, or false to keep data in memory.</param>
     /// <param name="baseline">True to run the baseline build.</param>
     /// <param name="monitored">True to enable all monitoring features.</param>
+    /// <param name="settings">Additional HOCON settings.</param>
     public static async Task<FirecloudNodes> StartAsync(
         string directory,
         bool onDisk,
         bool baseline = false,
-        bool monitored = false
+        bool monitored = false,
+        string settings = ""
     )
     {
         var host = GetHostDll(baseline ? BaselineHostVariable : HostVariable);
-        var servers = new FirecloudNodes(host, directory, onDisk, monitored);
+        var servers = new FirecloudNodes(host, directory, onDisk, monitored, settings);
         try
         {
             for (var i = 0; i < Nodes; i++)

@@ -75,6 +75,10 @@ internal sealed record Contender(string Id, string Title, bool Durable)
     };
     public static readonly Contender Plain = new("plain", "plain datagrams", false);
     public static readonly Contender DiskBaseline = new("disk-before", "Firecloud baseline, library", true) { IsBaseline = true };
+    public static readonly Contender DiskRespBaseline = new("disk-resp-before", "Firecloud baseline, RESP", true)
+    {
+        IsBaseline = true,
+    };
     public static readonly Contender MemoryBaseline = new("memory-before", "Firecloud baseline, in memory, library", false)
     {
         IsBaseline = true,
@@ -171,6 +175,9 @@ internal sealed class StoreManager : IAsyncDisposable
     /// </summary>
     public bool PausesIdleStores { get; init; } = true;
 
+    /// <summary>Gets the HOCON that is added to the configuration of every <see cref="FirecloudNodes"/> cluster.</summary>
+    public string FirecloudSettings { get; init; } = "";
+
     /// <summary>Starts or resumes a store, pauses all other stores, and waits until the store is serving.</summary>
     public async Task<IBenchmarkStore> ActivateAsync(Contender contender)
     {
@@ -253,14 +260,20 @@ internal sealed class StoreManager : IAsyncDisposable
         if (!_nodes.TryGetValue(name, out var nodes))
         {
             var directory = _directory.CreateSubdirectory(name);
-            nodes = await FirecloudNodes.StartAsync(directory, contender.Durable, contender.IsBaseline, contender.IsMonitored);
+            nodes = await FirecloudNodes.StartAsync(
+                directory,
+                contender.Durable,
+                contender.IsBaseline,
+                contender.IsMonitored,
+                FirecloudSettings
+            );
             _nodes.Add(name, nodes);
         }
         if (contender == Contender.DiskOwner)
             return new FirecloudResp(nodes, nodes.RespPorts[..1]);
         if (contender == Contender.DiskOther)
             return new FirecloudResp(nodes, nodes.RespPorts[1..2]);
-        return contender == Contender.DiskResp || contender == Contender.MemoryResp
+        return contender == Contender.DiskResp || contender == Contender.DiskRespBaseline || contender == Contender.MemoryResp
             ? new FirecloudResp(nodes, nodes.RespPorts)
             : new FirecloudLibrary(nodes);
     }

@@ -170,6 +170,7 @@ internal static class CellScenarios
 
     private static async Task GrowAndShrinkAsync(CellLab lab)
     {
+        await lab.Cells.DeclareClusterIdAsync();
         await lab.RunTrialAsync("add cell 1, kill the balancer", () => ResizeAsync(lab, 2, Steps[0], "add"));
         await lab.RunTrialAsync("add cell 2, kill the balancer", () => ResizeAsync(lab, 3, Steps[1], "add"));
         await lab.RunTrialAsync("remove cell 2, kill the balancer", () => ResizeAsync(lab, 2, Steps[2], "remove", "2"));

@@ -53,6 +53,8 @@ internal sealed class CellFaults(Simulation.Simulation simulation, CellOptions o
     /// <summary>Returns the time by which a packet is delayed in addition to its normal delay, in milliseconds.</summary>
     public long NextExtraDelayMs(Packet packet)
     {
+        if (packet.Message is CellRangeRequest)
+            return NextRangeDelayMs();
         if (packet.Message is ReplyBatch { Replies: [{ Status: ReplyStatus.Done } reply, ..] })
         {
             var isToWrite = simulation.Workload.Operations.Any(o =>
@@ -66,6 +68,9 @@ internal sealed class CellFaults(Simulation.Simulation simulation, CellOptions o
             HoldPulls(simulation.Nodes[packet.From]);
         return packet.From == _puller?.Id ? Math.Max(0, _pullsHeldUntilMs - simulation.NowMs) : 0;
     }
+
+    /// <summary>Returns the time by which the next step of a range read is delayed, in milliseconds.</summary>
+    public int NextRangeDelayMs() => !simulation.IsHealed && _random.Chance(options.LateRangeRate) ? _random.Next(200) : 0;
 
     /// <summary>Cuts a cell off from the other cells, and restores all other links.</summary>
     public void Partition(SimGroup cell)

@@ -18,7 +18,11 @@ internal sealed class CellOperator(Simulation.Simulation simulation, SimCells ce
     public bool IsFinished { get; private set; }
 
     /// <summary>Schedules the first command, after some keys have probably been written.</summary>
-    public void Start() => ScheduleStep(_random.Next(simulation.Options.Operations * simulation.Options.MeanCallIntervalMs / 2));
+    public void Start()
+    {
+        ScheduleStep(_random.Next(simulation.Options.Operations * simulation.Options.MeanCallIntervalMs / 2));
+        cells.Losses.Start();
+    }
 
     /// <summary>Requests the addition of the next cell.</summary>
     /// <returns>False if all cells have been added.</returns>
@@ -71,7 +75,11 @@ internal sealed class CellOperator(Simulation.Simulation simulation, SimCells ce
         var last = cells.Map.Cells[^1];
         if (last.State == CellState.Draining && cells.Map.HasData(last.Id))
             TryBalance();
-        else if (cells.Invariants.MoveCount == 0 && cells.Map.Cells.Count(cell => cell.State == CellState.Active) > 1)
+        else if (
+            !options.HasOutage
+            && cells.Invariants.MoveCount == 0
+            && cells.Map.Cells.Count(cell => cell.State == CellState.Active) > 1
+        )
             RequestMove();
         else if (cells.FindUnfinishedWork() is null && !Array.Exists(simulation.Nodes, HasDeferredEvents))
         {
@@ -100,7 +108,8 @@ internal sealed class CellOperator(Simulation.Simulation simulation, SimCells ce
         );
     }
 
-    private void Execute(int cell, CellRequest request)
+    /// <summary>Sends a command to a random member of a cell.</summary>
+    public void Execute(int cell, CellRequest request)
     {
         var node = _random.Pick(cells.Groups[cell].Nodes);
         if (!node.IsUp || node.PausedUntilMs > simulation.NowMs)
@@ -114,7 +123,7 @@ internal sealed class CellOperator(Simulation.Simulation simulation, SimCells ce
 
         // The nodes of a removed cell could form a new cell, but the simulator does not start them again.
         bool IsLateAddition(ConfigurationRecord record) =>
-            request.Command == CellCommand.Add && record.Configuration.Placement?.Map.Cells.Count == cells.Groups.Length;
+            request.Command == CellCommand.Add && record.Configuration.Placement.Map.Cells.Count == cells.Groups.Length;
     }
 
     private void ScheduleStep(int delayMs) =>

@@ -15,7 +15,7 @@ internal sealed record CellOptions
     public int MaxFirstEpoch { get; init; } = 1;
 
     /// <summary>
-    /// Gets a value indicating whether the cluster starts without a map, and the operator adds all cells but the first.
+    /// Gets a value indicating whether the cluster starts with one cell, and the operator adds all cells but the first.
     /// </summary>
     public bool AddsCells { get; init; }
 
@@ -25,11 +25,17 @@ internal sealed record CellOptions
     /// <summary>Gets a value indicating whether the operator drains the last cell.</summary>
     public bool DrainsLastCell { get; init; }
 
+    /// <summary>Gets a value indicating whether a <see cref="CellOutage"/> drives the run, in which no shard moves.</summary>
+    public bool HasOutage { get; init; }
+
     /// <summary>Gets the number of moves of a shard after which the operator requests no further random moves.</summary>
     public int Moves { get; init; } = 1;
 
     /// <summary>Gets the mean time between two commands of the operator, in milliseconds.</summary>
     public int MeanCommandIntervalMs { get; init; } = 40;
+
+    /// <summary>Gets the maximum number of times that a cell loses a quorum of its stores.</summary>
+    public int Losses { get; init; }
 
     public int PollIntervalMs { get; init; } = 50;
 
@@ -49,11 +55,15 @@ internal sealed record CellOptions
     /// <summary>Gets the probability that a pull is delayed while its sender is isolated without detecting it.</summary>
     public double LatePullRate { get; init; }
 
+    /// <summary>Gets the probability that a request for a cell's keys, or a page, is delayed by about one move.</summary>
+    public double LateRangeRate { get; init; }
+
     public int NodeCount => Votes.Sum(votes => votes.Length + Spares);
 
     public override string ToString() =>
         $"\n  cells={string.Join('/', Votes.Select(v => string.Join(',', v)))} spares={Spares} firstEpoch={MaxFirstEpoch} "
-        + $"adds={AddsCells} spread={StartsSpread} drains={DrainsLastCell} moves={Moves}/{MeanCommandIntervalMs} ms "
+        + $"adds={AddsCells} spread={StartsSpread} drains={DrainsLastCell} losses={Losses} "
+        + $"moves={Moves}/{MeanCommandIntervalMs} ms "
         + $"poll={PollIntervalMs} minMove={MinMoveDurationMs} lateEpochs={LateEpochRate} missesDeparture={MissesDeparture} "
-        + $"lateReplies={LateReplyRate} latePulls={LatePullRate}";
+        + $"lateReplies={LateReplyRate} latePulls={LatePullRate} lateRanges={LateRangeRate}";
 }

@@ -15,6 +15,7 @@ internal sealed class MoveInvariants(Simulation.Simulation simulation, ClusterMa
     [
         .. first.Shards.Select(location => new List<ShardLocation> { location }),
     ];
+    private readonly Dictionary<(Key, RecordVersion), byte[]> _values = [];
     private readonly uint[] _writtenEpochs = new uint[first.Shards.Count];
 
     /// <summary>Gets the number of times that a shard has been sealed.</summary>
@@ -36,6 +37,8 @@ internal sealed class MoveInvariants(Simulation.Simulation simulation, ClusterMa
             var item = request.Items[i];
             if (item.Operation != ReplicaOperation.Accept || item.Key == ConfigurationRecord.Key)
                 continue;
+            if ((simulation.Ranges is not null || simulation.Options.HasWatcher) && item.Record!.Value is { } value)
+                _values[(item.Key, item.Record.Modified)] = value;
             var (epoch, locations) = (item.Ballot.Epoch, _locations[item.Shard]);
             _writtenEpochs[item.Shard] = Math.Max(_writtenEpochs[item.Shard], epoch);
             var cell = locations.FindLast(location => location.Epoch <= epoch)!.Cell;
@@ -44,12 +47,16 @@ internal sealed class MoveInvariants(Simulation.Simulation simulation, ClusterMa
         }
     }
 
+    /// <summary>Returns the value that was written with a version, or null. The run needs range reads or a watcher.</summary>
+    public byte[]? FindWrittenValue(Key key, RecordVersion version) => _values.GetValueOrDefault((key, version));
+
     /// <summary>Checks the merge of all committed maps.</summary>
     public void OnMapChanged(ClusterMap map)
     {
         for (var shard = 0; shard < _locations.Length; shard++)
         {
             var location = map.Shards[shard];
+            _locations[shard].RemoveAll(forgotten => forgotten.Epoch > location.Epoch);
             if (location.Epoch == _locations[shard][^1].Epoch)
                 continue;
             _locations[shard].Add(location);
@@ -65,9 +72,11 @@ internal sealed class MoveInvariants(Simulation.Simulation simulation, ClusterMa
     public string? FindDecreasedVersion()
     {
         var done = simulation.Workload.Operations.Where(o => o.HasReturned && !o.Result.Version.IsNone).ToArray();
+        // After an accepted loss, a read can return an older record, but a write must still receive a higher version.
+        var ordered = Array.FindAll(done, o => o.Operation.Kind == OperationKind.Put || simulation.Cells!.Losses.IsBeforeLoss(o));
         foreach (var earlier in done)
         {
-            foreach (var later in done)
+            foreach (var later in ordered)
             {
                 if (
                     earlier.ReturnedAt < later.CalledAt

@@ -9,6 +9,7 @@ internal static class MoveMutants
 {
     public static IReadOnlyList<Mutant> All { get; } =
     [
+        .. CoverageMutants.All,
         Create<ServeSealedShard>(MoveSwarms.LateEpochs),
         Create<PullBeforeSeal>(MoveSwarms.LateEpochs),
         Create<PullAfterRelease>(MoveSwarms.LatePulls),
@@ -26,6 +27,7 @@ internal static class MoveMutants
         Create<RetryWithFreshIdentity>(MoveSwarms.Retries),
         Create<ReleaseBeforeCopy>(MoveSwarms.Retries),
         Create<RemoveWithoutConfirmation>(MoveSwarms.Drains),
+        .. SuspensionMutants.All,
     ];
 
     private static Mutant Create<T>(Swarm swarm)

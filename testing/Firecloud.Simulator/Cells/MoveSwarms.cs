@@ -10,6 +10,7 @@ internal static class MoveSwarms
     private const Faults AnyFault = Faults.All | Faults.CorruptStore | Faults.CrashCell | Faults.PartitionCells;
 
     private static readonly int[] One = [1];
+    private static readonly int[] Two = [2, 1];
     private static readonly int[] Three = [1, 1, 1];
     private static readonly int[] Four = [2, 1, 1, 1];
 
@@ -126,13 +127,70 @@ internal static class MoveSwarms
         );
 
     /// <summary>
-    /// Gets the swarm in which a cluster without a map receives its second cell, which is sometimes removed again.
+    /// Gets the swarm in which a default cluster receives its second cell, which is sometimes removed again.
     /// </summary>
     public static Swarm Growth { get; } =
         Create("move-growth", (options, cells, r) =>
             options with
             {
                 Cells = cells with { Votes = [r.Pick(One, Three, Four), Four], AddsCells = true, DrainsLastCell = r.OneIn(4) },
+            }
+        );
+
+    /// <summary>Gets the swarm in which cells lose all stores, or all but an outdated one, while shards move.</summary>
+    public static Swarm Losses { get; } =
+        Create("move-losses", (options, cells, r) =>
+            options with
+            {
+                Shards = 3,
+                Keys = 3,
+                Operations = 50,
+                MeanCallIntervalMs = r.Pick(20, 100),
+                MeanFaultIntervalMs = r.Pick(0, 0, 200, 500),
+                ExpirationRate = 0,
+                LeaseRate = 0,
+                ResubmitRate = 0,
+                AntiEntropyIntervalMs = 0,
+                Cells = cells with
+                {
+                    Votes = r.Pick<int[][]>(
+                        [One, One],
+                        [Two, One],
+                        [Two, Two],
+                        [One, Three],
+                        [Two, One, One],
+                        [One, One, One],
+                        [Four, One]
+                    ),
+                    Moves = r.Pick(2, 4),
+                    MeanCommandIntervalMs = 100,
+                    Losses = r.Pick(1, 2),
+                },
+            }
+        );
+
+    /// <summary>Gets the swarm in which range reads span several cells, which respond in different steps of a move.</summary>
+    public static Swarm Ranges { get; } =
+        Create("move-ranges", (options, cells, r) =>
+            WithRareWrites(options, cells with { LateRangeRate = r.Pick(0, 0.3, 0.6) }, r) with
+            {
+                RangeReadRate = 0.3,
+                FrameSize = r.Pick(options.FrameSize, 30, 60),
+            }
+        );
+
+    /// <summary>Gets the swarm in which a client watches keys while they move.</summary>
+    public static Swarm Watches { get; } =
+        Create("move-watches", (options, cells, r) =>
+            WithRareWrites(options, cells, r) with
+            {
+                HasWatcher = true,
+                WatcherAbsenceMs = r.Pick(0, 0, 200, 5000),
+                Clients = 1,
+                ExpirationRate = 0,
+                LeaseRate = 0,
+                TickIntervalMs = 40,
+                AntiEntropyIntervalMs = 2000, // A replica without anti-entropy receives no ticks, which its change log needs.
             }
         );
 
@@ -168,13 +226,30 @@ internal static class MoveSwarms
                 < 14 => LateEpochs,
                 < 20 => Retries,
                 < 32 => RandomFaults,
+                >= 94 => Watches,
+                >= 90 => Ranges,
                 _ => Short,
             };
             return swarm.Focus(options, r);
         }) { VariesVotes = false };
 
     public static IReadOnlyList<Swarm> All { get; } =
-    [Mixed, RandomFaults, Short, LateEpochs, Retries, Returns, LatePulls, Drains, MembershipChanges, Growth, Transactions];
+    [
+        Mixed,
+        RandomFaults,
+        Short,
+        LateEpochs,
+        Retries,
+        Returns,
+        LatePulls,
+        Drains,
+        MembershipChanges,
+        Growth,
+        Losses,
+        Ranges,
+        Watches,
+        Transactions,
+    ];
 
     private static Swarm Create(string name, Func<SimOptions, CellOptions, SimRandom, SimOptions> focus) =>
         new(name, (options, r) =>
@@ -232,6 +307,26 @@ internal static class MoveSwarms
             MaxGateways = 100,
             Proposer = options.Proposer with { RetransmitAfterMs = r.Pick(40, 100) },
             Gateway = options.Gateway with { AttemptTimeoutMs = r.Pick(60, 150), BackoffMs = 20 },
+        };
+
+    // Each key is rarely used, because a later write hides a missed change, and any request copies its key to the target.
+    private static SimOptions WithRareWrites(SimOptions options, CellOptions cells, SimRandom r) =>
+        options with
+        {
+            Shards = 3,
+            Keys = r.Pick(4, 8),
+            HotKeyShare = r.Pick(0, 0.6),
+            Operations = 50,
+            Weights = [4, 4, 0, 1, 0, 0, 0, 0],
+            MeanCallIntervalMs = r.Pick(6, 12),
+            MeanFaultIntervalMs = r.Pick(0, 100, 300),
+            MaxExtraDelayMs = 100,
+            Cells = cells with
+            {
+                Votes = r.Pick([One, One], [One, One, One], cells.Votes),
+                StartsSpread = r.OneIn(2),
+                Moves = r.Pick(1, 2, 2, 4),
+            },
         };
 
     // Many faults would keep most runs from reaching the situation that the swarm aims at.

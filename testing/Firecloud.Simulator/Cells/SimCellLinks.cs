@@ -16,15 +16,19 @@ internal sealed class SimCellLinks
     private readonly ISimEndpoint _endpoint;
     private readonly CellLinks _links;
     private readonly int[] _sessions; // The incarnation of each node with which the endpoint believes it has a session.
+    private CellView? _view;
 
     public SimCellLinks(Simulation.Simulation simulation, ISimEndpoint endpoint, Gateway gateway, long clockMs)
     {
         (_simulation, _endpoint) = (simulation, endpoint);
         _sessions = Array.ConvertAll(simulation.Nodes, GetActualSession);
         _links = new CellLinks(gateway, simulation.Options.FrameSize, node => _sessions[SimGroup.NodeOf(node)] != NoSession);
+        _links.Changed = () => _view = null;
         _links.OnTick(clockMs);
         _links.OnHomePlacement(endpoint.Configuration.Placement);
     }
+
+    public CellView View => _view ??= _links.CreateView();
 
     public bool HasOutput => _links.Outbox.Count > 0 || _links.Unresponsive.Count > 0 || _links.HasUnsent;
 
@@ -43,7 +47,7 @@ internal sealed class SimCellLinks
             node.HasCompleteState
         )
         {
-            Placement = node.Configuration.Placement,
+            Placement = node.Configuration.StoredPlacement,
         };
 
     /// <summary>Exchanges the first heartbeats without the network, so that a run does not spend its events on them.</summary>
@@ -65,7 +69,7 @@ internal sealed class SimCellLinks
         }
     }
 
-    public void OnHomePlacement(Placement? placement) => _links.OnHomePlacement(placement);
+    public void OnHomePlacement(Placement placement) => _links.OnHomePlacement(placement);
 
     public void OnTick(long clockMs) => _links.OnTick(clockMs);
 
@@ -87,6 +91,7 @@ internal sealed class SimCellLinks
 
     private void RenewSession(SimNode node)
     {
+        (_endpoint as SimNode)?.Master.OnSessionChanged(node);
         if (_sessions[node.Id] != NoSession)
             _links.OnLinkChanged(SimGroup.CreateMember(node.Id), isUp: false);
         if ((_sessions[node.Id] = GetActualSession(node)) != NoSession)

@@ -25,15 +25,25 @@ internal sealed class SimCells
             cell.Configuration.WithPlacement(GetFirstPlacement(cell))
         ));
         Invariants = new MoveInvariants(simulation, Map);
+        Outage = options.HasOutage ? new CellOutage(simulation, this) : null;
+        Watcher = simulation.Options.HasWatcher ? new SimCellWatcher(simulation, Map) : null;
         Faults = new CellFaults(simulation, options);
         Operator = new CellOperator(simulation, this, options);
+        Losses = new CellLosses(simulation, this, options);
     }
 
     public SimGroup[] Groups { get; }
 
     public MoveInvariants Invariants { get; }
 
+    public CellOutage? Outage { get; }
+
     public CellFaults Faults { get; }
+
+    public CellLosses Losses { get; }
+
+    /// <summary>Gets the simulated watcher, or null if the run has none.</summary>
+    public SimCellWatcher? Watcher { get; }
 
     public CellOperator Operator { get; }
 
@@ -53,6 +63,8 @@ internal sealed class SimCells
     public Key[] ChooseKeys()
     {
         var (shards, pinned) = (Map.Shards.Count, Map.PinnedShard);
+        if (_options.HasOutage)
+            return [.. CandidateKeys.DistinctBy(key => key.Shard(shards)).OrderBy(key => Map.Locate(key).Cell)];
         Key[] keys = [.. CandidateKeys.Where(key => key.Shard(shards) != pinned).Take(_simulation.Options.Keys)];
         if (keys.Length > 2)
             keys[2] = Array.Find(CandidateKeys, key => key.Shard(shards) == pinned);
@@ -64,18 +76,37 @@ internal sealed class SimCells
     {
         if (record.Configuration.Placement is not { Map.ClusterId: not 0 } placement)
             return;
-        _simulation.Log?.Add($"{_simulation.NowMs, 7} cell {placement.Cell} has the map {Format(placement.Map)}");
+        _simulation.Log?.Add(
+            $"{_simulation.NowMs, 7} cell {placement.Cell} is {placement.Status} with the map {Format(placement.Map)}"
+        );
         Map = Map.Merge(placement.Map);
         Invariants.OnMapChanged(Map);
+        Losses.OnMapChanged();
         Faults.OnInstalled(placement);
+        // A cell can be removed before any other cell has learned that it has started.
+        var shared = Map with
+        {
+            Cells = [.. Map.Cells.Select(c => c.State == CellState.Removed ? c with { Incarnation = 0 } : c)],
+        };
         DoMapsAgree = Map.LiveCells.All(cell =>
-            cell.State == CellState.Active && Groups[cell.Id].Newest.Configuration.Placement?.Map.Includes(Map) == true
+            cell.State == CellState.Active
+            && Groups[cell.Id].Newest.Configuration.Placement is { IsSuspended: false } own
+            && own.Map.Includes(shared)
         );
         foreach (var cell in Map.Cells)
         {
             if (cell.State == CellState.Removed && !Groups[cell.Id].IsRemoved)
                 Stop(Groups[cell.Id]);
         }
+    }
+
+    /// <summary>Forgets the changes of the map that only lost stores contained.</summary>
+    public void OnStateLost()
+    {
+        var maps = Groups.Select(group => group.Newest.Configuration.Placement.Map).Where(map => map.ClusterId != 0);
+        (Map, DoMapsAgree) = (maps.Aggregate((left, right) => left.Merge(right)), false);
+        Invariants.OnMapChanged(Map);
+        Losses.OnMapChanged();
     }
 
     /// <summary>Describes a move, a removal or an erasure that is unfinished, or returns null if there is none.</summary>
@@ -96,14 +127,15 @@ internal sealed class SimCells
             if (node.HasCompleteState && StoresAbsentShard(node))
                 return "A healthy member has not erased an absent shard.";
         }
-        return null;
+        // The final operations overwrite the keys, which would hide a missed change.
+        return Watcher is { IsDone: false } ? "The watcher never caught up with the values of the keys." : null;
     }
 
     private static bool StoresAbsentShard(SimNode node)
     {
         for (var shard = 0; shard < node.Configuration.Shards; shard++)
         {
-            if (node.Configuration.Placement?.Stores(shard) != false)
+            if (node.Configuration.Placement.Stores(shard))
                 continue;
             for (var leaf = 0; leaf < MerkleTree.LeafCount; leaf++)
             {
@@ -134,12 +166,14 @@ internal sealed class SimCells
     }
 
     private ShardLocation ChooseFirstLocation(int shard) =>
-        _options.StartsSpread && shard != Map.PinnedShard
+        _options.HasOutage && CellOutage.GetCell(Map, shard, _options.Votes.Length) is > 0 and var cell
+            ? new ShardLocation(cell, Configuration.FirstEpoch)
+        : _options.StartsSpread && shard != Map.PinnedShard
             ? new ShardLocation(_simulation.Random.Next(_options.Votes.Length), Configuration.FirstEpoch)
-            : ShardLocation.Initial;
+        : ShardLocation.Initial;
 
     private Placement? GetFirstPlacement(Cell cell) =>
         !_options.AddsCells ? new Placement(cell.Id, Map)
         : cell.Id == 0 ? null
-        : new Placement(cell.Id, ClusterMap.Create(0, cell.Id, cell.Configuration));
+        : Placement.CreateEmpty(cell.Id, cell.Configuration);
 }

@@ -32,7 +32,7 @@ internal sealed class FaultInjector
 
     public void Start()
     {
-        if (_simulation.Options.FaultFreeLatencyLimitMs > 0)
+        if (_simulation.Options.FaultFreeLatencyLimitMs > 0 || _simulation.Cells?.Outage is not null)
         {
             _simulation.Network.BecomeHealthy();
             return;
@@ -98,8 +98,8 @@ internal sealed class FaultInjector
             case Faults.PartitionCells:
                 _simulation.Cells!.Faults.Partition(node.Group);
                 break;
-            case Faults.Restore:
-                _simulation.Workload.Restore();
+            case Faults.Restore when node.IsUp:
+                node.Master.Propose(record => record.WithEpoch(record.Configuration.Epoch + Epochs.RestoreJump));
                 break;
             case Faults.Cancel:
                 if (_simulation.Workload.FindInFlightCall() is { } call)

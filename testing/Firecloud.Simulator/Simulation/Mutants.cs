@@ -132,7 +132,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         },
         new("ResumeInDifferentChangeLog", () => new Rules { Watches = new ResumeInDifferentChangeLog() })
         {
-            PreferredSwarm = WatchSwarms.Watching,
+            PreferredSwarm = WatchSwarms.ResumingAfterRestarts,
         },
         new("ResumeTokenSkipsUnsettledEntries", () => new Rules { Watches = new ResumeTokenSkipsUnsettledEntries() })
         {
@@ -179,6 +179,8 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
             PreferredSwarm = RangeSwarms.DivergentPages,
         },
         .. TransactionMutants.All,
+        .. GroupMutants.All,
+        .. OutageSwarms.Mutants,
         .. MoveMutants.All,
     ];
 

@@ -54,6 +54,7 @@ internal sealed class RangeWorkload(Simulation simulation)
         {
             IsReverse = _random.OneIn(2),
             WithValues = _random.OneIn(2),
+            WithStatistics = true,
         };
         var scan = new SimRangeScan(simulation, this, request);
         _scans.Add(scan);

@@ -115,6 +115,19 @@ internal sealed class Script
     }
 
     /// <summary>
+    /// Fences a write whose first attempt has not been delivered. The write must then never take effect, so it counts as refused.
+    /// </summary>
+    public void Fence(ClientOperation write, int node, Ballot firstAttemptBallot)
+    {
+        var unknown = new UnknownWrite(write.Key, Id(write), 1, firstAttemptBallot, RecordVersion.None);
+        var (id, mode) = (Simulation.Rules.AtMostOnce.GetFenceId(unknown), RequestMode.MustOwn | RequestMode.RequireHigherBallot);
+        var fence = new Request(id, write.Key, Operation.Fence, 2, firstAttemptBallot, RecordVersion.None, mode);
+        Deliver(node, new RequestBatch(ClientNumber, ++_serial, [fence]));
+        DeliverAll();
+        (write.Result, write.ReturnedAt) = (OperationResult.Refused(RefusalCode.TimedOut, "The write was fenced."), ++_time);
+    }
+
+    /// <summary>
     /// Reserves and returns the next batch sequence number of the script's gateway, so that a request can be delivered out of
     /// order later.
     /// </summary>

@@ -151,6 +151,20 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
+    // The forwarded first attempt of a put reaches the shard owner after the put's fence.
+    private static void WriteOvertakenByFence(Script s)
+    {
+        s.Call(3, GetAndPut(101));
+        s.DeliverAll();
+        var ballot = s.At(3).Promised;
+        var put = s.StartDelayedCall(Put(202));
+        s.Fence(put, 3, ballot);
+        s.DeliverAttempt(put, 3, attempt: 1, ballot, gateway: AnotherGateway);
+        s.DeliverAll();
+        s.Read(0);
+        s.DeliverAll();
+    }
+
     // The first attempt of a put is in transit to node 3, which holds a ballot that no replica has seen. The retry goes to node
     // 1, whose next ballot would be lower than node 3's.
     private static void RetryUnderALowerBallot(Script s)

@@ -35,6 +35,7 @@ internal static partial class Scripts
             ["IgnoreGatewayEviction"] = RequestOvertakenAfterGatewayEviction,
             ["StartAfterGatewayEviction"] = WaitingRequestOvertaken,
             ["IgnoreOvertakenFirstAttempt"] = ForwardedRequestOvertaken,
+            ["FenceOtherRequest"] = WriteOvertakenByFence,
             ["RetryBelowFirstAttemptBallot"] = RetryUnderALowerBallot,
             ["FirstAttemptUnderAnyBallot"] = AttemptUnderAnotherBallot,
             ["SkipIncarnationRegistration"] = PromiseLostInRecoveryProtocol,

@@ -26,7 +26,7 @@ internal sealed class SimGroup
     }
 
     /// <summary>Gets the initial configuration, with which the original nodes are started.</summary>
-    public ConfigurationRecord First { get; }
+    public ConfigurationRecord First { get; private set; }
 
     /// <summary>Gets the latest configuration that any node has installed.</summary>
     public ConfigurationRecord Newest { get; private set; }
@@ -59,6 +59,14 @@ internal sealed class SimGroup
     }
 
     public Configuration GetConfiguration(uint epoch) => _byEpoch[epoch].Configuration;
+
+    /// <summary>Restarts from the only record that is left after the group has lost a quorum of its stores.</summary>
+    public void Reset(ConfigurationRecord first)
+    {
+        _byEpoch.Clear();
+        _byEpoch[first.Configuration.Epoch] = First = Newest = first;
+        _previousEpoch = 0;
+    }
 
     /// <summary>Records that a node has installed a configuration, and starts any members that the configuration adds.</summary>
     public void OnInstalled(ConfigurationRecord record)

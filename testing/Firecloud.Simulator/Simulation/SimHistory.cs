@@ -31,15 +31,11 @@ internal static class SimHistory
     public static CheckResult Check(Simulation simulation, IReadOnlyList<ClientOperation> source, CheckerOptions? options = null)
     {
         var history = ToHistory(simulation, source);
-        if (simulation.Transactions is not { All: var transactions })
+        if (simulation.Transactions is not { } transactions)
             return LinearizabilityChecker.Check(history, options);
-        history.AddRange(
-            transactions.SelectMany(t => t.Steps).Where(MayExpire).Select(a => CreateExpireOperation(simulation, a))
-        );
-        return SerializabilityChecker.Check([
-            .. history.Select(HistoryTransaction.Of),
-            .. transactions.SelectMany(t => t.ToHistory()),
-        ]);
+        history.AddRange(transactions.Steps.Where(MayExpire).Select(a => CreateExpireOperation(simulation, a)));
+        var all = history.Select(HistoryTransaction.Of).Concat(transactions.All.SelectMany(t => t.ToHistory()));
+        return SerializabilityChecker.Check(transactions.Groups is null ? all : GroupHistory.AddCommands(simulation, all));
     }
 
     /// <summary>
@@ -48,8 +44,8 @@ internal static class SimHistory
     /// </summary>
     public static string? FindExpiredRead(Simulation simulation, IReadOnlyList<ClientOperation> operations)
     {
-        if (simulation.Transactions is { All: var transactions })
-            operations = [.. operations, .. transactions.SelectMany(t => t.Steps)];
+        if (simulation.Transactions is { } transactions)
+            operations = [.. operations, .. transactions.Steps];
         // Skip keys whose expiration may have been changed, because their expiration time is not known.
         var touched = operations.Where(a => IsTouch(a.Operation)).Select(a => a.Key).ToHashSet();
         var expiresBy = operations

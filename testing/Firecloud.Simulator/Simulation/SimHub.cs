@@ -36,9 +36,9 @@ internal sealed class SimHub(Simulation simulation, SimNode node, Replica replic
     }
 
     /// <summary>Handles a watch request from a simulated watcher.</summary>
-    public void HandleWatchRequest(WatchRequest request, (SimWatcher, int) watcher)
+    public void HandleWatchRequest(WatchRequest request, Action<object> onResponse)
     {
-        _hub.OnRequest(request, new ReplyTarget(watcher), NowMs);
+        _hub.OnRequest(request, new ReplyTarget(onResponse), NowMs);
         Flush();
     }
 
@@ -66,10 +66,7 @@ internal sealed class SimHub(Simulation simulation, SimNode node, Replica replic
             node.Submit(new GetRequest(this, key));
         _hub.KeysToRead.Clear();
         foreach (var (replyTo, response) in _hub.Responses.ToArray())
-        {
-            var (watcher, request) = replyTo.GetAddress<(SimWatcher, int)>();
-            watcher.OnResponse(request, response);
-        }
+            replyTo.GetAddress<Action<object>>()(response);
         _hub.Responses.Clear();
     }
 

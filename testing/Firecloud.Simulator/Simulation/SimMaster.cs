@@ -28,7 +28,7 @@ internal sealed class SimMaster
             PollIntervalMs = cells.PollIntervalMs,
             MinMoveDurationMs = cells.MinMoveDurationMs,
         };
-        _maps = new MapExchange(_reconfigurator, simulation.Rules);
+        _maps = new MapExchange(_reconfigurator, boot: (ulong)node.Incarnation << 40, simulation.Rules);
     }
 
     /// <summary>Gets a value indicating whether the node must tick. In a cell, only the preferred member does so.</summary>
@@ -54,6 +54,8 @@ internal sealed class SimMaster
         if (_maps is not null)
             OnTick();
     }
+
+    public void OnSessionChanged(SimNode peer) => _maps!.OnReachabilityChanged(peer.Configuration.Placement.Cell);
 
     public void OnTick()
     {

@@ -100,6 +100,8 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
         }
     }
 
+    public void DiscardBuffered(Predicate<Packet> match) => _buffered.RemoveAll(match);
+
     /// <summary>Stops losing, duplicating, reordering and excessively delaying messages.</summary>
     public void BecomeHealthy()
     {

@@ -229,6 +229,13 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         CreateEmptyStore();
     }
 
+    /// <summary>Erases the store of a stopped node whose whole cell has lost state.</summary>
+    public void ReplaceStore(bool isInitialMember)
+    {
+        (HasCompleteState, InstalledConfiguration, _joinConfiguration) = (isInitialMember, group.First, null);
+        CreateEmptyStore();
+    }
+
     /// <summary>Marks the recovery protocol as completed, so that the replica votes again.</summary>
     public void OnRecoveryCompleted()
     {
@@ -254,7 +261,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             OnConfigurationInstalled(installed.Record);
             return;
         }
-        if (Ranges?.TryHandle(message) == true || Master.TryHandle(from, message))
+        if (Ranges?.TryHandle(from, message) == true || Master.TryHandle(from, message))
             return;
         if (Links?.IsFromOtherCell(from, message) == true)
         {
@@ -351,15 +358,12 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
     }
 
     // Identifies the sender of a request and decides whether it is trusted. Members are always trusted. Clients are trusted only
-    // in simulations that restore a backup (a privileged operation) and in scripted simulations, which must bypass the rate
-    // limit on shard ownership changes.
+    // in scripted simulations, which must bypass the rate limit on shard ownership changes.
     private Requester RequesterOf(int endpoint) =>
         new(
             Addresses[endpoint],
             Hosts[endpoint],
-            endpoint < simulation.NodeCount
-                || (simulation.Options.Faults & Faults.Restore) != 0
-                || simulation.Network.ScriptedPackets is not null
+            endpoint < simulation.NodeCount || simulation.Network.ScriptedPackets is not null
         )
         {
             Principal = endpoint < simulation.NodeCount ? null : Hosts[endpoint],

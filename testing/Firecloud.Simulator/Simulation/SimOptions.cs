@@ -38,10 +38,7 @@ internal enum Faults
     /// </summary>
     CorruptStore = 2048,
 
-    /// <summary>
-    /// A backup is restored through one node or client. Later writes from that node or client must get higher versions than any
-    /// in the backup.
-    /// </summary>
+    /// <summary>A restore raises the epoch. No write may get a lower epoch than an earlier range read has reported.</summary>
     Restore = 4096,
 
     /// <summary>An operator changes the cluster's members or their votes.</summary>
@@ -135,6 +132,9 @@ internal sealed record SimOptions
     /// <summary>Gets a value indicating whether the watcher often resumes its watch on another node without a fault.</summary>
     public bool WatcherSwitchesNodes { get; init; }
 
+    /// <summary>Gets the time for which the watcher sends no watch request after it has switched nodes without a fault.</summary>
+    public int WatcherAbsenceMs { get; init; }
+
     /// <summary>Gets the probability that a range read starts together with a client call, or 0 for no range reads.</summary>
     public double RangeReadRate { get; init; }
 
@@ -145,6 +145,22 @@ internal sealed record SimOptions
     /// Gets the probability that the host of a transaction stops before a request. It also sets how often it stalls.
     /// </summary>
     public double TransactionStopRate { get; init; }
+
+    /// <summary>
+    /// Gets the probability that a connection receives a batch together with a client call, or 0 for no groups.
+    /// </summary>
+    public double PipelineRate { get; init; }
+
+    public bool HasGroups => PipelineRate > 0 || Cells is { HasOutage: true };
+
+    /// <summary>Gets the fraction of a connection's commands that are scripts with undeclared keys.</summary>
+    public double ScriptRate { get; init; }
+
+    /// <summary>Gets the fraction of a connection's batches that follow a WATCH.</summary>
+    public double WatchRate { get; init; }
+
+    /// <summary>Gets the request timeout of connections until the cluster has healed, in milliseconds.</summary>
+    public int GroupTimeoutMs { get; init; }
 
     /// <summary>Gets the probability that a client call is followed by the deletion of a commit slot.</summary>
     public double SlotCleanupRate { get; init; }
@@ -403,5 +419,6 @@ internal sealed record SimOptions
         + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
         + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
         + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
+        + $"pipelines={PipelineRate}/{GroupTimeoutMs} ms scripts={ScriptRate} watching={WatchRate} "
         + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} recoveryBuffer={MaxRecoveryBufferBytes} {Cells}";
 }

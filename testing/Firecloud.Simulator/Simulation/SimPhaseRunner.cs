@@ -6,8 +6,8 @@ using Firecloud.Protocol.Transactions;
 namespace Firecloud.Simulator.Simulation;
 
 /// <summary>
-/// Hosts the state machine of a transaction or of the slot cleaner at one endpoint. The host can stall before any request, stop
-/// forever, or lose the reply to a write. It also stops when its node crashes.
+/// Hosts the state machine of a transaction, a group or the slot cleaner at one endpoint. The host can stall before any request,
+/// stop forever, or lose the reply to a write. It also stops when its node crashes.
 /// </summary>
 /// <param name="simulation">The simulation run.</param>
 /// <param name="endpoint">The endpoint whose gateway sends the requests.</param>
@@ -19,11 +19,20 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
     private const int StallsPerStop = 5;
     private const int UnknownCommitsPerStop = 8;
 
+    /// <summary>The phase in which the host only waits for a random time.</summary>
+    public static readonly Phase Stall = new([], 0);
+
     private readonly int _incarnation = endpoint.Incarnation;
     private bool _isFinished;
 
     /// <summary>Gets the action that runs after the last phase.</summary>
     public Action? Finished { get; init; }
+
+    /// <summary>Gets a value indicating whether the host can stop although its node is running.</summary>
+    public bool MayStop { get; init; } = true;
+
+    /// <summary>Gets the function that selects the writes whose replies the host can lose.</summary>
+    public Predicate<PendingRequest> MayLoseReply { get; init; } = _ => true;
 
     /// <summary>Gets a value indicating whether the host has stopped before the last phase ended.</summary>
     public bool HasStopped { get; private set; }
@@ -42,6 +51,11 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
             Finished?.Invoke();
             return;
         }
+        if (phases.Current == Stall)
+        {
+            Schedule(NextStallMs(), Advance);
+            return;
+        }
         // A stall delays either one request, which the others then overtake, or the rest of the phase.
         var delayMs = 0;
         phases.Current.Start(Submit, Flow.Local, () => Schedule(0, Advance));
@@ -49,12 +63,13 @@ internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoin
         void Submit(PendingRequest request)
         {
             var random = simulation.Random;
-            HasStopped |= random.Chance(stopRate);
+            HasStopped |= MayStop && random.Chance(stopRate);
             if (random.Chance(StallsPerStop * stopRate))
                 delayMs = NextStallMs();
             // A request with an unknown outcome can take effect before or after its sender continues.
             var isCommitOrFence = request.Operation.Kind == OperationKind.CompareVersionAndSet;
-            if (!request.Operation.IsRead && random.Chance(isCommitOrFence ? UnknownCommitsPerStop * stopRate : stopRate))
+            var lossRate = isCommitOrFence ? UnknownCommitsPerStop * stopRate : stopRate;
+            if (!request.Operation.IsRead && MayLoseReply(request) && random.Chance(lossRate))
             {
                 var original = request;
                 Schedule(NextStallMs(), () => original.Complete(OperationResult.Unknown("The simulator lost the reply.")));

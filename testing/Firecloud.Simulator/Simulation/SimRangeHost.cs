@@ -6,7 +6,7 @@ using Firecloud.Protocol.Ranges;
 
 namespace Firecloud.Simulator.Simulation;
 
-/// <summary>Hosts the <see cref="RangeReader"/> of one simulated node, as RangeActor does in production.</summary>
+/// <summary>Hosts the range readers of one simulated node, as RangeActor does in production.</summary>
 internal sealed class SimRangeHost(Simulation simulation, SimNode node)
 {
     private const int MaxKeyBytes = 16;
@@ -22,7 +22,12 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
 
     private int _reads;
 
-    public bool IsBusy => !_reader.IsIdle;
+    public bool IsBusy => !_reader.IsIdle || Cells is { IsIdle: false };
+
+    private CrossCellReader? Cells =>
+        field ??= node.Links is { } links
+            ? new(_reader, () => links.View, simulation.Options.Gateway.QuorumGraceMs, simulation.Random, simulation.Rules)
+            : null;
 
     /// <summary>
     /// Starts a read. The request and the response pass through the codec but are not delayed, because a short call leaves the
@@ -37,12 +42,18 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
 
     /// <summary>Handles a message from any epoch, because the reader itself must reject the pages of other epochs.</summary>
     /// <returns>False if the message is not addressed to the range reader.</returns>
-    public bool TryHandle(object message)
+    public bool TryHandle(int from, object message)
     {
-        if (message is RangePage page)
+        if (message is RangePage && simulation.Cells?.Faults.NextRangeDelayMs() is > 0 and var delayMs)
+            simulation.DeliverAfter(delayMs, new Packet(from, node.Id, message, node.Configuration.Epoch), node.Incarnation);
+        else if (message is RangePage page)
             _reader.OnPage(page, node.ClockMs, node.WallMs);
         else if (message is GetCompleted completed)
             _reader.OnGetCompleted(completed.Get, completed.Result, node.ClockMs);
+        else if (message is CellRangeRequest request)
+            _reader.OnCellRequest(request, new ReplyTarget(from), new Flow(request.Principal), node.ClockMs);
+        else if (message is CellRangeResponse response)
+            Cells!.OnResponse(response, node.ClockMs);
         else
             return false;
         Flush();
@@ -64,11 +75,14 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
     public void OnTick()
     {
         _reader.OnTick(node.ClockMs, node.WallMs);
+        Cells?.OnTick(node.ClockMs);
         Flush();
     }
 
     private void Flush()
     {
+        if (Cells is { } cells)
+            FlushCells(cells);
         foreach (var (member, request) in _reader.PageRequests)
             node.SendTo(member, request, node.Configuration.Epoch);
         _reader.PageRequests.Clear();
@@ -81,10 +95,21 @@ internal sealed class SimRangeHost(Simulation simulation, SimNode node)
         node.EnsureTickingIfBusy();
     }
 
+    private void FlushCells(CrossCellReader cells)
+    {
+        cells.Poll(node.ClockMs);
+        foreach (var (member, request) in cells.Requests)
+            simulation.Network.Send(node.Id, SimGroup.NodeOf(member), request, node.Configuration.Epoch);
+        cells.Requests.Clear();
+        foreach (var (replyTo, response) in _reader.CellResponses)
+            simulation.Network.Send(node.Id, replyTo.GetAddress<int>(), response, node.Configuration.Epoch);
+        _reader.CellResponses.Clear();
+    }
+
     private void SendToSelf(GetCompleted completed) =>
         simulation.Network.Send(node.Id, node.Id, completed, node.Configuration.Epoch);
 
-    private sealed class PendingGet(SimRangeHost host, RangeGet get) : PendingRequest(get.Key, RangeGet.Operation, get.TimeoutMs)
+    private sealed class PendingGet(SimRangeHost host, RangeGet get) : PendingRequest(get.Key, get.Read.KeyRead, get.TimeoutMs)
     {
         public override void Complete(in OperationResult result) => host.SendToSelf(new GetCompleted(get, result));
     }

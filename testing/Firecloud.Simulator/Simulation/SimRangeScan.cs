@@ -18,9 +18,9 @@ internal sealed class SimRangeScan(Simulation simulation, RangeWorkload workload
     private const int PollIntervalMs = 200;
     private const int HealedTimeoutMs = 5000;
 
-    // The keys of the interval that no page has covered yet, in read order.
+    // The keys of the interval that no page has covered yet, in read order. Every key has a single letter.
     private readonly Queue<Key> _uncovered = new(
-        (scan.IsReverse ? simulation.Keys.AsEnumerable().Reverse() : simulation.Keys).Where(k => scan.Interval.Contains(k.Span))
+        simulation.Keys.Where(k => scan.Interval.Contains(k.Span)).OrderBy(k => scan.IsReverse ? -k.Span[0] : k.Span[0])
     );
     private KeyInterval? _remaining = scan.Interval;
     private SimNode? _node; // The node that serves the current page, or null if a node must be chosen.
@@ -63,6 +63,7 @@ internal sealed class SimRangeScan(Simulation simulation, RangeWorkload workload
             Schedule(1 + simulation.Random.Next(PollIntervalMs), RequestPage);
             return;
         }
+        simulation.Workload.OnEpochProven(response.Statistics?.LowestEpoch ?? 0);
         var cursor = RangeCursor.Format(scan.Interval, scan.IsReverse, response.Remaining);
         _remaining = cursor is null ? null : RangeCursor.Parse(scan.Interval, scan.IsReverse, cursor);
         if (_remaining != response.Remaining)
@@ -97,7 +98,9 @@ internal sealed class SimRangeScan(Simulation simulation, RangeWorkload workload
     {
         if (scan.WithValues != entry.Value is not null)
             Fail($"the entry of key {entry.Key} has the value {PacketFormatter.FormatValue(entry.Value)}");
-        var value = entry.Value ?? simulation.Invariants!.FindWrittenValue(entry.Key, entry.Version);
+        var value = entry.Value
+            ?? simulation.Invariants?.FindWrittenValue(entry.Key, entry.Version)
+            ?? simulation.Cells?.Invariants.FindWrittenValue(entry.Key, entry.Version);
         if (value is null)
             Fail($"key {entry.Key} was returned with version {entry.Version}, at which no value was written");
         return (entry with { Value = value }).ToResult();

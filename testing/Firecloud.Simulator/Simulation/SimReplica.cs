@@ -80,6 +80,12 @@ internal sealed class SimReplica
         Flush();
     }
 
+    public void ForceRecovery()
+    {
+        _replica.ForceRecovery();
+        Flush();
+    }
+
     /// <summary>Handles a request for one page of a scan of the replica's records.</summary>
     public void OnScan(ScanRequest request, int from)
     {

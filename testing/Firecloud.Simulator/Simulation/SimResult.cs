@@ -27,6 +27,9 @@ internal enum FailureKind
     /// <summary>Transactions waited for each other until a lock timed out, although the run had no faults.</summary>
     Deadlock,
 
+    /// <summary>A connection could not fence its unknown write, although a quorum was healthy.</summary>
+    BlockedConnection,
+
     /// <summary>Operations did not complete, although a quorum was healthy.</summary>
     LivenessViolation,
 
@@ -63,7 +66,8 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
                 or FailureKind.WatchViolation
                 or FailureKind.RangeViolation
                 or FailureKind.VersionDecreased
-                or FailureKind.Deadlock;
+                or FailureKind.Deadlock
+                or FailureKind.BlockedConnection;
 
     /// <summary>
     /// Gets a value indicating whether the injected bug caused a failure visible in production: a wrong client result or
@@ -76,10 +80,11 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
     {
         if (assertionFailure is not null)
             return new SimResult(simulation, FailureKind.AssertionFailed, assertionFailure);
-        var result = Evaluate(simulation, [.. simulation.Workload.Operations, .. simulation.Ranges?.Reads ?? []]);
+        var operations = simulation.Workload.Operations.Concat(simulation.Ranges?.Reads ?? []);
+        var result = Evaluate(simulation, [.. simulation.Cells?.Losses.SelectLinearizable(operations) ?? operations]);
         if (simulation.Ranges?.Violation is { } rangeError)
             return result with { Failure = FailureKind.RangeViolation, Reason = rangeError };
-        if (result.IsOk && simulation.Watcher?.Violation is { } watchError)
+        if (result.IsOk && (simulation.Watcher?.Violation ?? simulation.Cells?.Watcher?.Violation) is { } watchError)
             return result with { Failure = FailureKind.WatchViolation, Reason = watchError };
         if (result.IsOk && simulation.Transactions?.FindDeadlock() is { } deadlock)
             return result with { Failure = FailureKind.Deadlock, Reason = deadlock };
@@ -89,10 +94,11 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
             return result with { Failure = FailureKind.StateInvariantViolated, Reason = moveError };
         if (!result.IsOk || !healed)
             return result;
+        var isBlocked = simulation.Transactions?.Groups is { IsBlockedByFence: true };
         return (simulation.FindLivenessViolation() ?? simulation.FindLeakedCharge()) is { } error
             ? result with
             {
-                Failure = FailureKind.LivenessViolation,
+                Failure = isBlocked ? FailureKind.BlockedConnection : FailureKind.LivenessViolation,
                 Reason = error,
             }
             : result;
@@ -168,6 +174,8 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
                 text.AppendLine($"  {clientOperation}");
             foreach (var transaction in Simulation.Transactions?.All ?? [])
                 text.AppendLine($"  {transaction}");
+            foreach (var command in Simulation.Transactions?.Groups?.Commands ?? [])
+                text.AppendLine($"  {command}");
         }
         return text.ToString();
     }

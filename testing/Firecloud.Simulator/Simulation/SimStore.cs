@@ -54,6 +54,8 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
     public long Count => _store.Count;
 
+    public KeyTotals Totals => _store.Totals;
+
     public bool IsDirty => _syncedCount < _journal.Count;
 
     /// <summary>Gets the number of journal entries written so far. A sync that starts now makes all of them durable.</summary>
@@ -103,7 +105,8 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     public IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> GetTombstones(int maxCount) =>
         _store.GetTombstones(maxCount);
 
-    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount) => _store.GetExpiredKeys(untilMs, maxCount);
+    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount, (long At, Key Key)? after = null) =>
+        _store.GetExpiredKeys(untilMs, maxCount, after);
 
     public bool IsSynced(int shard, Key key)
     {

@@ -29,6 +29,7 @@ internal sealed class SimWatcher(Simulation simulation)
     private int _mismatches;
     private int _requestNumber;
     private long _requestSentMs = -1;
+    private long _absentUntilMs;
     private long _quietSinceMs = -1;
     private List<Key>? _unverifiedKeys; // The keys that the final verification has not compared yet.
 
@@ -62,12 +63,12 @@ internal sealed class SimWatcher(Simulation simulation)
             VerifyFinalState();
         if (_requestSentMs >= 0 && simulation.NowMs - _requestSentMs > TimeoutMs)
             Reconnect();
-        else if (_requestSentMs < 0 && _toRead.Count == 0)
+        else if (_requestSentMs < 0 && _toRead.Count == 0 && simulation.NowMs >= _absentUntilMs)
             SendWatchRequest();
     }
 
-    /// <summary>Handles a node's response to a watch request. Responses to all but the latest request are ignored.</summary>
-    public void OnResponse(int requestNumber, object response)
+    // Handles a node's response to a watch request. Responses to all but the latest request are ignored.
+    private void OnResponse(int requestNumber, object response)
     {
         if (_requestSentMs < 0 || requestNumber != _requestNumber)
             return;
@@ -94,7 +95,10 @@ internal sealed class SimWatcher(Simulation simulation)
         }
         _toRead.UnionWith(toRead);
         if (simulation.Options.WatcherSwitchesNodes && !simulation.Workload.IsFinished && simulation.Random.OneIn(2))
+        {
+            _absentUntilMs = simulation.NowMs + simulation.Options.WatcherAbsenceMs;
             Reconnect();
+        }
         else if (_toRead.Count > 0)
             ReadPendingKeys();
     }
@@ -120,8 +124,10 @@ internal sealed class SimWatcher(Simulation simulation)
     private void SendWatchRequest()
     {
         _requestSentMs = simulation.NowMs;
-        _requestNumber++;
-        simulation.Nodes[_nodeIndex].Replica.Hub!.HandleWatchRequest(_reader.NextRequest, (this, _requestNumber));
+        var number = ++_requestNumber;
+        simulation
+            .Nodes[_nodeIndex]
+            .Replica.Hub!.HandleWatchRequest(_reader.NextRequest, response => OnResponse(number, response));
     }
 
     private void ReadPendingKeys()

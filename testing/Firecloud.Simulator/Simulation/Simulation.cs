@@ -94,9 +94,9 @@ internal sealed partial class Simulation
             Endpoints[i] = i < NodeCount ? Nodes[i] : new SimClient(this, i, Cells?.GetGroup(i) ?? Group);
         _workload = new Workload(this);
         _faults = new FaultInjector(this);
-        Watcher = Options.HasWatcher ? new SimWatcher(this) : null;
+        Watcher = Options.HasWatcher && Cells is null ? new SimWatcher(this) : null;
         Ranges = Options.RangeReadRate > 0 ? new RangeWorkload(this) : null;
-        Transactions = Options.TransactionRate > 0 ? new TransactionWorkload(this) : null;
+        Transactions = Options.TransactionRate > 0 || Options.HasGroups ? new TransactionWorkload(this) : null;
         foreach (var node in Nodes)
             node.Start();
         foreach (var endpoint in Endpoints)
@@ -189,8 +189,10 @@ internal sealed partial class Simulation
         {
             _workload.Start();
             _faults.Start();
+            Cells?.Outage?.Start();
             Watcher?.ScheduleStep();
             Cells?.Operator.Start();
+            Cells?.Watcher?.Step();
             RunUntil(IsFinished);
         }
         catch (Exception e) when (e is InvariantViolationException or InvalidOperationException or MalformedBytesException)
@@ -422,15 +424,21 @@ internal sealed partial class Simulation
             case EventKind.UpdateView:
                 UpdateView(endpoint!);
                 break;
+            case EventKind.Heal when Cells?.Outage is { IsFinished: false }:
+                Schedule(200, simEvent);
+                break;
             case EventKind.Heal when Network.StalledUntilMs > NowMs:
                 Schedule(Network.StalledUntilMs - NowMs, simEvent);
+                break;
+            case EventKind.Heal when Cells is { Losses.IsForcing: true }:
+                Schedule(Options.TickIntervalMs, simEvent);
                 break;
             case EventKind.Heal:
                 _healedAtMs = NowMs;
                 Cells?.Faults.Heal();
                 _faults.Heal();
                 Ranges?.StartFinalScan();
-                Transactions?.ScheduleFinalTransaction();
+                Transactions?.ScheduleFinalWork();
                 break;
         }
     }
@@ -446,8 +454,7 @@ internal sealed partial class Simulation
         endpoint.SetView(GetActualView(endpoint.Id));
         if (!Options.AllowsReconfiguration)
             return;
-        // A cell also needs the revisions within an epoch, because they contain the map.
-        var known = Cells is null ? null : (endpoint as SimNode)?.InstalledConfiguration;
+        var known = (endpoint as SimNode)?.InstalledConfiguration;
         foreach (var node in endpoint.Group.Nodes)
         {
             var isNewer = known is null

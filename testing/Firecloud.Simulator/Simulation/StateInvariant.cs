@@ -29,6 +29,7 @@ internal enum StateInvariant
 
     /// <summary>
     /// Each request takes effect at most once, so no two chosen records list the same request ID with different versions.
+    /// Fences are exempt.
     /// </summary>
     RequestsAreDecidedOnce,
 

@@ -40,6 +40,9 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// </summary>
     public Predicate<RequestId> IsLeaseRunning { get; init; } = _ => false;
 
+    /// <summary>Gets the request IDs under which connections have sent fences.</summary>
+    public HashSet<RequestId> FencedRequests { get; } = [];
+
     /// <summary>Gets the first invariant that was violated, or null if all invariants hold.</summary>
     public StateInvariant? FirstViolated { get; private set; }
 
@@ -60,13 +63,6 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
 
     /// <summary>Gets the details of the first violation, or null if all invariants hold.</summary>
     public string? ViolationDetails { get; private set; }
-
-    /// <summary>Allows ballot rounds up to the given value in every shard, because restoring a backup skips rounds.</summary>
-    public void RaiseRounds(ulong round)
-    {
-        for (var shard = 0; shard < _shards.Length; shard++)
-            Shard(shard).HighestRound = Math.Max(Shard(shard).HighestRound, round);
-    }
 
     /// <summary>
     /// Marks the start of a batch of responses from one replica. Within a batch, only responses to the same coordinator are
@@ -352,6 +348,9 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         written.Key.AddChosen(written.Record);
         foreach (var dedupEntry in written.Record.RecentRequests)
         {
+            // A fence has the ID of its write, and is stored as a failed condition even if the write's entry has been evicted.
+            if (dedupEntry.Outcome == Outcome.NotMatched && FencedRequests.Contains(dedupEntry.Id))
+                continue;
             if (_decided.TryAdd(dedupEntry.Id, dedupEntry.Version) || _decided[dedupEntry.Id] == dedupEntry.Version)
                 continue;
             ReportViolation(

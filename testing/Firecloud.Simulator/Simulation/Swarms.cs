@@ -170,14 +170,12 @@ internal static class Swarms
             }
         );
 
-    /// <summary>
-    /// Gets the swarm (simulation profile) that restores backups. After a restore, one gateway requests a much higher
-    /// minimum version for its writes than the other gateways request.
-    /// </summary>
+    /// <summary>Gets the swarm (simulation profile) in which restores raise the epoch and range reads prove it.</summary>
     public static Swarm Restoring { get; } =
         new("restore", (options, r) =>
-            options with
+            MembershipChanges!.Focus(options, r) with
             {
+                RangeReadRate = 0.5,
                 Faults =
                     Faults.Restore
                     | Faults.Heal
@@ -424,7 +422,15 @@ internal static class Swarms
         OverloadSwarms.Eviction,
     ];
 
-    private static IEnumerable<Swarm> Named => All.Concat(TransactionSwarms.All).Concat(MoveSwarms.All);
+    private static IEnumerable<Swarm> Named =>
+        [
+            .. All,
+            WatchSwarms.ResumingAfterRestarts,
+            .. TransactionSwarms.All,
+            .. GroupSwarms.All,
+            .. OutageSwarms.All,
+            .. MoveSwarms.All,
+        ];
 
     /// <summary>Returns the family of simulation settings that a seed uses by default.</summary>
     public static Swarm ForSeed(ulong seed) =>

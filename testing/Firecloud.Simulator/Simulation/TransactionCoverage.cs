@@ -28,6 +28,8 @@ internal sealed class TransactionCoverage
             Add("resolved locks", counters.Sum(c => c.Resolved));
             Add("lost disks", simulation.LostDisks);
             Add("new epochs", simulation.Group.Newest.Configuration.Epoch - simulation.Configuration.Epoch);
+            foreach (var (kind, count) in simulation.Transactions.Groups?.Counts.Index() ?? [])
+                Add($"{(GroupEvent)kind}", count);
         }
     }
 

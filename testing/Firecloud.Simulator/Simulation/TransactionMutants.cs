@@ -30,7 +30,7 @@ internal static class TransactionMutants
         Create<UnfencedResolve>(),
         Create<UnfencedAbort>(TransactionSwarms.SlotReuse),
         Create<DeletedSlotIsAborted>(TransactionSwarms.SlotReuse),
-        Create<EarlySlotReuse>(),
+        Create<EarlySlotReuse>(TransactionSwarms.DisjointKeys),
         Create<EarlySlotDeletion>(TransactionSwarms.SlotReuse),
         Create<BlindSlotDeletion>(TransactionSwarms.SlotReuse),
     ];

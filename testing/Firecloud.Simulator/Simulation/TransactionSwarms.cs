@@ -90,6 +90,20 @@ internal static class TransactionSwarms
             }
         );
 
+    /// <summary>Gets the swarm in which a client's next transaction commits while the previous one still has locks.</summary>
+    public static Swarm DisjointKeys { get; } =
+        CreateRaces("transaction-disjoint", (options, _) =>
+            options with
+            {
+                Keys = 6,
+                Operations = 14,
+                Weights = [3, 2, 0, 0, 0, 0, 0, 2],
+                MeanCallIntervalMs = 150,
+                EndpointAffinity = 1,
+                TransactionStopRate = 0.03,
+            }
+        );
+
     /// <summary>Gets the swarm in which keys are deleted and purged between the steps of a transaction.</summary>
     public static Swarm Purging { get; } =
         CreateRaces("transaction-purges", (options, _) =>
@@ -117,7 +131,7 @@ internal static class TransactionSwarms
         );
 
     public static IReadOnlyList<Swarm> All { get; } =
-    [AllFaults, LongHistories, StalledClients, Healthy, SlotReuse, Purging, Expiring];
+    [AllFaults, LongHistories, StalledClients, Healthy, SlotReuse, DisjointKeys, Purging, Expiring];
 
     // Only the hosts are faulty, so that most transactions get far enough to reach a rare race.
     private static Swarm CreateRaces(string name, Func<SimOptions, SimRandom, SimOptions> focus) => new(name, (_, r) => focus(

@@ -6,8 +6,10 @@ namespace Firecloud.Simulator.Simulation;
 /// <summary>Starts the random transactions and slot cleanups of a simulation run, and checks that they make progress.</summary>
 internal sealed class TransactionWorkload(Simulation simulation)
 {
+    /// <summary>The timeout of requests that must succeed, in milliseconds.</summary>
+    public const int HealedTimeoutMs = 5000;
+
     private const int MaxKeys = 3;
-    private const int HealedTimeoutMs = 5000;
     private const double CleanerStopRate = 0.08;
 
     // Even a healthy cluster can refuse a transaction as busy, or lose the outcome of its commit.
@@ -26,16 +28,28 @@ internal sealed class TransactionWorkload(Simulation simulation)
 
     public IReadOnlyList<SimTransaction> All => _transactions;
 
+    /// <summary>Gets the connections and their command groups, or null if the run has none.</summary>
+    public GroupWorkload? Groups { get; } = simulation.Options.HasGroups ? new GroupWorkload(simulation) : null;
+
+    /// <summary>Gets the operations of all transactions and commands.</summary>
+    public IEnumerable<ClientOperation> Steps =>
+        _transactions.SelectMany(t => t.Steps).Concat(Groups is null ? [] : GroupHistory.GetOperations(Groups));
+
     /// <summary>Gets the counters of all coordinators of the run, including those that have crashed.</summary>
     public HashSet<TransactionCounters> Counters { get; } = [];
 
     /// <summary>Gets a value indicating whether all healthy hosts have finished and no lock is left to be resolved.</summary>
-    public bool IsFinished => !_isFinalScheduled && !_runners.Exists(r => r.IsPending) && FindLockedKey() is null;
+    public bool IsFinished =>
+        !_isFinalScheduled
+        && Groups is not { IsFinished: false }
+        && !_runners.Exists(r => r.IsPending)
+        && FindLockedKey() is null;
 
     /// <summary>Starts a transaction with the probability <see cref="SimOptions.TransactionRate"/>.</summary>
     public void MaybeStart()
     {
         var options = simulation.Options;
+        Groups?.MaybeStart();
         if (_random.Chance(options.SlotCleanupRate))
             Schedule(_random.Next(4 * options.LockTimeoutMs), () => CleanSlot(null));
         if (_lastEndpoint is null || !_random.Chance(options.EndpointAffinity))
@@ -46,8 +60,23 @@ internal sealed class TransactionWorkload(Simulation simulation)
         Start(_lastEndpoint, isReadOnly: _random.OneIn(5), timeoutMs, options.TransactionStopRate, _ => { });
     }
 
-    /// <summary>Schedules a transaction that must succeed, because the cluster has healed.</summary>
-    public void ScheduleFinalTransaction(int triesLeft = MaxFinalTries)
+    /// <summary>Schedules work that must succeed, because the cluster has healed.</summary>
+    public void ScheduleFinalWork()
+    {
+        if (Groups is null)
+            ScheduleFinalTransaction(MaxFinalTries);
+        else
+            Groups.ScheduleFinalBatches();
+    }
+
+    /// <summary>Starts a host, which must finish unless it stops or its endpoint is unhealthy.</summary>
+    public void Start(SimPhaseRunner runner)
+    {
+        _runners.Add(runner);
+        runner.Advance();
+    }
+
+    private void ScheduleFinalTransaction(int triesLeft)
     {
         _isFinalScheduled = true;
         Schedule(1 + _random.Next(200 << (MaxFinalTries - triesLeft)), () =>
@@ -71,10 +100,11 @@ internal sealed class TransactionWorkload(Simulation simulation)
     /// <summary>Describes work that is unfinished although the cluster has healed, or returns null.</summary>
     public string? FindLivenessViolation() =>
         _finalFailure
+        ?? Groups?.FinalFailure
         ?? (
             FindLockedKey() is { } key ? $"Key {key} is still locked, although a quorum is healthy."
             : IsFinished ? null
-            : "A transaction did not finish, although a quorum is healthy."
+            : "A transaction or a command did not finish, although a quorum is healthy."
         );
 
     /// <summary>Describes a lock that timed out in a fault-free run, which only a deadlock can cause, or returns null.</summary>
@@ -106,9 +136,17 @@ internal sealed class TransactionWorkload(Simulation simulation)
             Start(endpoint, isReadOnly: false, HealedTimeoutMs, stopRate: 0.2, _ => { });
     }
 
-    private void Start(ISimEndpoint endpoint, bool isReadOnly, int timeoutMs, double stopRate, Action<SimTransaction> finished)
+    /// <summary>Starts a transaction on the given keys, or on random ones.</summary>
+    public void Start(
+        ISimEndpoint endpoint,
+        bool isReadOnly,
+        int timeoutMs,
+        double stopRate,
+        Action<SimTransaction> finished,
+        Key[]? keys = null
+    )
     {
-        var keys = simulation.Keys.OrderBy(_ => _random.Next()).Take(_random.Pick(1, 2, 2, 2, MaxKeys)).ToArray();
+        keys ??= [.. simulation.Keys.OrderBy(_ => _random.Next()).Take(_random.Pick(1, 2, 2, 2, MaxKeys))];
         Operation[] operations = [.. keys.Select((_, i) => isReadOnly || (i > 0 && _random.OneIn(3)) ? Operation.Get : Choose())];
         var context = GetContext(endpoint);
         var machine = new Transaction(
@@ -121,8 +159,7 @@ internal sealed class TransactionWorkload(Simulation simulation)
         _transactions.Add(transaction);
         simulation.Log?.Add($"{simulation.NowMs, 7} {transaction} starts");
         var phases = transaction.Run().Select(TrackSlot).GetEnumerator();
-        _runners.Add(new SimPhaseRunner(simulation, endpoint, phases, stopRate) { Finished = () => finished(transaction) });
-        _runners[^1].Advance();
+        Start(new SimPhaseRunner(simulation, endpoint, phases, stopRate) { Finished = () => finished(transaction) });
 
         // An operation inside a transaction cannot refer to a version.
         Operation Choose() =>
@@ -132,9 +169,10 @@ internal sealed class TransactionWorkload(Simulation simulation)
                 : Operation.Put(simulation.Workload.NewValue());
     }
 
-    private Phase TrackSlot(Phase phase)
+    /// <summary>Makes the slot that a phase uses a target of the slot cleaner, and returns the phase.</summary>
+    public Phase TrackSlot(Phase phase)
     {
-        if (phase.Requests is not [var (key, operation)] || !TransactionKeys.IsSlot(key.Span))
+        if (phase.Requests is not [var (key, operation), ..] || !TransactionKeys.IsSlot(key.Span))
             return phase;
         _slots.Add(key);
         if (CommitRecord.IsCommit(operation.Value) && _random.Chance(simulation.Options.CommitCleanupRate))
@@ -151,18 +189,20 @@ internal sealed class TransactionWorkload(Simulation simulation)
         var slot = target ?? _slots[Math.Max(0, _slots.Count - 1 - _random.Next(4))];
         if (GetRecord(node, slot).VisibleVersion is not { IsNone: false } version)
             return;
-        var phases = SlotCleaner.Delete(slot, version, simulation.Rules).GetEnumerator();
+        var phases = SlotCleaner.Delete(slot, version, simulation.Options.Shards, simulation.Rules).GetEnumerator();
         new SimPhaseRunner(simulation, node, phases, CleanerStopRate).Advance();
     }
 
-    private TransactionContext GetContext(ISimEndpoint endpoint)
+    /// <summary>Returns the state that the transactions of the endpoint's current incarnation share.</summary>
+    public TransactionContext GetContext(ISimEndpoint endpoint)
     {
         if (_contexts.TryGetValue((endpoint.Id, endpoint.Incarnation), out var context))
             return context;
         return _contexts[(endpoint.Id, endpoint.Incarnation)] = new(
             () => simulation.NowMs,
             () => _random.NextUInt64(),
-            () => Limits
+            () => Limits,
+            () => endpoint.Gateway?.Router.Placement.Map
         )
         {
             Rules = simulation.Rules,

@@ -50,6 +50,20 @@ internal static class WatchSwarms
         );
 
     /// <summary>
+    /// Gets the swarm (simulation profile) in which members restart, and so start new change logs, while the watcher is absent.
+    /// </summary>
+    public static Swarm ResumingAfterRestarts { get; } =
+        new("late-resumes", (options, r) =>
+            Resuming.Focus(options, r) with
+            {
+                WatcherAbsenceMs = r.Pick(500, 2000),
+                MeanCallIntervalMs = 100,
+                Faults = Faults.Crash | Faults.Heal,
+                MeanFaultIntervalMs = 60,
+            }
+        );
+
+    /// <summary>
     /// Gets the swarm (simulation profile) whose change logs are so small that they overflow whenever a watcher lags. Half of the
     /// runs replace faults with slow disk syncs and a steady load, so that the replicas' logs overflow one after another.
     /// </summary>

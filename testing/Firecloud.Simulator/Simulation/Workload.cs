@@ -11,7 +11,6 @@ internal sealed class Workload(Simulation simulation)
 {
     public const int OperationKindCount = 8;
     private const int ValueStep = 1000;
-    private const int RoundsPerRestore = 1_000_000;
 
     private readonly List<ClientOperation> _operations = [];
     private readonly List<SimCall> _calls = [];
@@ -23,10 +22,7 @@ internal sealed class Workload(Simulation simulation)
     private int _pendingResubmissions;
     private int _scheduledFinalOperations;
     private ulong _sharedRequestCount;
-    private ulong _highestRound;
-
-    // For each endpoint, the version that new writes must exceed after the latest restore.
-    private readonly RecordVersion[] _floors = new RecordVersion[simulation.Endpoints.Length];
+    private uint _provenEpoch;
     private long _time;
 
     public IReadOnlyList<ClientOperation> Operations => _operations;
@@ -99,29 +95,8 @@ internal sealed class Workload(Simulation simulation)
             simulation.Endpoints[call.Endpoint].Cancel(call);
     }
 
-    /// <summary>
-    /// Simulates restoring a backup through a random endpoint. Later writes from that endpoint must get higher versions than any
-    /// in the backup.
-    /// </summary>
-    public void Restore()
-    {
-        var endpoint = simulation.Endpoints[_random.Next(simulation.Endpoints.Length)];
-        if (!endpoint.IsUp)
-            return;
-        var round = _highestRound += RoundsPerRestore;
-        simulation.Invariants?.RaiseRounds(round);
-        var floor = new RecordVersion(
-            new Ballot(
-                simulation.Configuration.Epoch,
-                round,
-                simulation.Configuration.GetPreferredOwner(0, simulation.Configuration.Votes.AllMembers),
-                1
-            ),
-            0
-        );
-        endpoint.Gateway!.RaiseFloors(floor);
-        _floors[endpoint.Id] = floor;
-    }
+    /// <summary>Requires all later writes to get at least the epoch that a range read has reported, as a restore does.</summary>
+    public void OnEpochProven(uint epoch) => _provenEpoch = Math.Max(_provenEpoch, epoch);
 
     /// <inheritdoc cref="StateInvariants.IsLeaseRunning"/>
     public bool IsLeaseRunning(RequestId request) =>
@@ -135,11 +110,7 @@ internal sealed class Workload(Simulation simulation)
     public SimCall? FindInFlightCall() => _calls.Find(c => !c.IsDone);
 
     /// <summary>Discards the in-flight calls of a crashed endpoint, because they will never complete.</summary>
-    public void OnEndpointCrashed(int endpoint)
-    {
-        _calls.RemoveAll(c => c.Endpoint == endpoint && !c.IsDone);
-        _floors[endpoint] = RecordVersion.None;
-    }
+    public void OnEndpointCrashed(int endpoint) => _calls.RemoveAll(c => c.Endpoint == endpoint && !c.IsDone);
 
     /// <summary>
     /// Handles the removal of a node from the cluster. Its pending operations are no longer required to complete.
@@ -235,7 +206,7 @@ internal sealed class Workload(Simulation simulation)
         if (_operations.Count == clientOperation.Number)
         {
             _operations.Add(clientOperation);
-            clientOperation.Floor = _floors[endpoint];
+            clientOperation.Floor = new RecordVersion(new Ballot(_provenEpoch, 0, 0, 0), 0);
             clientOperation.CalledAt = NextTimestamp();
         }
         if (!simulation.Endpoints[endpoint].IsUp)

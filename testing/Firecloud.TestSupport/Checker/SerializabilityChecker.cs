@@ -4,35 +4,13 @@
 // Strict serializability is linearizability of the whole store, so the keys cannot be checked separately. The checker searches
 // depth-first for an order that respects real time (Wing and Gong 1993) and caches the states that it has visited (Lowe 2017).
 // Each key follows RegisterModel and is initially absent.
+//
+// The order must also respect the program order of each connection. A transaction takes effect after the earlier transactions
+// of its connection, even if they were in flight together. A transaction with an unknown outcome therefore takes effect before
+// the later transactions of its connection, or never.
 using System.Numerics;
 
 namespace Firecloud.TestSupport.Checker;
-
-/// <summary>Operations that take effect in order at one instant, or not at all.</summary>
-/// <param name="Operations">
-/// The operations, with the responses that the transaction saw. A transaction with an unknown outcome can take effect only in a
-/// state that yields these responses.
-/// </param>
-/// <param name="Outcome">The outcome of the transaction as a whole.</param>
-/// <param name="Call">The time of the call, on the same clock as <see cref="Operation.Call"/>.</param>
-/// <param name="Return">The time of the return. It is ignored unless the transaction is done.</param>
-public sealed record HistoryTransaction(IReadOnlyList<Operation> Operations, Outcome Outcome, long Call, long Return)
-{
-    /// <summary>Creates the transaction that is equivalent to a single-key operation.</summary>
-    public static HistoryTransaction Of(Operation operation)
-    {
-        ArgumentNullException.ThrowIfNull(operation);
-        var outcome =
-            operation.IsCertain ? Outcome.Done
-            : operation.Response.Outcome == Outcome.Refused ? Outcome.Refused
-            : Outcome.Unknown;
-        return new HistoryTransaction([operation], outcome, operation.Call, operation.Return);
-    }
-
-    public override string ToString() =>
-        $"[{Call} .. {(Outcome == Outcome.Done ? Return : Outcome)}] "
-        + string.Join("; ", Operations.Select(o => $"{HistoryText.FormatRequest(o)} -> {HistoryText.FormatResponse(o)}"));
-}
 
 /// <summary>Checks histories of transactions and single-key operations for strict serializability.</summary>
 public sealed class SerializabilityChecker
@@ -43,8 +21,10 @@ public sealed class SerializabilityChecker
     // Both arrays are sorted by call time. A set of transactions is a bit mask of indexes into one of them.
     private readonly HistoryTransaction[] _done;
     private readonly HistoryTransaction[] _unknown;
+    private readonly ProgramOrder _programOrder;
 
-    // For each visited position, the sets of unknown transactions that were used to reach it.
+    // For each visited position, the sets of unknown transactions that were used up to reach it. A transaction is used up when
+    // it has taken effect, or when a later transaction of its connection has.
     private readonly Dictionary<Position, List<BigInteger>> _visited = [];
     private readonly long _maxSteps;
     private long _steps;
@@ -55,6 +35,7 @@ public sealed class SerializabilityChecker
         var all = history.OrderBy(t => t.Call).ToList();
         _done = [.. all.Where(t => t.Outcome == Outcome.Done)];
         _unknown = [.. all.Where(t => t.Outcome == Outcome.Unknown && !IsReadOnly(t))];
+        _programOrder = new ProgramOrder(_done, _unknown);
         _maxSteps = maxSteps;
         foreach (var operation in all.SelectMany(t => t.Operations))
             _keyIndexes.TryAdd(operation.Key, _keyIndexes.Count);
@@ -92,7 +73,7 @@ public sealed class SerializabilityChecker
         if (_steps > _maxSteps || !TryVisit(position, usedUnknown))
             return false;
         // A transaction can be next only if it was called before every remaining transaction returned.
-        var (earliestReturn, candidates) = (long.MaxValue, new List<(long Return, Position Next)>());
+        var (earliestReturn, candidates) = (long.MaxValue, new List<(long Return, Position Next, BigInteger UsedUnknown)>());
         for (var i = first; i < _done.Length && _done[i].Call <= earliestReturn; i++)
         {
             if (Contains(position.Ordered, i))
@@ -100,28 +81,36 @@ public sealed class SerializabilityChecker
             if (IsOvertaken(_done[i], position.Keys))
                 return false;
             earliestReturn = Math.Min(earliestReturn, _done[i].Return);
-            if (Apply(_done[i], position.Keys) is not { } keys)
+            var predecessors = _programOrder.OfDone[i];
+            if (!AreOrdered(predecessors, position) || Apply(_done[i], position.Keys) is not { } keys)
                 continue;
             var next = new Position(position.Ordered | (BigInteger.One << i), keys);
-            // Ordering a valid read at once excludes no solution, because it changes nothing.
-            if (keys == position.Keys && IsReadOnly(_done[i]))
+            var nextUsed = usedUnknown | predecessors.Unknown;
+            // Ordering a valid read immediately excludes no solution, unless the read uses up an unknown transaction.
+            if (keys == position.Keys && IsReadOnly(_done[i]) && nextUsed == usedUnknown)
                 return Search(next, usedUnknown, first);
-            candidates.Add((_done[i].Return, next));
+            candidates.Add((_done[i].Return, next, nextUsed));
         }
-        foreach (var (_, next) in candidates.OrderBy(candidate => candidate.Return))
+        foreach (var (_, next, nextUsed) in candidates.OrderBy(candidate => candidate.Return))
         {
-            if (Search(next, usedUnknown, first))
+            if (Search(next, nextUsed, first))
                 return true;
         }
         for (var i = 0; i < _unknown.Length && _unknown[i].Call <= earliestReturn; i++)
         {
-            if (Contains(usedUnknown, i) || Apply(_unknown[i], position.Keys) is not { } keys || keys == position.Keys)
+            var predecessors = _programOrder.OfUnknown[i];
+            if (Contains(usedUnknown, i) || !AreOrdered(predecessors, position))
                 continue;
-            if (Search(position with { Keys = keys }, usedUnknown | (BigInteger.One << i), first))
+            if (Apply(_unknown[i], position.Keys) is not { } keys || keys == position.Keys)
+                continue;
+            if (Search(position with { Keys = keys }, usedUnknown | predecessors.Unknown | (BigInteger.One << i), first))
                 return true;
         }
         return false;
     }
+
+    private static bool AreOrdered(Predecessors predecessors, Position position) =>
+        predecessors.LastDone < 0 || Contains(position.Ordered, predecessors.LastDone);
 
     // Versions only increase, so a transaction that reported a lower version than a key already has can never be ordered.
     private bool IsOvertaken(HistoryTransaction transaction, RegisterState[] keys) =>

@@ -76,6 +76,19 @@ internal sealed class RespClient : IAsyncDisposable
         return await ReadAsync(cancellationToken) ?? throw new IOException("The server closed the connection.");
     }
 
+    /// <summary>Sends several commands in one write and then reads one reply for each command.</summary>
+    /// <exception cref="IOException">The server closed the connection.</exception>
+    public async Task<RespReply[]> PipelineAsync(string[][] commands, CancellationToken cancellationToken)
+    {
+        await SendAsync([.. commands.SelectMany(EncodeCommand)], cancellationToken);
+        return await ReadAsync(commands.Length, cancellationToken);
+    }
+
+    /// <summary>Reads the given number of replies.</summary>
+    /// <exception cref="IOException">The server closed the connection.</exception>
+    public ValueTask<RespReply[]> ReadAsync(int count, CancellationToken cancellationToken) =>
+        ReadItemsAsync(count, cancellationToken);
+
     public async Task SendAsync(byte[] bytes, CancellationToken cancellationToken)
     {
         await _stream.WriteAsync(bytes, cancellationToken);

@@ -23,15 +23,17 @@ internal sealed partial class InProcessCluster
     /// <param name="settings">HOCON settings for all other sections.</param>
     /// <param name="votes">The votes of each member. An empty array means 2, 1, 1, 1.</param>
     /// <param name="time">The clock of all nodes, or null for the system clock.</param>
+    /// <param name="getClock">A function that returns the clock of each node, or null to use <paramref name="time"/>.</param>
     public static async Task<InProcessCluster> StartWithRespAsync(
         string respSettings,
         string settings,
         int[] votes,
-        TimeProvider? time = null
+        TimeProvider? time = null,
+        Func<int, TimeProvider>? getClock = null
     )
     {
         var resp = ListenerSettings.ToHocon($"listen = \"127.0.0.1:0\"\nallow-flushall = on\n{respSettings}");
-        var cluster = await StartAsync(votes.Length > 0 ? votes : null, $"{resp}\n{settings}", time: time);
+        var cluster = await StartAsync(votes.Length > 0 ? votes : null, $"{resp}\n{settings}", time: time, getClock: getClock);
         try
         {
             for (var node = 0; node < cluster.Count; node++)

@@ -21,10 +21,10 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     private static readonly TimeSpan DefaultTimeout = TimeSpan.FromSeconds(60);
 
     private readonly string _host;
-    private readonly string _settings;
+    private string _settings;
     private readonly string? _directory;
     private bool _ownsDirectory;
-    private TimeProvider _time = TimeProvider.System;
+    private Func<int, TimeProvider> _getClock = _ => TimeProvider.System;
     private readonly ActorSystem?[] _systems;
 
     private InProcessCluster(int[] votes, string settings, string? directory, string host, int spares)
@@ -74,6 +74,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     /// <param name="host">The host name in the members' addresses.</param>
     /// <param name="spares">The number of spare nodes that may become members.</param>
     /// <param name="time">The clock of all nodes, or null for the system clock.</param>
+    /// <param name="getClock">A function that returns the clock of each node, or null to use <paramref name="time"/>.</param>
     public static async Task<InProcessCluster> StartAsync(
         int[]? votes = null,
         string settings = "",
@@ -81,13 +82,14 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         string? directory = null,
         string host = "127.0.0.1",
         int spares = 0,
-        TimeProvider? time = null
+        TimeProvider? time = null,
+        Func<int, TimeProvider>? getClock = null
     )
     {
         if (onDisk)
             directory = Directory.CreateTempSubdirectory("firecloud-").FullName;
         var cluster = new InProcessCluster(votes ?? [2, 1, 1, 1], settings, directory, host, spares) { _ownsDirectory = onDisk };
-        cluster._time = time ?? TimeProvider.System;
+        cluster._getClock = getClock ?? (_ => time ?? TimeProvider.System);
         try
         {
             for (var i = 0; i < cluster.Count; i++)
@@ -123,9 +125,17 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     {
         var config = ConfigurationFactory.ParseString(_settings + $"\nfirecloud.node = {node}\n{overrides}\n");
         var system = AkkaOverUdp.CreateSystem("firecloud", FirecloudNode.SystemConfig(config));
-        ((SleepingScheduler)system.Scheduler).Time = _time;
+        ((SleepingScheduler)system.Scheduler).Time = _getClock(node);
         _systems[node] = system;
         return FirecloudNode.Start(system);
+    }
+
+    /// <summary>Sets <c>firecloud.cluster-id</c> on the running nodes and on those that start later.</summary>
+    public void DeclareClusterId(ulong id)
+    {
+        _settings += $"\nfirecloud.cluster-id = \"{id:x}\"";
+        foreach (var node in RunningNodes)
+            Node(node).PrepareClusterId(id)();
     }
 
     /// <summary>Returns the address of a node as <c>host:port</c>.</summary>

@@ -77,9 +77,27 @@ internal sealed class ProcessCells : IAsyncDisposable
     public async Task AddCellsAsync()
     {
         await ExecuteAsync(0, new CellRequest(CellCommand.SetBalancer) { Mode = BalancerMode.Paused });
+        await DeclareClusterIdAsync();
         for (var cell = 1; cell < _cells; cell++)
             await ExecuteAsync(0, new CellRequest(CellCommand.Add) { Members = [.. TestCells.GetNodes(cell).Select(GetMember)] });
         await UntilHealthyAsync();
+    }
+
+    /// <summary>Adds <c>firecloud.cluster-id</c> to the files of all nodes, and waits until a cell can be added.</summary>
+    public async Task DeclareClusterIdAsync()
+    {
+        var status = await UntilAsync(0, "has joined the cluster", s => s.Cluster is not null);
+        for (var node = 0; node < Nodes.Count; node++)
+            await File.AppendAllTextAsync(Nodes.ConfigFile(node), $"\nfirecloud.cluster-id = \"{status.Cluster}\"\n", Stop);
+        var addition = new CellRequest(CellCommand.Add)
+        {
+            Members = [.. Enumerable.Range(1, CellSize).Select(port => new Member("unused", port))],
+            IsDryRun = true,
+        };
+        await UntilAsync(
+            () => "The members of cell 0 did not reload firecloud.cluster-id.",
+            async () => (await Client.Nodes.ExecuteCommandAsync(Seeds[0], addition, CommandTimeout, Stop)).Done
+        );
     }
 
     /// <summary>Returns the index of the node with the given address (host:port).</summary>

@@ -29,6 +29,7 @@ internal static class TestCells
             await cluster.UntilAsync(node, status =>
                 status.ScaleOut?.Cells.Any(c => c.Id == cell && c.Responsive.Count == CellSize) == true
                 && status.ScaleOut.Cells.All(c => c.Responsive.Count > 0)
+                && cluster.Node(node).Configuration.Placement.Map.FindCell(cell)?.Incarnation > 0
             );
         }
     }
@@ -48,8 +49,8 @@ internal static class TestCells
     /// <summary>Returns the newest map that any running node has installed.</summary>
     public static ClusterMap GetMap(this InProcessCluster cluster) =>
         cluster
-            .RunningNodes.Select(node => cluster.Node(node).Configuration.Placement?.Map)
-            .OfType<ClusterMap>()
+            .RunningNodes.Select(node => cluster.Node(node).Configuration.Placement.Map)
+            .OrderBy(map => map.ClusterId == 0)
             .Aggregate((left, right) => left.Merge(right));
 
     /// <summary>Seals shards in their cell. The move is unfinished on return.</summary>
@@ -86,6 +87,8 @@ internal static class TestCells
     public static async Task ExecuteAsync(this InProcessCluster cluster, int cell, CellRequest command)
     {
         var node = GetNodes(cell).First(cluster.IsUp);
+        if (command.Command == CellCommand.Add)
+            await cluster.DeclareClusterIdAsync();
         var start = DateTime.UtcNow;
         AdminReply reply;
         // The command is refused if it loses against a concurrent update of the map, or if it arrives before such an update.
@@ -96,6 +99,14 @@ internal static class TestCells
         }
         Assert.True(reply.Done, reply.Message);
         await cluster.UntilAsync(node, status => !reply.Committed!.IsNewerThan(status.Epoch, status.Revision));
+    }
+
+    /// <summary>Gives the members of cell 0 the setting that the addition of a cell requires.</summary>
+    public static async Task DeclareClusterIdAsync(this InProcessCluster cluster)
+    {
+        // The write also makes the members send their next heartbeats early.
+        await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));
+        cluster.DeclareClusterId(cluster.Node(cluster.RunningNodes.First()).Configuration.Placement.Map.ClusterId);
     }
 
     /// <summary>Returns the indexes of the nodes of a cell, starting with its master.</summary>

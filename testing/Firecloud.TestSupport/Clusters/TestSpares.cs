@@ -15,7 +15,6 @@ internal sealed class TestSpares(InProcessCluster cluster) : IAsyncDisposable
     /// <summary>The settings that enable the control plane and make it react within seconds.</summary>
     public const string Settings = $$"""
         firecloud.control { enabled = on, interval = 100 ms, replace-after = 1 s, move-interval = 0 s }
-        firecloud.cluster = off
         {{TestCells.FastMoves}}
         """;
 

@@ -59,4 +59,7 @@ internal static class Make
     /// <summary>Creates the record for a blind write, which is a put or delete that does not read the previous value.</summary>
     public static Record BlindWriteRecord(RecordVersion version, string? value, ulong number = 900) =>
         Record.ForBlindWrite(version, Id(number), Decision.Write(value is null ? null : Bytes(value), 0, false));
+
+    /// <summary>Creates the map of a cluster with one cell.</summary>
+    public static ClusterMap Map(int shards) => new(0, [], [.. Enumerable.Repeat(ShardLocation.Initial, shards)]);
 }

@@ -13,7 +13,7 @@ local MAX_INTEGER = 2.0 ^ 63
 
 -- The globals of a script, and the set of tables that it must not change.
 local globals, readonly = {}, {}
-lib.globals = globals
+lib.globals, lib.contents = globals, readonly
 
 -- Returns the line of the script that is running, or nil if it is unknown. A tail call of a library function removes the frame
 -- of the script, so the host makes each return statement record its line.

@@ -5,7 +5,7 @@ local byte, find, format, sub, concat = string.byte, string.find, string.format,
 
 local MAX_DEPTH = 1000
 
-local cjson = { null = null }
+local cjson = { null = null, _NAME = "cjson", _VERSION = "2.1.0" }
 lib.globals.cjson = lib.protect(cjson)
 
 local UNESCAPED = { ['"'] = '"', ["\\"] = "\\", ["/"] = "/", b = "\b", f = "\f", n = "\n", r = "\r", t = "\t" }

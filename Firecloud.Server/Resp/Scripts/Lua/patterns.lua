@@ -18,18 +18,19 @@ local function create_set(class)
   })
 end
 
--- Returns the set of the character class at a position, and the position after the class.
+-- Returns the set of the character class at a position, and the position after the class. For a malformed class,
+-- returns nil and the error.
 local function parse_class(pattern, start)
   local first, last = sub(pattern, start, start), start
   if first == "%" then
-    if start == #pattern then fail("malformed pattern (ends with '%')") end
+    if start == #pattern then return nil, "malformed pattern (ends with '%')" end
     return create_set("[" .. sub(pattern, start, start + 1) .. "]"), start + 2
   elseif first ~= "[" then
     return first == "." and create_set(".") or { [byte(first)] = true }, start + 1
   end
   last = sub(pattern, start + 1, start + 1) == "^" and start + 2 or start + 1
   repeat
-    if last > #pattern then fail("malformed pattern (missing ']')") end
+    if last > #pattern then return nil, "malformed pattern (missing ']')" end
     last = last + (sub(pattern, last, last) == "%" and 2 or 1)
   until sub(pattern, last, last) == "]"
   return create_set(sub(pattern, start, last)), last + 1
@@ -37,39 +38,50 @@ end
 
 local QUANTIFIERS = { ["*"] = true, ["+"] = true, ["-"] = true, ["?"] = true }
 
+-- Lua 5.1 reports a malformed part of a pattern only when matching reaches it, so the error becomes the last item.
+local function end_with_error(items, message)
+  items[#items + 1] = { kind = "error", message = message }
+  return items
+end
+
 local function parse(pattern)
   local items, open, position = { captures = 0 }, {}, 1
   while position <= #pattern do
     local one, two, item = sub(pattern, position, position), sub(pattern, position, position + 1), {}
     if one == "(" then
       items.captures = items.captures + 1
-      if items.captures > MAX_CAPTURES then fail("too many captures") end
+      if items.captures > MAX_CAPTURES then return end_with_error(items, "too many captures") end
       item.kind, item.capture, position = two == "()" and "position" or "open", items.captures, position + (two == "()" and 2 or 1)
       if item.kind == "open" then open[#open + 1] = item.capture end
     elseif one == ")" then
-      item.kind, item.capture, position = "close", table.remove(open) or fail("invalid pattern capture"), position + 1
+      if #open == 0 then return end_with_error(items, "invalid pattern capture") end
+      item.kind, item.capture, position = "close", table.remove(open), position + 1
     elseif one == "$" and position == #pattern then
       item.kind, position = "end", position + 1
     elseif two == "%b" then
       item.kind, item.opening, item.closing = "balanced", byte(pattern, position + 2, position + 3)
-      position = item.closing and position + 4 or fail("unbalanced pattern")
+      if not item.closing then return end_with_error(items, "unbalanced pattern") end
+      position = position + 4
     elseif two == "%f" then
-      if sub(pattern, position + 2, position + 2) ~= "[" then fail("missing '[' after '%f' in pattern") end
+      if sub(pattern, position + 2, position + 2) ~= "[" then
+        return end_with_error(items, "missing '[' after '%f' in pattern")
+      end
       item.kind, item.set, position = "frontier", parse_class(pattern, position + 2)
+      if not item.set then return end_with_error(items, position) end
     elseif find(two, "^%%%d") then
       item.kind, item.capture, position = "reference", tonumber(sub(two, 2)), position + 2
       local is_valid = item.capture >= 1 and item.capture <= items.captures
       for _, capture in ipairs(open) do is_valid = is_valid and capture ~= item.capture end
-      if not is_valid then fail("invalid capture index") end
+      if not is_valid then return end_with_error(items, "invalid capture index") end
     else
       item.kind, item.set, position = "one", parse_class(pattern, position)
+      if not item.set then return end_with_error(items, position) end
       local quantifier = sub(pattern, position, position)
       if QUANTIFIERS[quantifier] then item.kind, position = quantifier, position + 1 end
     end
     items[#items + 1] = item
   end
-  if #open > 0 then fail("unfinished capture") end
-  return items
+  return #open > 0 and end_with_error(items, "unfinished capture") or items
 end
 
 -- Matches the items from an index at a position of the text. Returns the position after the match, or nil.
@@ -96,6 +108,8 @@ local function match(state, index, position)
     state.starts[item.capture], state.stops[item.capture] = position, POSITION
   elseif kind == "close" then
     state.stops[item.capture] = position - 1
+  elseif kind == "error" then
+    fail(item.message)
   elseif kind == "end" then
     if position <= #text then return nil end
   elseif kind == "frontier" then

@@ -6,8 +6,11 @@ local byte, find, format, sub, concat = string.byte, string.find, string.format,
 local yield, clock, type, rawget, tonumber = coroutine.yield, os.clock, type, rawget, tonumber
 
 -- These numbers are the members of LuaStep.
-local CALL, PROTECTED_CALL, HASH, OUT_OF_MEMORY = 1, 2, 3, 4
+local CALL, PROTECTED_CALL, HASH, OUT_OF_MEMORY, UNSUPPORTED = 1, 2, 3, 4, 6
 local MAX_REPLY_DEPTH = 1000
+
+-- Ends the script without any of its writes. The host never resumes it, so pcall has no effect.
+local function stop_script(reason) yield(UNSUPPORTED, { reason }) end
 
 local script_protocol -- The RESP version that the script has selected with redis.setresp.
 local client_protocol
@@ -54,7 +57,9 @@ local function get_field(value, name, kind)
 end
 
 local function encode_table(value, depth)
-  if depth > MAX_REPLY_DEPTH then return "-ERR reached lua stack limit\r\n" end
+  if depth > MAX_REPLY_DEPTH then
+    stop_script(format("The result of the script has more than %d levels of tables. Return a flatter result.", MAX_REPLY_DEPTH))
+  end
   if get_field(value, "err", "string") then return "-" .. to_line(value.err) end
   if get_field(value, "ok", "string") then return "+" .. to_line(value.ok) end
   if get_field(value, "double", "number") then
@@ -144,15 +149,59 @@ function redis.log() end
 function redis.set_repl() end
 function redis.replicate_commands() return true end
 
--- A script must not survive the failure of an allocation, because it might then commit only a part of its writes.
-local function check_memory(failure)
+-- Outside a debugging session, these functions have no effect in Redis either.
+function redis.debug() end
+function redis.breakpoint() return false end
+
+local function stop_as_missing(name)
+  stop_script("The script uses " .. name .. ", which Firecloud does not provide. Change the script so that it does not need it.")
+end
+
+-- The functions that Redis has and Firecloud lacks. Only a call stops a script, so that it may copy them to variables.
+for library, names in pairs({
+  _G = "gcinfo load loadstring",
+  cjson = "decode_array_with_array_mt decode_invalid_numbers decode_max_depth encode_invalid_numbers encode_keep_buffer "
+    .. "encode_max_depth encode_number_precision encode_sparse_array new",
+  cmsgpack = "pack unpack unpack_limit unpack_one",
+  coroutine = "create resume running status wrap yield",
+  math = "frexp",
+  os = "clock",
+  redis = "acl_check_cmd",
+  string = "dump",
+  struct = "pack size unpack",
+  table = "foreach foreachi setn",
+}) do
+  local contents, prefix = globals, ""
+  if library ~= "_G" then
+    globals[library] = globals[library] or lib.protect({})
+    contents, prefix = lib.contents[globals[library]], library .. "."
+  end
+  for name in string.gmatch(names, "%S+") do
+    contents[name] = function() stop_as_missing(prefix .. name) end
+  end
+end
+
+-- Parts of the messages of errors that Lua 5.4 raises and Lua 5.1 does not.
+local NEWER_ERRORS = {
+  "'for' step is zero", "attempt to perform 'n%", "has no integer representation", "string contains zeros", "invalid conversion",
+}
+local MAX_NEWER_ERROR_BYTES = 256
+
+-- A script must not survive a failure that it would not have in Redis, because it might then commit only a part of its writes.
+local function check_failure(failure)
   if failure == "not enough memory" then yield(OUT_OF_MEMORY) end
+  if type(failure) ~= "string" or #failure > MAX_NEWER_ERROR_BYTES then return failure end
+  for _, part in ipairs(NEWER_ERRORS) do
+    if find(failure, part, 1, true) then
+      stop_script("The script caused an error that only Firecloud's Lua 5.4 raises (" .. failure .. "). Avoid this operation.")
+    end
+  end
   return failure
 end
 
 local function finish_pcall(succeeded, ...)
   if succeeded then return true, ... end
-  local failure = check_memory((...))
+  local failure = check_failure((...))
   return false, type(failure) == "table" and get_field(failure, "err", "string") or failure
 end
 
@@ -162,7 +211,7 @@ function globals.pcall(...) return finish_pcall(pcall(...)) end
 function globals.xpcall(body, handler)
   local function finish(succeeded, ...)
     if succeeded then return true, ... end
-    return false, (select(2, globals.pcall(handler, check_memory((...)))))
+    return false, (select(2, globals.pcall(handler, check_failure((...)))))
   end
   return finish(pcall(body))
 end
@@ -171,6 +220,7 @@ local environment = lib.protect(globals)
 globals._G = environment
 setmetatable(globals, {
   __index = function(_, name)
+    if name == "arg" then stop_as_missing("the table arg of Lua 5.0") end
     lib.fail("Script attempted to access nonexistent global variable '" .. lib.check_string(name, 2, "index") .. "'")
   end,
 })
@@ -183,7 +233,7 @@ local function remember_line(failure)
 end
 
 local function describe(failure, hash)
-  local kind = type(check_memory(failure))
+  local kind = type(check_failure(failure))
   local message = kind == "table" and (get_field(failure, "err", "string") or "ERR unknown error")
     or "ERR " .. (kind == "number" and lib.number_to_text(failure) or tostring(failure))
   return { err = failed_line and format("%s script: %s, on @user_script:%d.", message, hash, failed_line) or message }

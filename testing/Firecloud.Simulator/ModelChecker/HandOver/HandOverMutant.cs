@@ -18,7 +18,7 @@ internal sealed class HandOverMutant(string name) : MoveRules
         );
 
     public override bool Serves(Placement placement, Key key, int shard) =>
-        base.Serves(placement, key, shard) || (name == "ServeSealedShard" && placement.IsExporting);
+        base.Serves(placement, key, shard) || (name == "ServeSealedShard" && placement.GetRole(shard) == ShardRole.Exporting);
 
     public override bool ServesPull(Placement placement, int shard, uint moveEpoch) =>
         base.ServesPull(placement, shard, moveEpoch)

@@ -1,0 +1,29 @@
+using System.Globalization;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Actors.Settings;
+
+/// <summary>Reads and validates <c>firecloud.cluster-id</c>, which declares that the node's cluster already exists.</summary>
+internal static class ClusterIdSetting
+{
+    /// <summary>Returns the declared ID, or 0 if the setting is empty.</summary>
+    public static ulong Read(ConfigReader reader) =>
+        reader.ReadString("cluster-id") is not { Length: > 0 } text ? 0
+        : ulong.TryParse(text, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var id) && id != 0 ? id
+        : throw reader.InvalidSetting("cluster-id", text, "must be the hexadecimal ID that 'firecloud cell add' prints.");
+
+    /// <summary>Returns the reason why a declaration does not fit the node's state, or null if it does.</summary>
+    /// <param name="declared">The declared ID, or 0.</param>
+    /// <param name="placement">The placement that the node has installed.</param>
+    /// <param name="storeClusterId">The cluster ID of the node's store, or 0 if the store is empty.</param>
+    public static string? Validate(ulong declared, Placement placement, ulong storeClusterId)
+    {
+        var actual = placement.Map.ClusterId != 0 ? placement.Map.ClusterId : storeClusterId;
+        if (placement.Cell != 0 || actual == 0 || declared == actual)
+            return null;
+        var remedy = $"Set firecloud.cluster-id = \"{actual:x}\".";
+        return declared != 0 ? $"firecloud.cluster-id is {declared:x}, but the node's data belongs to another cluster. {remedy}"
+            : placement.OtherCells.Any() ? $"The cluster has several cells, so each member of cell 0 needs its ID. {remedy}"
+            : null;
+    }
+}

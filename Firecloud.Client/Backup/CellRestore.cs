@@ -1,0 +1,153 @@
+using System.Diagnostics;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Backup;
+
+/// <summary>Restores the shards of a cell that has lost its state. See docs/internals/backups.md.</summary>
+/// <param name="client">A client that has admin rights.</param>
+/// <param name="cell">The number of the cell.</param>
+internal sealed class CellRestore(FirecloudClient client, int cell)
+{
+    // The timeout exceeds the interval at which the cells repeat their maps.
+    private static readonly TimeSpan StepTimeout = TimeSpan.FromSeconds(45);
+    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(100);
+
+    /// <summary>Gets a value indicating whether the backup may have another cluster ID.</summary>
+    public bool AllowsOtherCluster { get; init; }
+
+    /// <summary>Gets a value indicating whether the backup may lack shards of the cell.</summary>
+    public bool AllowsPartial { get; init; }
+
+    /// <summary>Writes the cell's keys and resumes the cell. The summary counts only these keys.</summary>
+    /// <exception cref="BackupFileException">The file failed verification. Nothing was written.</exception>
+    /// <exception cref="FirecloudException">The restore was refused or interrupted.</exception>
+    public async Task<BackupSummary> RunAsync(string file, IProgress<BackupProgress>? progress, CancellationToken stop)
+    {
+        var summary = FirecloudBackup.Verify(file, progress, stop);
+        var home = await ClusterView.FetchAsync(client, stop).ConfigureAwait(false);
+        FirecloudBackup.CheckSizeLimits(summary, home);
+        if (home.Configuration.Placement is { IsSuspended: false, Map: var known } && !known.HasData(cell))
+            throw new FirecloudRefusedException($"Cell {cell} does not exist or has no shards. Run 'firecloud cell list'.");
+        var lost = await UntilAsync(own => own.HasLostState || own.Status != PlacementStatus.Empty, null, stop)
+            .ConfigureAwait(false);
+        if (lost.Status == PlacementStatus.Outdated)
+            throw new FirecloudRefusedException($"{lost.SuspensionReason} Nothing was written.");
+        if (!lost.HasLostState && !lost.AwaitsRestore)
+            throw new FirecloudRefusedException(
+                $"Cell {cell} has not lost its data, or has already resumed. Nothing was written. "
+                    + "To overwrite the keys of all cells, use --force without --cell."
+            );
+        CheckFile(summary.Header, lost);
+        try
+        {
+            // A cell that has left the empty status without the flag has received accept-loss from another operator.
+            await UntilAsync(own => !own.HasLostState, CellCommand.StartRestore, stop).ConfigureAwait(false);
+            var ready = await UntilAsync(own => own.Status == PlacementStatus.Active, null, stop).ConfigureAwait(false);
+            if (!ready.AwaitsRestore)
+                throw new FirecloudRefusedException($"Another command has resumed cell {cell}.");
+            CheckFile(summary.Header, ready); // The maps of the other cells can show further shards.
+            var written = await WriteAsync(summary, ready, new ProgressThrottle(progress), stop).ConfigureAwait(false);
+            var last = await UntilAsync(own => !own.AwaitsRestore || !HasKeptState(own), CellCommand.AcceptLoss, stop)
+                .ConfigureAwait(false);
+            return HasKeptState(last) ? written : throw new FirecloudRefusedException($"Cell {cell} has lost state again.");
+
+            bool HasKeptState(Placement own) => own.Status == PlacementStatus.Active && own.Incarnation == ready.Incarnation;
+        }
+        catch (Exception e) when (e is FirecloudException or BackupFileException or IOException)
+        {
+            throw new FirecloudOutcomeUnknownException($"{e.Message} It is safe to repeat the restore.");
+        }
+    }
+
+    private void CheckFile(BackupHeader header, Placement own)
+    {
+        if (header.ClusterId != own.Map.ClusterId && !AllowsOtherCluster)
+            throw new FirecloudRefusedException(
+                $"The backup is of cluster {header.ClusterId:x16}, but this is cluster {own.Map.ClusterId:x16}. "
+                    + "Use --force to restore it anyway."
+            );
+        var shards = own.Map.Shards.Count;
+        var missing = header.MissingShards.Count(shard =>
+            header.Shards != shards || shard >= shards || own.GetRole(shard) != ShardRole.Absent
+        );
+        if (missing > 0 && !AllowsPartial)
+            throw new FirecloudRefusedException(
+                $"The backup is partial and lacks {missing} shards of cell {cell}. "
+                    + "Use a full backup, or --partial to give up their keys."
+            );
+    }
+
+    private async Task<BackupSummary> WriteAsync(
+        BackupSummary summary,
+        Placement own,
+        ProgressThrottle reporter,
+        CancellationToken stop
+    )
+    {
+        using var reader = new BackupReader(summary.File);
+        var puts = new PutPipeline(client, summary.LongestValue, stop) { RestoresCell = true };
+        await using var _ = puts.ConfigureAwait(false);
+        foreach (var record in reader.ReadRecords())
+        {
+            if (own.GetRole(new Key(record.Key).Shard(own.Map.Shards.Count)) == ShardRole.Absent)
+                continue;
+            await puts.AddAsync(record).ConfigureAwait(false);
+            reporter.Report("restore", reader.Fraction, puts.CompletedCount, puts.Bytes);
+        }
+        await puts.CompleteAsync().ConfigureAwait(false);
+        reporter.ReportCompleted("restore", puts.CompletedCount, puts.Bytes);
+        return summary with { Records = puts.CompletedCount, Bytes = puts.Bytes };
+    }
+
+    // Reads the cell's placement until it meets a condition, and meanwhile sends a command to one member after another.
+    private async Task<Placement> UntilAsync(Predicate<Placement> condition, CellCommand? command, CancellationToken stop)
+    {
+        var clock = Stopwatch.StartNew();
+        for (var attempt = 0; ; attempt++)
+        {
+            stop.ThrowIfCancellationRequested();
+            string? obstacle;
+            try
+            {
+                var own = await FetchAsync(stop).ConfigureAwait(false);
+                if (condition(own))
+                    return own;
+                obstacle = own.SuspensionReason;
+                if (command is { } next)
+                {
+                    var (nodes, request) = (
+                        ClusterView.GetNodes(client, own.Map.FindCell(cell)!),
+                        new CellRequest(next) { Cell = cell }
+                    );
+                    var reply = await client
+                        .Nodes.ExecuteCommandAsync(nodes[attempt % nodes.Length], request, RequestTimeout, stop)
+                        .ConfigureAwait(false);
+                    (obstacle, command) = (reply.Message, reply.Done ? null : command);
+                }
+            }
+            catch (FirecloudException e)
+            {
+                obstacle = $"Check that all members of cell {cell} are running. {e.Message}";
+            }
+            if (clock.Elapsed > StepTimeout)
+                throw new FirecloudRefusedException(
+                    $"Cell {cell} was not ready within {StepTimeout.TotalSeconds:0} s. {obstacle}"
+                );
+            await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+        }
+    }
+
+    private async Task<Placement> FetchAsync(CancellationToken stop)
+    {
+        var view = await ClusterView.FetchAsync(client, stop).ConfigureAwait(false);
+        var (home, map) = view.Configuration.Placement;
+        if (home != cell && map.FindCell(cell) is { } listed)
+            view = await ClusterView.FetchAsync(client, map, listed, stop).ConfigureAwait(false);
+        // Members that have not bootstrapped their cell yet do not know that they have lost anything.
+        return view is { ClusterId: not 0, Configuration.Placement: var own } && own.Cell == cell
+            ? own
+            : throw new FirecloudRefusedException("The cell has not started, or its map has not arrived.");
+    }
+}

@@ -1,0 +1,45 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Protocol.Cells;
+
+/// <summary>Computes the steps with which a suspended cell resumes. See "Losing state" in docs/internals/cells.md.</summary>
+internal static class CellResumption
+{
+    /// <summary>Returns the next record of a cell that has exchanged its map with all other cells in its current epoch.</summary>
+    public static ConfigurationRecord Advance(ConfigurationRecord record, Rules rules)
+    {
+        var (placement, epoch) = (record.Configuration.Placement, record.Configuration.Epoch);
+        return placement switch
+        {
+            { Status: PlacementStatus.Empty, Incarnation: 0 } => Activate(record, placement.Map, incarnation: 1, epoch + 1),
+            { Status: PlacementStatus.Announcing } => Activate(
+                record,
+                placement.Map.Reclaim(placement.Cell, epoch + 1),
+                incarnation: epoch + 1,
+                epoch + 1
+            ),
+            _ => record
+                .WithPlacement(placement with { Status = PlacementStatus.Announcing })
+                .WithEpoch(rules.Suspension.GetResumeEpoch(epoch, placement.Map)),
+        };
+    }
+
+    /// <summary>
+    /// Returns the next record of a cell 0 that knows no other cell. It reclaims no shards, so that a cell that exists after all
+    /// keeps its data.
+    /// </summary>
+    public static ConfigurationRecord ResumeAlone(ConfigurationRecord record, Rules rules)
+    {
+        var map = record.Configuration.Placement.Map;
+        var epoch = rules.Suspension.GetResumeEpoch(record.Configuration.Epoch, map);
+        return Activate(record, map, incarnation: epoch, epoch);
+    }
+
+    private static ConfigurationRecord Activate(ConfigurationRecord record, ClusterMap map, uint incarnation, uint epoch)
+    {
+        var placement = record.Configuration.Placement;
+        map = map.With(map.FindCell(placement.Cell)! with { Incarnation = incarnation });
+        return record.WithPlacement(placement with { Map = map, Status = PlacementStatus.Active }).WithEpoch(epoch);
+    }
+}

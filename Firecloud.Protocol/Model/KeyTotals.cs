@@ -1,0 +1,20 @@
+namespace Firecloud.Protocol.Model;
+
+/// <summary>Totals over the keys of users in one replica. Reserved keys and tombstones do not count.</summary>
+/// <param name="Keys">The number of keys that have a value.</param>
+/// <param name="Expiring">The number of keys whose value has an expiration time.</param>
+/// <param name="Locked">The number of keys that a transaction has locked, with or without a value.</param>
+/// <param name="Digest">The combined digests of the records that have a value. Replicas with the same values agree in it.</param>
+internal readonly record struct KeyTotals(long Keys, long Expiring, long Locked, ulong Digest)
+{
+    public static KeyTotals Read(ref ByteReader reader) =>
+        new(reader.ReadSigned(), reader.ReadSigned(), reader.ReadSigned(), reader.ReadFixed64());
+
+    public void Write(ByteWriter writer)
+    {
+        writer.WriteSigned(Keys);
+        writer.WriteSigned(Expiring);
+        writer.WriteSigned(Locked);
+        writer.WriteFixed64(Digest);
+    }
+}

@@ -1,0 +1,59 @@
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+
+namespace Firecloud.Protocol.Owner;
+
+/// <summary>
+/// Runs the pulls of a coordinator. While the source makes progress, the waiting requests stay in their windows, which limits
+/// the load on the source. When it stalls, they leave the windows to the requests for the keys that this cell already has.
+/// </summary>
+/// <param name="gateway">The gateway that sends the pulls.</param>
+/// <param name="maxPending">The gateway's limit of pending requests, of which pulls may use only a part.</param>
+internal sealed class PullTable(Gateway gateway, int maxPending)
+{
+    private const int StalledAfterMs = 200;
+
+    private readonly int _maxPulls = Math.Max(64, maxPending / 8);
+    private readonly HashSet<PendingPull> _pulls = [];
+    private long? _silentSinceMs; // The time since which pulls have been running or failing without any success.
+
+    public void Start(PendingPull pull, long nowMs)
+    {
+        var isStalled = IsStalled(nowMs);
+        if (_pulls.Count >= _maxPulls)
+        {
+            pull.Refuse(isStalled ? ReplyStatus.SourceUnavailable : ReplyStatus.Busy);
+            return;
+        }
+        _pulls.Add(pull);
+        pull.Ended = OnEnded;
+        pull.OnTick(nowMs, isStalled);
+        gateway.Submit(pull);
+    }
+
+    public void OnTick(long nowMs)
+    {
+        if (_pulls.Count == 0)
+            return;
+        var isStalled = IsStalled(nowMs);
+        foreach (var pull in _pulls.ToArray())
+        {
+            if (pull.IsObsolete)
+                gateway.Cancel(pull);
+            else
+                pull.OnTick(nowMs, isStalled);
+        }
+    }
+
+    /// <summary>Forgets a stall, because the next epoch may have another source.</summary>
+    public void OnEpochChanged() => _silentSinceMs = null;
+
+    private bool IsStalled(long nowMs) => nowMs - (_silentSinceMs ??= nowMs) >= StalledAfterMs * gateway.TimeoutMultiplier;
+
+    private void OnEnded(PendingPull pull, bool hasSucceeded)
+    {
+        _pulls.Remove(pull);
+        if (hasSucceeded)
+            _silentSinceMs = null;
+    }
+}

@@ -1,0 +1,58 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>Determines the configuration records that may follow the one that a replica has installed.</summary>
+internal static class ConfigurationSuccessors
+{
+    /// <summary>Returns true if a committed record may replace the installed configuration.</summary>
+    public static bool MayFollow(ConfigurationRecord record, Configuration installed, IRecordStore store)
+    {
+        // The epochs are also compared, because a new store has no saved configuration.
+        if (!record.IsNewerThan(store.Configuration) || record.Configuration.Epoch < installed.Epoch)
+            return false;
+        if (installed.StoredPlacement is not { } own)
+            return true;
+        // An empty store has no cluster ID yet, and another cell may list the same address in the same slot.
+        return own.Cell == record.Configuration.Placement.Cell && !record.PredatesSuspensionOf(installed);
+    }
+
+    /// <summary>Returns the record that an initial member installs before it votes, or null if it needs none.</summary>
+    public static ConfigurationRecord? AfterBootstrap(Configuration initial, ulong declaredClusterId, Rules rules) =>
+        rules.Suspension.ReplacesLostCell(declaredClusterId)
+            ? Suspend(new ConfigurationRecord(initial), PlacementStatus.Empty, declaredClusterId).WithEpoch(initial.Epoch + 1)
+            : null;
+
+    /// <summary>
+    /// Returns the record that ends a forced recovery. It skips to a later epoch, so that new writes take precedence over any
+    /// versions that the abandoned members still hold when they return.
+    /// </summary>
+    public static ConfigurationRecord AfterForcedRecovery(
+        Configuration installed,
+        IRecordStore store,
+        ulong declaredClusterId,
+        Rules rules
+    )
+    {
+        var known = store.Configuration ?? new ConfigurationRecord(installed);
+        var placement = known.Configuration.Placement;
+        if (!placement.IsEmptyOrOutdated && rules.Suspension.MayHaveForgottenMove(placement, declaredClusterId))
+            known = Suspend(known, PlacementStatus.Merging, declaredClusterId);
+        // The surviving members may have accepted a later record without installing it.
+        var accepted = store.Get(placement.Map.PinnedShard, ConfigurationRecord.Key).Record.Value;
+        var epoch = Math.Max(
+            known.Configuration.Epoch,
+            accepted is null ? 0 : ConfigurationCodec.Decode(accepted).Configuration.Epoch
+        );
+        return known.WithEpoch(epoch + Epochs.ForcedRecoveryJump) with { Revision = known.Revision };
+    }
+
+    private static ConfigurationRecord Suspend(ConfigurationRecord record, PlacementStatus status, ulong declaredClusterId)
+    {
+        var placement = record.Configuration.Placement;
+        var map = placement.Map.ClusterId == 0 ? placement.Map with { ClusterId = declaredClusterId } : placement.Map;
+        return record.WithPlacement(placement with { Map = map, Status = status });
+    }
+}

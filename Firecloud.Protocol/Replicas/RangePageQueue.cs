@@ -1,0 +1,38 @@
+using Firecloud.Protocol.Messages;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>
+/// Holds the page requests that a replica has not served yet. A page is expensive, and readers repeat and abandon their requests
+/// when it is late. A slow replica that served every request would therefore fall further and further behind with its votes.
+/// </summary>
+internal sealed class RangePageQueue
+{
+    /// <summary>The number of requests that are kept for each member. It exceeds the number of a reader's rounds.</summary>
+    public const int MaxPerMember = 4;
+
+    private readonly List<RangePageRequest> _requests = [];
+
+    public bool IsEmpty => _requests.Count == 0;
+
+    public void Add(RangePageRequest request)
+    {
+        if (_requests.FindIndex(other => other.From == request.From && other.Nonce == request.Nonce) is >= 0 and var index)
+        {
+            _requests[index] = request;
+            return;
+        }
+        if (_requests.Count(other => other.From == request.From) == MaxPerMember)
+            _requests.RemoveAt(_requests.FindIndex(other => other.From == request.From));
+        _requests.Add(request);
+    }
+
+    /// <summary>Removes and returns the oldest request, or returns null if there is none.</summary>
+    public RangePageRequest? Take()
+    {
+        if (_requests is not [var oldest, ..])
+            return null;
+        _requests.RemoveAt(0);
+        return oldest;
+    }
+}

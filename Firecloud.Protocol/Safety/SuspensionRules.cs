@@ -1,0 +1,35 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Safety;
+
+/// <summary>The safety rules for a cell that has lost state. See "Losing state" in docs/internals/cells.md.</summary>
+internal class SuspensionRules
+{
+    /// <summary>
+    /// Returns true if newly bootstrapped members replace a lost cell 0 instead of forming a new cluster. Mutation tests cover
+    /// this rule with the mutant BootstrapOverLostCell.
+    /// </summary>
+    public virtual bool ReplacesLostCell(ulong declaredClusterId) => declaredClusterId != 0;
+
+    /// <summary>
+    /// Returns true if a forced recovery may have forgotten a move. It may also have forgotten that other cells exist. Mutation
+    /// tests cover this rule with the mutant ServeAfterForcedRecovery.
+    /// </summary>
+    public virtual bool MayHaveForgottenMove(Placement placement, ulong declaredClusterId) =>
+        declaredClusterId != 0 || placement.OtherCells.Any();
+
+    /// <summary>
+    /// Returns true if only an operator may resume the cell. Mutation tests cover this rule with the mutant ServeLostShards.
+    /// </summary>
+    public virtual bool AwaitsOperator(Placement placement) => placement.HasLostState;
+
+    /// <summary>
+    /// Returns an epoch above all epochs in which a cell can have assigned versions, given the maps of all other cells. Mutation
+    /// tests cover this rule with the mutant ResumeInNextEpoch.
+    /// </summary>
+    public virtual uint GetResumeEpoch(uint current, ClusterMap map) =>
+        map.Shards.Select(shard => shard.LastEpoch)
+            .Concat(map.Cells.Select(cell => cell.Configuration.Epoch))
+            .Append(current)
+            .Max() + Epochs.ForcedRecoveryJump;
+}

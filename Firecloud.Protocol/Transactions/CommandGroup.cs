@@ -1,0 +1,334 @@
+// A group evaluates the commands of its pipelines in order on one copy of their keys, and commits them as one transaction. The
+// commands therefore take effect in order at a single instant. A group that does not fit into one transaction runs several in
+// sequence. See docs/internals/command-groups.md.
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>The state machine that executes the commands of several pipelines of one user.</summary>
+/// <param name="context">The state that the transactions share.</param>
+/// <param name="timeoutMs">The timeout of each transaction, and of a command's wait for one, in milliseconds.</param>
+internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
+{
+    /// <summary>The number of commands or declared keys at which a transaction takes no further command.</summary>
+    public const int MaxCommands = 1024;
+
+    // An evaluation takes no further command after this time, so that the locks do not become overdue.
+    private const int MaxEvaluationMs = 50;
+
+    // The timeout of a large transaction is extended once for this many keys.
+    private const int KeysPerTimeout = 4096;
+
+    // A group on one key that keeps losing its compare-and-set locks the key instead, because locks are granted oldest first.
+    private const int MaxOptimisticAttempts = 12;
+
+    // Each evaluation finds only one more key of a chain of references, so the host reads keys on demand after this many.
+    private const int MaxEvaluationsWithoutHints = 3;
+
+    // The failure of a cell can use up the timeouts of two transactions before the commands of the other cells run.
+    private const int TimeoutsAcrossCells = 3;
+
+    private readonly List<Pipeline> _pipelines = [];
+    private int _maxCommands = MaxCommands;
+    private bool _hasTimedOut;
+    private long _progressMs = long.MinValue;
+
+    // The state of the current transaction.
+    private readonly List<(Pipeline Pipeline, GroupCommand Command)> _batch = [];
+    private OperationResult? _result;
+    private Transaction? _transaction;
+    private bool _mustRunAlone; // The first command has used an undeclared key of another part.
+
+    /// <summary>Gets the pipelines that have not completed.</summary>
+    public IReadOnlyList<Pipeline> Pipelines => _pipelines;
+
+    /// <summary>Gets the keys on which the host evaluates <see cref="Current"/>.</summary>
+    public Workspace Workspace { get; private set; } = null!;
+
+    /// <summary>
+    /// Gets the command that the host must evaluate in <see cref="Phase.Evaluation"/>. A command can be evaluated several times,
+    /// also against states that never existed, so an evaluation must have no effect outside the workspace.
+    /// </summary>
+    public (Pipeline Pipeline, GroupCommand Command) Current { get; private set; }
+
+    /// <summary>Gets the committed commands whose messages the host must deliver in <see cref="Phase.Publication"/>.</summary>
+    public IEnumerable<GroupCommand> Publishers =>
+        _batch
+            .Select(entry => entry.Command)
+            .Where(command => command is { Publishes: true, Abort: null, IsDeferred: false, Result: null })
+            .Where(command => _transaction is null || _transaction.GetResult(command.Part).Kind == ResultKind.Done);
+
+    /// <summary>Adds a pipeline to a group that has not started.</summary>
+    public void Add(Pipeline pipeline) => _pipelines.Add(pipeline);
+
+    /// <summary>Returns the phases. All pipelines have completed after the last one.</summary>
+    /// <param name="finish">
+    /// Receives the phases that remove the locks of a transaction. The host must submit the requests of the current phase before
+    /// it
+    /// returns, and run the others in the background.
+    /// </param>
+    public IEnumerable<Phase> Run(Action<IEnumerator<Phase>> finish)
+    {
+        while (TakeBatch())
+        {
+            var keys = Workspace.GetKeys(_batch.Exists(entry => entry.Command.MayUseAnyKey));
+            if (
+                keys is [var only]
+                && !_batch.Exists(entry => entry.Command is { Publishes: true } or { UndeclaredKeys: not null })
+            )
+            {
+                foreach (var phase in RunOnOneKey(only))
+                    yield return phase;
+            }
+            if (_result is null && !_mustRunAlone)
+            {
+                foreach (var phase in RunTransaction(keys, finish))
+                    yield return phase;
+            }
+            _batch[0].Pipeline.ChargeReads(0);
+            if (_mustRunAlone)
+                _maxCommands = 1;
+            else if (_result is { } result)
+                SetResults(result);
+        }
+    }
+
+    // Completes the pipelines that cannot continue, and selects the commands of the next transaction.
+    private bool TakeBatch()
+    {
+        _batch.Clear();
+        _pipelines.RemoveAll(TryComplete);
+        if (_pipelines.Count == 0)
+            return false;
+        (Workspace, _result, _transaction, _mustRunAlone) = (new Workspace(context, _pipelines[0]), null, null, false);
+        var freeBytes = context.Limits.MaxCommitBytes / 2;
+        foreach (var pipeline in _pipelines)
+        {
+            var commands = pipeline.Commands;
+            for (var i = pipeline.CompletedCount; i < commands.Count; i++)
+            {
+                var command = commands[i];
+                freeBytes -= command.Bytes;
+                var fits =
+                    _batch.Count < _maxCommands && freeBytes >= 0 && Workspace.KeyCount + command.Keys.Count <= MaxCommands;
+                if ((!fits && _batch.Count > 0) || (command.Result is null && !Workspace.TryDeclare(command)))
+                    return true;
+                _batch.Add((pipeline, command));
+            }
+        }
+        return _batch.Count > 0 || TakeBatch(); // The pipelines may have been canceled in the meantime.
+    }
+
+    private bool TryComplete(Pipeline pipeline)
+    {
+        var commands = pipeline.Commands;
+        if (pipeline.CompletedCount < commands.Count && pipeline is { IsDeferred: false, WriteToFence: null })
+        {
+            var maxWaitMs = (pipeline.SpansCells ? TimeoutsAcrossCells : 1L) * timeoutMs;
+            if (context.NowMs < Math.Max(pipeline.SubmittedMs, _progressMs) + maxWaitMs)
+                return false;
+            for (; pipeline.CompletedCount < commands.Count; pipeline.CompletedCount++)
+                commands[pipeline.CompletedCount].Result ??= OperationResult.Refused(
+                    RefusalCode.TimedOut,
+                    $"The command waited for earlier commands for {maxWaitMs} ms. Nothing was written, so it is safe to retry."
+                );
+        }
+        pipeline.Complete();
+        return true;
+    }
+
+    // Commits with a compare-and-set instead of a lock. Leaves no result if the commands need a transaction.
+    private IEnumerable<Phase> RunOnOneKey(TransactionKey key)
+    {
+        var deadlineMs = context.NowMs + timeoutMs;
+        var (state, wallOffsetMs) = (default(OperationResult), 0L);
+        for (var attempt = 0; attempt < MaxOptimisticAttempts && context.NowMs < deadlineMs; attempt++)
+        {
+            if (!state.ValueKnown)
+            {
+                var read = new Phase([(key.Key, TransactionStep.WaitingPeek)], timeoutMs) { Filter = Workspace.Filter };
+                yield return read;
+                (state, wallOffsetMs) = (read.Results[0], read.Results[0].Number - context.NowMs);
+            }
+            else
+            {
+                // A failed compare-and-set does not return the owner's time.
+                state = state with { Number = context.NowMs + wallOffsetMs };
+            }
+            _result = state.Kind == ResultKind.Done ? Workspace.ReadFailure : state;
+            if (_result is not null)
+                yield break;
+            key.Reset(state);
+            foreach (var phase in Evaluate([key]))
+                yield return phase;
+            // An absent key has no version, so a compare-and-set can neither detect nor record that it existed in between.
+            var staysAbsent = key.Changes is { HasChanges: true, StaysAbsent: true };
+            if (_mustRunAlone || Workspace.HasGuesses || Workspace.WatchesAbsentKey || staysAbsent || Publishers.Any())
+                yield break;
+            if (key.Changes.CommitOperation is not { } commit)
+            {
+                _result = OperationResult.Applied;
+                yield break;
+            }
+            var write = new Phase([(key.Key, commit)], timeoutMs) { Filter = Workspace.Filter };
+            yield return write;
+            state = write.Results[0];
+            if (state is { Kind: ResultKind.Done, Outcome: Outcome.NotMatched })
+                continue;
+            key.Reset(key.Read with { Chosen = state.Version }); // The version that a lock would have given to the value.
+            // The owner of the key may have a lower size limit than this node.
+            _result = state is { Kind: ResultKind.Done, Outcome: not Outcome.Applied }
+                ? OperationResult.Refused(RefusalCode.BadRequest, "The value exceeds firecloud.limits.value at the key's owner.")
+                : state;
+            yield break;
+        }
+    }
+
+    private IEnumerable<Phase> RunTransaction(TransactionKey[] keys, Action<IEnumerator<Phase>> finish)
+    {
+        var first = _batch[0].Pipeline;
+        var transaction = new Transaction(context, keys, timeoutMs * (1 + (keys.Length / KeysPerTimeout)), first.Priority)
+        {
+            MayLockReads = first.MayLock,
+        };
+        var (phases, evaluations, guessingAttempt) = (transaction.Run().GetEnumerator(), 0, 0);
+        bool hasPhase;
+        while ((hasPhase = phases.MoveNext()) && transaction.Result is null)
+        {
+            // Without locks, the reads may keep failing their check. The commands need only their order, so fewer run together.
+            if (!first.MayLock && _batch.Count > 1 && transaction.Attempts > 1)
+            {
+                _maxCommands = _batch.Count / 2;
+                yield break;
+            }
+            if (phases.Current != Phase.Evaluation)
+            {
+                if (phases.Current.Requests[0].Operation.Kind is OperationKind.Lock or OperationKind.Peek)
+                    phases.Current.Filter = Workspace.Filter;
+                yield return phases.Current;
+            }
+            else if (Workspace.ReadFailure is { } failure)
+            {
+                transaction.Abort(failure);
+            }
+            else if (guessingAttempt != transaction.Attempts || !Workspace.TryConfirmGuesses())
+            {
+                Workspace.WantsHints = ++evaluations > MaxEvaluationsWithoutHints;
+                foreach (var phase in Evaluate(transaction.Keys))
+                    yield return phase;
+                guessingAttempt = Workspace.HasGuesses ? transaction.Attempts : 0;
+                if (_mustRunAlone)
+                    transaction.Abort(FailureResults.Cancelled);
+                else
+                    Workspace.AcquireGuesses(transaction);
+            }
+        }
+        (_transaction, _result) = (transaction, transaction.Result!.Value);
+        // The locks keep later transactions on these keys from publishing first.
+        if (_result is { Kind: not ResultKind.Refused } && Publishers.Any())
+            yield return Phase.Publication;
+        if (hasPhase)
+            finish(phases);
+    }
+
+    // Removes the commands that do not fit from the batch, which leaves them to the next transaction.
+    private IEnumerable<Phase> Evaluate(IReadOnlyList<TransactionKey> keys)
+    {
+        Workspace.Reset(keys);
+        _pipelines.ForEach(pipeline => pipeline.IsDeferred = false);
+        var (endMs, count) = (context.NowMs + MaxEvaluationMs, 0);
+        for (; count < _batch.Count && (count == 0 || context.NowMs <= endMs); count++)
+        {
+            var (pipeline, command) = Current = _batch[count];
+            (command.Abort, command.IsDeferred, command.HasWrites) = (null, pipeline.IsDeferred, false);
+            if (command.IsDeferred || command.Result is not null)
+                continue;
+            Workspace.BeginCommand(command);
+            yield return Phase.Evaluation;
+            _mustRunAlone = count == 0 && Workspace.CrossesParts;
+            if (Workspace.CrossesParts || (count > 0 && Workspace.IsFull))
+            {
+                Workspace.Undo();
+                break;
+            }
+            command.Abort ??= Workspace.Violation;
+            if (command.IsDeferred || command.Abort is not null)
+                Workspace.Undo();
+            (pipeline.IsDeferred, command.HasWrites) = (command.IsDeferred, Workspace.HasWrites);
+            // A script that has exceeded a limit must not delay its group again, unless a wrong guess may be the cause.
+            if (command is { IsDeferred: false, Abort.Kind: ResultKind.Refused } && !Workspace.HasGuesses)
+                command.Result = command.Abort;
+        }
+        if (count == _batch.Count || _mustRunAlone)
+            yield break;
+        _batch.RemoveRange(count, _batch.Count - count);
+        _maxCommands = count;
+    }
+
+    private void SetResults(in OperationResult result)
+    {
+        if (result.Kind == ResultKind.Done)
+            (_progressMs, _maxCommands) = (context.NowMs, Math.Min(2 * _maxCommands, MaxCommands));
+        if (result.Kind == ResultKind.Refused)
+        {
+            _pipelines.ForEach(pipeline => pipeline.IsDeferred = false);
+            // A cell that has just failed can leave too little time for the others. Its keys are refused quickly from now on.
+            if (result.Reason == RefusalCode.TimedOut && _batch[0].Pipeline.SpansCells && !_hasTimedOut)
+            {
+                _hasTimedOut = true;
+                return;
+            }
+            if (context.MultiCellMap is not null && TryRefuseUnavailable(result.Reason))
+                return;
+            // One unavailable key or invalid write must not fail the other commands, so they are repeated in smaller numbers.
+            if (_batch.Count > 1 && (result.Reason != RefusalCode.TimedOut || _batch[0].Pipeline.SpansCells))
+            {
+                _maxCommands = _batch.Count / 2;
+                return;
+            }
+        }
+        foreach (var (pipeline, command) in _batch)
+        {
+            if (command.IsDeferred && result.Kind != ResultKind.Refused)
+                continue;
+            pipeline.CompletedCount++;
+            var own = _transaction is null || result.Kind == ResultKind.Refused ? result : _transaction.GetResult(command.Part);
+            command.Result ??= own.Kind switch
+            {
+                ResultKind.Done => command.Abort ?? OperationResult.Applied,
+                ResultKind.Unknown when !command.HasWrites => GetResultWithoutWrites(command),
+                _ => own,
+            };
+            if (command.HasWrites && own.Kind == ResultKind.Unknown)
+                pipeline.WriteToFence = context.Rules.Groups.GetWriteToFence(own);
+        }
+    }
+
+    // Refuses the commands whose keys the transaction could not reach. The next transaction repeats the others.
+    private bool TryRefuseUnavailable(RefusalCode reason)
+    {
+        var hasRefused = false;
+        foreach (var (_, command) in _batch)
+        {
+            for (var i = 0; i < command.Keys.Count && command.Result is null; i++)
+            {
+                var outage = _transaction?.FindOutage(command.Keys[i].Key);
+                command.Result = outage?.Reason == reason ? outage : null;
+                hasRefused |= command.Result is not null;
+            }
+        }
+        return hasRefused;
+    }
+
+    private OperationResult GetResultWithoutWrites(GroupCommand command)
+    {
+        var result = context.Rules.Groups.GetResultWithoutWrites();
+        return command.Part < 0
+            ? result
+            : result with
+            {
+                Message = $"{result.Message} The write was sent to cell {command.Part}.",
+            };
+    }
+}

@@ -1,0 +1,213 @@
+// The commit and finish phases. If several parts write, the first one is the leader. The others are prepared before the leader
+// commits and are committed afterwards, so the parts have the same outcome unless a cell fails.
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>Commits the evaluated attempt of a transaction, and removes its locks.</summary>
+/// <param name="transaction">The transaction, which receives the result and the failures.</param>
+/// <param name="context">The state that the client's transactions share.</param>
+/// <param name="parts">The parts of the current attempt.</param>
+internal sealed class Committer(Transaction transaction, TransactionContext context, List<TransactionPart> parts)
+{
+    // The limit for the leader's commit, and again for its fence. The other parts must commit before their owners abort them.
+    private const int LeaderTimeoutMs = SlotFence.LeaderGraceMs * 2 / 5;
+
+    private TransactionRules Rules => context.Rules.Transactions;
+
+    /// <summary>Returns the result of one part of a transaction that has a result and was not refused as a whole.</summary>
+    public OperationResult GetResult(int part) =>
+        parts.Find(each => each.Id == part) switch
+        {
+            { Outcome: ResultKind.Unknown } unknown => OperationResult.Unknown(
+                $"The commit was sent{DescribeCell(" to", unknown.Slot!.Key)}, but its outcome could not be read. Either all "
+                    + "writes of the transaction are applied or none is. Read the keys before retrying."
+            ),
+            { Outcome: ResultKind.Refused, Proposal: not null } aborted => OperationResult.Refused(
+                RefusalCode.TimedOut,
+                $"The commit{DescribeCell(" in", aborted.Slot!.Key)} was aborted, because it waited too long for the commands "
+                    + "of another cell. Nothing was written, so it is safe to retry."
+            ),
+            _ => OperationResult.Applied,
+        };
+
+    private static (Key, Operation) CreateSlotWrite(TransactionPart part, CommitRecord record) =>
+        (part.Slot!.Key, Operation.CompareAndSet(part.Slot.Version, record.Encode()));
+
+    public IEnumerable<Phase> Commit()
+    {
+        var writers = parts.FindAll(part => part.Keys.Exists(key => key.HasChanges));
+        if (writers.Count == 0)
+        {
+            transaction.Result = OperationResult.Applied;
+            yield break;
+        }
+        foreach (var phase in writers.SelectMany(JournalReads))
+            yield return phase;
+        if (transaction.HasFailed || transaction.TryTimeOut())
+            yield break;
+        var (leader, followers) = (writers[0], writers[1..]);
+        var writes = writers.ConvertAll(part => Propose(part, leader));
+        if (transaction.Result is not null)
+            yield break;
+        if (followers.Count > 0)
+        {
+            var prepare = new Phase(writes[1..], transaction.RemainingUntilCommitMs) { IsUrgent = true };
+            yield return prepare;
+            OnPrepared(followers, prepare.Results);
+            if (transaction.HasFailed || transaction.TryTimeOut())
+                yield break;
+        }
+        foreach (var phase in CommitLeader(leader, writes[0], followers.Count > 0 ? LeaderTimeoutMs : int.MaxValue))
+            yield return phase;
+        if (leader.Outcome == ResultKind.Refused)
+            yield break;
+        foreach (var phase in followers.Count > 0 ? CommitFollowers(leader, followers) : [])
+            yield return phase;
+        transaction.Result = GetResult(leader.Id);
+    }
+
+    private (Key, Operation) Propose(TransactionPart part, TransactionPart leader)
+    {
+        TransactionWrite[] writes = [.. part.Keys.Select(key => key.Write).OfType<TransactionWrite>()];
+        part.Proposal = new CommitRecord(part.Lock!.Id.Attempt, writes, part.Backups) { JournalId = part.JournalId };
+        var record = part == leader ? part.Proposal : part.Proposal with { Leader = (leader.Lock!.Id, leader.Lock.SlotVersion) };
+        var (slot, operation) = CreateSlotWrite(part, record);
+        if (Validate(writes, operation.Value!.Length) is { } error)
+            transaction.Result = OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.");
+        return (slot, operation);
+    }
+
+    private void OnPrepared(List<TransactionPart> followers, OperationResult[] results)
+    {
+        foreach (var (part, result) in followers.Zip(results))
+        {
+            if (transaction.HasSucceeded(result, part.Slot!.Key, part))
+                part.Slot.Version = result.Version;
+            part.ReusesSlot = false;
+        }
+        if (Array.Exists(results, result => result is { Kind: ResultKind.Done, Outcome: not Outcome.Applied }))
+            transaction.OnAbortedByOwner();
+    }
+
+    private IEnumerable<Phase> CommitLeader(TransactionPart leader, (Key, Operation) write, int maxMs)
+    {
+        var commit = new Phase([write], Math.Min(transaction.RemainingMs, maxMs)) { IsUrgent = true };
+        yield return commit;
+        if (commit.Results[0].Kind == ResultKind.Unknown)
+        {
+            foreach (var phase in DetermineOutcome(leader, Math.Min(transaction.RemainingMs, maxMs)))
+                yield return phase;
+        }
+        else if (commit.Results[0].Reason == RefusalCode.TimedOut && commit.TimeoutMs == maxMs)
+        {
+            transaction.HasFailed = true; // The transaction has time for another attempt.
+        }
+        else if (transaction.HasSucceeded(commit.Results[0], leader.Slot!.Key, leader))
+        {
+            transaction.OnSlotWritten(leader, commit.Results[0]);
+            leader.Outcome = ResultKind.Done;
+        }
+        else if (commit.IsDone)
+        {
+            transaction.OnAbortedByOwner();
+        }
+    }
+
+    // The followers also commit if the leader's outcome is unknown, because their commands do not depend on its cell.
+    private IEnumerable<Phase> CommitFollowers(TransactionPart leader, List<TransactionPart> followers)
+    {
+        var writes = followers.ConvertAll(part => CreateSlotWrite(part, part.Proposal!));
+        var commit = new Phase(writes, Math.Max(transaction.RemainingMs, LeaderTimeoutMs)) { IsUrgent = true };
+        yield return commit;
+        foreach (var (part, result) in followers.Zip(commit.Results))
+        {
+            if (result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
+            {
+                transaction.OnSlotWritten(part, result);
+                part.Outcome = ResultKind.Done;
+                continue;
+            }
+            leader.ReusesSlot = false; // The owners of the follower's keys may still need the leader's outcome.
+            foreach (
+                var phase in DetermineOutcome(part, result.Kind == ResultKind.Done ? commit.TimeoutMs : transaction.RemainingMs)
+            )
+                yield return phase;
+        }
+    }
+
+    private IEnumerable<Phase> JournalReads(TransactionPart part)
+    {
+        if (
+            transaction.HasFailed
+            || part.Backups is not { } backups
+            || !RunningBackup.Decode(backups).Exists(backup => backup.IsJournaling)
+        )
+            yield break;
+        part.JournalId = context.CreateJournalId();
+        var unchanged = part.Keys.FindAll(key => !key.HasChanges && !ReservedKeys.Contains(key.Key));
+        foreach (var key in unchanged.Where(key => key.IsValueDiscarded))
+            (key.NeedsValue, transaction.HasFailed) = (true, true);
+        if (transaction.HasFailed || unchanged.Count == 0)
+            yield break;
+        var puts = new Phase(ReadJournal.CreatePuts(context, unchanged, part), transaction.RemainingUntilCommitMs)
+        {
+            IsUrgent = true,
+        };
+        yield return puts;
+        if (!Array.TrueForAll(puts.Results, result => transaction.HasSucceeded(result, part.Slot!.Key, part)))
+            yield break;
+        var list = transaction.CreateCheck([], [part.Slot!.Key]);
+        yield return list;
+        if (transaction.HasSucceeded(list.Results[0], part.Slot.Key, part))
+            part.Backups = ReadJournal.KeepJournaling(backups, list.Results[0].Value);
+    }
+
+    // An invalid write must never commit, because its key would stay unchanged while the others change.
+    private string? Validate(TransactionWrite[] writes, int commitBytes) =>
+        writes
+            .Select(write => (write.Key, Finish: TransactionStep.CreateFinish(default, write)))
+            .Select(request => context.Limits.ValidateRequest(request.Key, request.Finish) ?? request.Finish.ValidationError)
+            .FirstOrDefault(error => error is not null)
+        ?? context.Limits.ValidateCommit(commitBytes);
+
+    private IEnumerable<Phase> DetermineOutcome(TransactionPart part, long availableMs)
+    {
+        var endMs = context.NowMs + availableMs;
+        var fence = new SlotFence(part.Lock!.Id, part.Lock.SlotVersion, Rules, () => endMs - context.NowMs);
+        part.ReusesSlot = false;
+        foreach (var phase in availableMs > 0 ? fence.Run(Rules.FencesUnknownCommit) : [])
+            yield return phase;
+        part.Outcome =
+            !fence.IsDone || !Rules.ShowsOutcome(fence.Value) ? ResultKind.Unknown
+            : fence.Commit is null ? ResultKind.Refused
+            : ResultKind.Done;
+    }
+
+    public IEnumerable<Phase> Finish(long timeoutMs)
+    {
+        List<(Key, Operation)> requests = [];
+        foreach (var part in parts)
+        {
+            // The locks must stay while a commit may still arrive. The owners resolve them.
+            if (part.Lock is null || part.Outcome == ResultKind.Unknown)
+                continue;
+            var commit = part.Outcome == ResultKind.Done ? part.Proposal : null;
+            part.ReusesSlot &= commit?.Backups is null; // A running backup needs the commit.
+            var lockedKeys = part.Keys.Where(key => key.MayBeLocked).Select(key => key.Key);
+            requests.AddRange(CommitRecord.CreateFinish(part.Lock.Id, lockedKeys, commit, 0).Requests);
+        }
+        if (!Rules.FinishesBeforeReuse && parts.Exists(part => part.Outcome == ResultKind.Done))
+            transaction.ReturnSlots();
+        if (requests.Count == 0)
+            yield break;
+        var finish = new Phase(requests, timeoutMs) { IsUrgent = true };
+        yield return finish;
+        if (!finish.IsDone)
+            parts.ForEach(part => part.ReusesSlot &= part.Outcome != ResultKind.Done);
+    }
+
+    private string DescribeCell(string preposition, Key key) =>
+        context.MultiCellMap is { } map ? $"{preposition} cell {map.Locate(key).Cell}" : "";
+}

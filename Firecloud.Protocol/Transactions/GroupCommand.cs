@@ -1,0 +1,49 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>A key that a command declares.</summary>
+/// <param name="Key">The key.</param>
+/// <param name="MayWrite">True if the command may write the key.</param>
+/// <param name="NeedsValue">False if the command depends at most on whether the key exists.</param>
+internal readonly record struct KeyUse(Key Key, bool MayWrite, bool NeedsValue);
+
+/// <summary>A unit that a <see cref="CommandGroup"/> applies entirely or not at all, such as a command, a script or an EXEC.</summary>
+internal class GroupCommand
+{
+    /// <summary>Gets the keys that are acquired before the evaluation. A key can have several uses.</summary>
+    public List<KeyUse> Keys { get; } = [];
+
+    /// <summary>
+    /// Gets or sets a name that stands for the command's undeclared keys in the <see cref="GroupQueue"/>, or null if the command
+    /// is expected to have none. The name affects only performance.
+    /// </summary>
+    public Key? UndeclaredKeys { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether the evaluation can use keys that the command has not declared.</summary>
+    public bool MayUseAnyKey { get; set; }
+
+    /// <summary>Gets or sets the estimated size of the values that the command reads or writes, in bytes.</summary>
+    public long Bytes { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether the latest evaluation has published a message.</summary>
+    public bool Publishes { get; set; }
+
+    /// <summary>Gets or sets the result with which the latest evaluation aborted the command, or null.</summary>
+    public OperationResult? Abort { get; set; }
+
+    /// <summary>
+    /// Gets or sets a value indicating whether the latest evaluation could not complete. The command and the rest of its pipeline
+    /// are then returned without a result.
+    /// </summary>
+    public bool IsDeferred { get; set; }
+
+    /// <summary>Gets or sets the final result, or null if the command has not run.</summary>
+    public OperationResult? Result { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether the latest evaluation has changed a key.</summary>
+    internal bool HasWrites { get; set; }
+
+    /// <summary>Gets or sets the <see cref="TransactionPart.Id"/> of the command's keys in the current transaction.</summary>
+    internal int Part { get; set; }
+}

@@ -1,0 +1,128 @@
+using System.Runtime.InteropServices;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>
+/// Combines the pipelines of one user into groups. A pipeline starts immediately unless it shares a key with an earlier group.
+/// The pipelines that wait for the same group form the next one, so they share its locks and its commit instead of competing for
+/// them. Only pipelines that use the same cells are combined, so that a failed cell delays no other pipeline. Safety does not
+/// depend on the queue. The class is not thread-safe.
+/// </summary>
+/// <param name="context">The state that the transactions share.</param>
+/// <param name="timeoutMs">The timeout of a transaction, in milliseconds.</param>
+internal sealed class GroupQueue(TransactionContext context, int timeoutMs)
+{
+    private readonly Dictionary<(Key Key, UInt128 Cells), Entry> _lastByKey = [];
+    private readonly Dictionary<CommandGroup, Entry> _running = [];
+    private readonly List<Key> _keys = [];
+    private readonly HashSet<Entry> _blockers = [];
+    private long _lastSerial;
+
+    /// <summary>Adds a pipeline, and returns its group if the host must start it now.</summary>
+    public CommandGroup? Add(Pipeline pipeline)
+    {
+        pipeline.SubmittedMs = context.NowMs;
+        var (commands, newest) = (pipeline.Commands, default(Entry));
+        var (map, cells) = (context.MultiCellMap, UInt128.Zero);
+        foreach (var command in commands)
+        {
+            foreach (var use in command.Keys)
+            {
+                _keys.Add(use.Key);
+                if (map is not null)
+                    cells |= UInt128.One << map.Locate(use.Key).Cell;
+            }
+            if (command.UndeclaredKeys is { } name)
+                _keys.Add(name);
+        }
+        pipeline.SpansCells = UInt128.PopCount(cells) > 1;
+        foreach (var key in _keys)
+        {
+            if (
+                _lastByKey.TryGetValue((key, cells), out var blocker)
+                && _blockers.Add(blocker)
+                && !(newest?.Serial > blocker.Serial)
+            )
+                newest = blocker;
+        }
+        // A group waits only for older groups, so no cycle can form.
+        var entry = newest is { IsRunning: true } ? newest.Next : newest;
+        if (entry is null || entry.CommandCount + commands.Count > CommandGroup.MaxCommands)
+        {
+            entry = new Entry(new CommandGroup(context, timeoutMs), ++_lastSerial, cells);
+            newest?.Next = entry;
+        }
+        Join(entry, pipeline);
+        entry.CommandCount += commands.Count;
+        return entry.IsRunning ? Start(entry) : null;
+    }
+
+    /// <summary>Removes a group that has ended, and returns the groups that the host must start now.</summary>
+    public List<CommandGroup> Remove(CommandGroup group)
+    {
+        Invariant.That(_running.Remove(group, out var entry));
+        foreach (var key in entry!.Keys)
+        {
+            if (_lastByKey.Remove((key, entry.Cells), out var last) && last != entry)
+                _lastByKey[(key, entry.Cells)] = last;
+        }
+        List<CommandGroup> ready = [];
+        foreach (var successor in entry.Successors)
+        {
+            if (--successor.BlockerCount == 0)
+                ready.Add(Start(successor));
+        }
+        return ready;
+    }
+
+    private void Join(Entry entry, Pipeline pipeline)
+    {
+        entry.Group.Add(pipeline);
+        foreach (var blocker in _blockers)
+        {
+            if (blocker == entry || blocker.Successors.Contains(entry))
+                continue;
+            blocker.Successors.Add(entry);
+            entry.BlockerCount++;
+        }
+        foreach (var key in _keys)
+        {
+            ref var last = ref CollectionsMarshal.GetValueRefOrAddDefault(_lastByKey, (key, entry.Cells), out _);
+            if (last != entry)
+                entry.Keys.Add(key);
+            last = entry;
+        }
+        _keys.Clear();
+        _blockers.Clear();
+    }
+
+    private CommandGroup Start(Entry entry)
+    {
+        _running.Add(entry.Group, entry);
+        return entry.Group;
+    }
+
+    private sealed class Entry(CommandGroup group, long serial, UInt128 cells)
+    {
+        public CommandGroup Group => group;
+
+        public long Serial => serial;
+
+        // One bit for each cell, modulo 128.
+        public UInt128 Cells => cells;
+
+        public List<Key> Keys { get; } = [];
+
+        public List<Entry> Successors { get; } = [];
+
+        // The waiting group that later pipelines join if they share a key with this one.
+        public Entry? Next { get; set; }
+
+        public int BlockerCount { get; set; }
+
+        public int CommandCount { get; set; }
+
+        public bool IsRunning => BlockerCount == 0;
+    }
+}

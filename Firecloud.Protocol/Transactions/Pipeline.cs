@@ -1,0 +1,47 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>Consecutive commands of one connection, which take effect in their order.</summary>
+/// <param name="commands">The commands. The list must not change until the pipeline has completed.</param>
+/// <param name="priority">The result of <see cref="TransactionContext.CreatePriority"/>.</param>
+internal abstract class Pipeline(IReadOnlyList<GroupCommand> commands, long priority)
+{
+    private volatile IReadOnlyList<GroupCommand> _commands = commands;
+
+    /// <summary>Gets the commands, or an empty list if the pipeline has been canceled.</summary>
+    public IReadOnlyList<GroupCommand> Commands => _commands;
+
+    public long Priority => priority;
+
+    /// <summary>Gets a value indicating whether the user may lock keys, which needs write rights.</summary>
+    public bool MayLock { get; init; } = true;
+
+    /// <summary>Gets the number of commands at the start of the pipeline that have a result.</summary>
+    public int CompletedCount { get; internal set; }
+
+    /// <summary>Gets the write that the connection must fence before it runs another command, or null.</summary>
+    public UnknownWrite? WriteToFence { get; internal set; }
+
+    /// <summary>Gets or sets the time of the submission, on the monotonic clock in milliseconds.</summary>
+    internal long SubmittedMs { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether the declared keys were in several cells at the submission.</summary>
+    internal bool SpansCells { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether a command of the current evaluation was deferred.</summary>
+    internal bool IsDeferred { get; set; }
+
+    /// <summary>Releases the commands that have not started. Any thread may call this method.</summary>
+    public void Cancel() => _commands = [];
+
+    /// <summary>Charges the memory of the values that a group has read. It can run on any thread.</summary>
+    /// <param name="bytes">The total size of the values in bytes, which replaces the previous total.</param>
+    /// <returns>The refusal if the values do not fit, or null.</returns>
+    public virtual OperationResult? ChargeReads(long bytes) => null;
+
+    /// <summary>
+    /// Returns the pipeline to its connection, which must submit the commands after <see cref="CompletedCount"/> again.
+    /// </summary>
+    public abstract void Complete();
+}

@@ -1,0 +1,56 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>
+/// The keys of an attempt that share a commit slot, and whose writes are therefore atomic. Only a command group that spans
+/// several cells has more than one part. See "Groups across cells" in docs/internals/command-groups.md.
+/// </summary>
+/// <param name="id">The ID of the part.</param>
+internal sealed class TransactionPart(int id)
+{
+    /// <summary>The ID of the only part of an undivided transaction.</summary>
+    public const int Whole = -1;
+
+    /// <summary>Gets the number of the cell that should store the slot, or a negative number for the cell of any key.</summary>
+    public int Id => id;
+
+    public List<TransactionKey> Keys { get; } = [];
+
+    public CommitSlot? Slot { get; set; }
+
+    /// <summary>Gets or sets a value indicating whether the slot returns to the pool after the attempt.</summary>
+    public bool ReusesSlot { get; set; }
+
+    public TransactionLock? Lock { get; set; }
+
+    /// <inheritdoc cref="CommitRecord.Backups"/>
+    public byte[]? Backups { get; set; }
+
+    /// <inheritdoc cref="CommitRecord.JournalId"/>
+    public ulong JournalId { get; set; }
+
+    /// <summary>Gets or sets the commit that the attempt proposes, or null if the part writes nothing.</summary>
+    public CommitRecord? Proposal { get; set; }
+
+    /// <summary>Gets or sets the outcome of the proposal.</summary>
+    public ResultKind Outcome { get; set; } = ResultKind.Refused;
+
+    /// <summary>Returns the keys whose shards are best suited for the slot.</summary>
+    /// <param name="map">The cluster map if it has several cells, or null.</param>
+    public Key[] GetSlotKeys(ClusterMap? map)
+    {
+        if (map is null)
+            return [(Keys.Find(key => key.MayWrite) ?? Keys[0]).Key];
+        var best = Keys.Min(GetRank);
+        return [.. Keys.Where(key => GetRank(key) == best).Select(key => key.Key)];
+
+        // A new key in a moving shard needs both cells of the move.
+        (bool, bool, bool) GetRank(TransactionKey key) =>
+            (map.Locate(key.Key).Cell != id, !key.MayWrite, map.Locate(key.Key).Source is not null);
+    }
+
+    /// <summary>Returns one key that may be written from each cell other than the cell of the slot.</summary>
+    public IEnumerable<Key> GetKeysOfOtherCells(ClusterMap map) =>
+        Keys.Where(key => key.MayWrite).Select(key => key.Key).Prepend(Slot!.Key).DistinctBy(key => map.Locate(key).Cell).Skip(1);
+}

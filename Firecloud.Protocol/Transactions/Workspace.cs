@@ -1,0 +1,257 @@
+using System.Runtime.InteropServices;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>
+/// The local copy of the keys on which the commands of a group are evaluated. The state of a key that has not been acquired is
+/// guessed, and the guess is verified before any result of the evaluation is used.
+/// </summary>
+/// <param name="context">The state that the transactions share.</param>
+/// <param name="payer">The pipeline that is charged for the values that are read.</param>
+internal sealed class Workspace(TransactionContext context, Pipeline payer)
+{
+    // A smaller value is kept even if no command needs it, because a running backup may.
+    private const int MinDiscardedBytes = 256;
+
+    // Evaluations with wrong guesses leave unused keys behind.
+    private const int MaxAcquiredKeys = 4 * Transaction.MaxKeys;
+
+    private readonly Dictionary<Key, Entry> _entries = [];
+    private readonly List<(Entry Entry, OperationResult State, KeyTransaction Changes)> _guesses = [];
+    private readonly List<(Entry Entry, KeyTransaction Changes)> _savepoint = [];
+    private readonly SizeLimits _limits = context.Limits;
+    private readonly ClusterMap? _map = context.Rules.Groups.SeparatesCells ? context.MultiCellMap : null;
+    private int _lastKeylessPart = TransactionPart.Whole;
+    private int _part;
+    private long _wallMs;
+    private long _readBytes;
+    private int _writeCount;
+    private int _commandKeyCount;
+
+    /// <summary>Gets or sets a value indicating whether the host should read unknown keys and call <see cref="Guess"/>.</summary>
+    public bool WantsHints { get; set; }
+
+    /// <summary>Gets the size of the changed keys and their values, in bytes.</summary>
+    public long WrittenBytes { get; private set; }
+
+    /// <summary>Gets the total size of the values on which operations have been evaluated, in bytes.</summary>
+    public long ProcessedBytes { get; private set; }
+
+    /// <summary>Gets the number of the current evaluation of a command.</summary>
+    public int CommandNumber { get; private set; }
+
+    /// <summary>
+    /// Gets the refusal of the current command if it has exceeded a limit, or null. The host should then stop it.
+    /// </summary>
+    public OperationResult? Violation =>
+        ReadFailure
+        ?? Transaction.ValidateKeyCount(_entries.Count > MaxAcquiredKeys ? _entries.Count : _commandKeyCount)
+        ?? (
+            _limits.ValidateCommit(WrittenBytes) is { } error
+                ? OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.")
+                : null
+        );
+
+    /// <summary>Gets the refusal of the whole evaluation if a value did not fit into memory, or null.</summary>
+    internal OperationResult? ReadFailure { get; private set; }
+
+    internal int KeyCount => _entries.Count;
+
+    /// <summary>Gets a value indicating whether the commands so far may not fit into one transaction.</summary>
+    internal bool IsFull =>
+        _entries.Count > Transaction.MaxKeys
+        || WrittenBytes + ((_writeCount + 1L) * CommitRecord.MaxWriteOverheadBytes) > _limits.MaxCommitBytes;
+
+    /// <summary>Gets a value indicating whether the current command has used an undeclared key of another part.</summary>
+    internal bool CrossesParts { get; private set; }
+
+    internal bool HasGuesses => _guesses.Count > 0;
+
+    /// <summary>Gets a value indicating whether the evaluation depends on an absent key not having existed in between.</summary>
+    internal bool WatchesAbsentKey { get; private set; }
+
+    /// <summary>Gets a value indicating whether the current command has written a key.</summary>
+    internal bool HasWrites { get; private set; }
+
+    /// <summary>Returns true if the key has been declared or guessed.</summary>
+    public bool Contains(Key key) => _entries.ContainsKey(key);
+
+    /// <summary>Adds an unknown key with the result of a Peek as its guessed state. Any other result means absent.</summary>
+    public void Guess(Key key, in OperationResult hint)
+    {
+        var entry = _entries[key] = new Entry(key) { NeedsValue = true, Part = _part };
+        var isValid = hint is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
+        var state = isValid ? Filter(key, hint) : default;
+        entry.Reset(isValid && ReadFailure is null ? state : OperationResult.Applied with { Number = _wallMs });
+        _guesses.Add((entry, entry.Read, entry.Changes));
+    }
+
+    /// <summary>Evaluates an operation of the current command, and returns its result without a version.</summary>
+    public OperationResult Run(Key key, Operation operation)
+    {
+        if (!_entries.TryGetValue(key, out var entry))
+        {
+            Guess(key, default);
+            entry = _entries[key];
+        }
+        CrossesParts |= entry.Part != _part;
+        if (entry.LastUser != CommandNumber)
+            (entry.LastUser, _commandKeyCount) = (CommandNumber, _commandKeyCount + 1);
+        ProcessedBytes +=
+            (entry.Changes.Current.Value?.Length ?? 0) + (operation.Value?.Length ?? 0) + (operation.Update?.Offset ?? 0);
+        if (operation.IsRead)
+            return entry.Run(operation, _limits.MaxValueBytes);
+        if (!entry.MayWrite && entry.IsAcquired)
+            _guesses.Add((entry, entry.Read, entry.Changes));
+        if (entry.LastWriter != CommandNumber)
+            _savepoint.Add((entry, entry.Changes.Save()));
+        (entry.MayWrite, entry.LastWriter) = (true, CommandNumber);
+        var before = entry.Changes.Current;
+        CountWrite(entry, -1);
+        var result = entry.Run(operation, _limits.MaxValueBytes);
+        CountWrite(entry, 1);
+        HasWrites |= entry.Changes.Current != before;
+        return result;
+    }
+
+    /// <summary>Returns true if a declared key has been written since the Peek that returned the given result.</summary>
+    public bool HasChangedSince(Key key, in OperationResult watched)
+    {
+        var entry = _entries[key];
+        WatchesAbsentKey |= entry.Read.Value is null;
+        return context.Rules.Groups.HasChanged(watched, entry.Read, entry.HasChanges);
+    }
+
+    /// <summary>Returns the committed version of a key if the given evaluation was the last to write it, or none.</summary>
+    public RecordVersion GetVersionWrittenBy(int commandNumber, Key key) =>
+        _entries[key] is var entry && entry.LastWriter == commandNumber ? entry.NewVersion : RecordVersion.None;
+
+    /// <summary>Assigns a command to a part and adds its keys. Returns false if it must wait for the next transaction.</summary>
+    internal bool TryDeclare(GroupCommand command)
+    {
+        if ((_map is null ? TransactionPart.Whole : SelectPart(command, _map)) is not { } part)
+            return false;
+        command.Part = part;
+        foreach (var use in command.Keys)
+        {
+            ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_entries, use.Key, out _);
+            entry ??= new Entry(use.Key) { Part = part };
+            entry.MayWrite |= use.MayWrite;
+            entry.NeedsValue |= use.NeedsValue;
+        }
+        return true;
+    }
+
+    /// <summary>Returns the declared keys.</summary>
+    /// <param name="needsAllValues">True if a command may use keys that only other commands have declared.</param>
+    internal TransactionKey[] GetKeys(bool needsAllValues)
+    {
+        TransactionKey[] keys = [.. _entries.Values];
+        foreach (var key in keys)
+            key.NeedsValue |= needsAllValues;
+        return keys;
+    }
+
+    /// <summary>Charges a value that has been read, or replaces it with an empty one.</summary>
+    internal OperationResult Filter(Key key, OperationResult result)
+    {
+        if (!result.ValueKnown || !_entries.TryGetValue(key, out var entry))
+            return result;
+        var bytes = result.Value?.Length ?? 0;
+        entry.IsValueDiscarded = !entry.NeedsValue && bytes >= MinDiscardedBytes;
+        var keptBytes = entry.IsValueDiscarded ? 0 : bytes;
+        if (keptBytes != entry.ReadBytes)
+        {
+            (_readBytes, entry.ReadBytes) = (_readBytes + keptBytes - entry.ReadBytes, keptBytes);
+            ReadFailure ??= payer.ChargeReads(_readBytes);
+        }
+        return entry.IsValueDiscarded || (ReadFailure is not null && bytes > 0) ? result with { Value = [] } : result;
+    }
+
+    /// <summary>Discards all changes and guesses, and keeps only the given keys.</summary>
+    internal void Reset(IReadOnlyList<TransactionKey> keys)
+    {
+        if (keys.Count != _entries.Count)
+        {
+            _entries.Clear();
+            foreach (var key in keys)
+                _entries.Add(key.Key, (Entry)key);
+            _readBytes = _entries.Values.Sum(entry => (long)entry.ReadBytes);
+        }
+        foreach (var key in keys)
+        {
+            key.Reset(key.Read);
+            _wallMs = key.WallMs;
+        }
+        _guesses.Clear();
+        (WrittenBytes, _writeCount, WatchesAbsentKey) = (0, 0, false);
+    }
+
+    /// <summary>Sets the savepoint for the next command.</summary>
+    internal void BeginCommand(GroupCommand command)
+    {
+        (_part, CrossesParts) = (command.Part, false);
+        _savepoint.Clear();
+        (CommandNumber, _commandKeyCount, HasWrites) = (CommandNumber + 1, 0, false);
+    }
+
+    /// <summary>Removes the writes of the current command.</summary>
+    internal void Undo()
+    {
+        foreach (var (entry, changes) in _savepoint)
+        {
+            CountWrite(entry, -1);
+            context.Rules.Groups.Undo(entry.Changes, changes);
+            CountWrite(entry, 1);
+        }
+        HasWrites = false;
+    }
+
+    internal void AcquireGuesses(Transaction transaction) => _guesses.ForEach(guess => transaction.Acquire(guess.Entry));
+
+    /// <summary>Keeps the changes of the evaluation and returns true if all guessed keys have their guessed states.</summary>
+    internal bool TryConfirmGuesses()
+    {
+        if (!_guesses.TrueForAll(guess => context.Rules.Groups.IsGuessRight(guess.State, guess.Entry.Read)))
+            return false;
+        foreach (var (entry, _, changes) in _guesses)
+            entry.Changes = changes;
+        _guesses.Clear();
+        return true;
+    }
+
+    // Commands that share a key must commit together, and a command's slot must be in one of its own cells.
+    private int? SelectPart(GroupCommand command, ClusterMap map)
+    {
+        if (command.Keys.Count == 0)
+            return --_lastKeylessPart;
+        int? shared = null;
+        foreach (var use in command.Keys)
+        {
+            if (_entries.TryGetValue(use.Key, out var entry) && (shared ??= entry.Part) != entry.Part)
+                return null;
+        }
+        if (shared is null)
+            return command.Keys.Min(use => (!use.MayWrite, map.Locate(use.Key).Cell)).Cell;
+        return command.Keys.Exists(use => map.Locate(use.Key).Cell == shared) ? shared : null;
+    }
+
+    private void CountWrite(Entry entry, int sign)
+    {
+        if (!entry.HasChanges)
+            return;
+        WrittenBytes += sign * (entry.Key.Length + (entry.Changes.Current.Value?.Length ?? 0));
+        _writeCount += sign;
+    }
+
+    private sealed class Entry(Key key) : TransactionKey(key, mayWrite: false)
+    {
+        public int ReadBytes { get; set; }
+
+        // The numbers of the last commands that have used and written the key.
+        public int LastUser { get; set; }
+
+        public int LastWriter { get; set; }
+    }
+}

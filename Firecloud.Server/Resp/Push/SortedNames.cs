@@ -1,0 +1,36 @@
+using System.Collections.Immutable;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Server.Resp.Push;
+
+/// <summary>A set of channel names or patterns in byte order. Any thread may read, but only one at a time may write.</summary>
+internal sealed class SortedNames
+{
+    /// <summary>The bytes that a name adds to the size of a page. They also bound the number of names in a page.</summary>
+    public const int OverheadBytes = 32;
+
+    private volatile ImmutableSortedSet<byte[]> _names = ImmutableSortedSet.Create(Order);
+
+    public static IComparer<byte[]> Order { get; } = Comparer<byte[]>.Create((a, b) => a.AsSpan().SequenceCompareTo(b));
+
+    public int Count => _names.Count;
+
+    /// <summary>Adds or removes a name.</summary>
+    public void Update(byte[] name, bool isPresent) => _names = isPresent ? _names.Add(name) : _names.Remove(name);
+
+    /// <summary>Returns the first names of an interval. The cost does not depend on the names outside the page.</summary>
+    public SubscriptionPage GetPage(KeyInterval interval, int maxBytes)
+    {
+        var (names, page, bytes) = (_names, new List<byte[]>(), 0);
+        var first = names.IndexOf(interval.Start);
+        for (var i = first < 0 ? ~first : first; i < names.Count && interval.Contains(names[i]); i++)
+        {
+            if (bytes >= maxBytes)
+                return new SubscriptionPage([], page, HasMore: true);
+            page.Add(names[i]);
+            bytes += page[^1].Length + OverheadBytes;
+        }
+        return new SubscriptionPage([], page, HasMore: false);
+    }
+}

@@ -1,0 +1,79 @@
+using System.Collections.Frozen;
+using System.Text.RegularExpressions;
+
+namespace Firecloud.Server.Resp.Wire;
+
+/// <summary>
+/// Lists the errors that Redis raises for the same input as Firecloud, for the commands that can be part of a transaction or a
+/// script. A handler must never use one of these texts for a cause that only Firecloud has.
+/// </summary>
+internal static partial class RedisErrorTexts
+{
+    private static readonly FrozenSet<string> Constant = FrozenSet.Create(
+        StringComparer.Ordinal,
+        RespErrors.Syntax,
+        RespErrors.NotAnInteger,
+        RespErrors.NotAFloat,
+        RespErrors.Overflow,
+        RespErrors.WrongType,
+        RespErrors.DatabaseOutOfRange,
+        "ERR decrement would overflow",
+        "ERR offset is out of range",
+        "ERR bit offset is not an integer or out of range",
+        "ERR bit is not an integer or out of range",
+        "ERR The bit argument must be 1 or 0.",
+        "ERR must be exactly 16 hexadecimal characters",
+        "ERR If you want both the length and indexes, please just use IDX.",
+        "ERR The specified keys must contain string values",
+        "ERR no such key",
+        "ERR source and destination objects are the same",
+        "ERR NX and XX, GT or LT options at the same time are not compatible",
+        "ERR GT and LT options at the same time are not compatible",
+        "ERR An LFU maxmemory policy is not selected, access frequency not tracked.",
+        "ERR hash value is not an integer",
+        "ERR hash value is not a float",
+        "ERR invalid cursor",
+        "ERR value is out of range, must be positive",
+        "ERR numkeys should be greater than 0",
+        "ERR count should be greater than 0",
+        "ERR Number of keys can't be greater than number of args",
+        "ERR Number of keys can't be negative",
+        "ERR LIMIT can't be negative",
+        "ERR weight value is not a float",
+        "ERR XX and NX options at the same time are not compatible",
+        "ERR GT, LT, and/or NX options at the same time are not compatible",
+        "ERR INCR option supports a single increment-element pair",
+        "ERR resulting score is not a number (NaN)",
+        "ERR min or max is not a float",
+        "ERR min or max not valid string range item",
+        "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
+        "ERR syntax error, WITHSCORES not supported in combination with BYLEX",
+        "ERR Client names cannot contain spaces, newlines or special characters.",
+        "ERR lib-name cannot contain spaces, newlines or special characters.",
+        "ERR lib-ver cannot contain spaces, newlines or special characters.",
+        "ERR SCRIPT FLUSH only support SYNC|ASYNC option",
+        "ERR Wrong number of args calling Redis command from script",
+        "ERR This Redis command is not allowed from script",
+        "ERR Write commands are not allowed from read-only scripts.",
+        "NOTBUSY No scripts in execution right now.",
+        "NOPERM No permissions to access a key",
+        "NOPERM No permissions to access a channel"
+    );
+
+    public static bool Contains(string error) => Constant.Contains(error) || WithArgument().IsMatch(error);
+
+    // Each alternative is anchored at the start, so that a client's bytes in another error cannot cause a match.
+    [GeneratedRegex(
+        """
+            \A(?:
+                ERR\ (?:wrong\ number\ of\ arguments\ for|invalid\ expire\ time\ in|at\ least\ 1\ input\ key\ is\ needed\ for)
+                    \ '[a-z_|-]+'\ command\z
+                | ERR\ Unsupported\ option\x20
+                | ERR\ Unrecognized\ option\ '
+                | NOPERM\ User\ \S+\ has\ no\ permissions\ to\ run\ the\ '[a-z_|-]+'\ command(?:\z|\.\x20Log\ in)
+            )
+            """,
+        RegexOptions.IgnorePatternWhitespace
+    )]
+    private static partial Regex WithArgument();
+}

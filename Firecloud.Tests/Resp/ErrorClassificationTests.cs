@@ -1,0 +1,77 @@
+using Firecloud.Server.Resp.Wire;
+using Xunit;
+using static Firecloud.Tests.Resp.ScriptServerFixture;
+
+namespace Firecloud.Tests.Resp;
+
+/// <summary>Tests which errors count as those of Redis. In a command, "@" stands for a new key.</summary>
+[Collection(nameof(ScriptServers))]
+public sealed class ErrorClassificationTests(ScriptServerFixture fixture)
+{
+    [Theory]
+    [InlineData("SET @ x;HGET @ f")]
+    [InlineData("SET @ x;INCR @")]
+    [InlineData("SET @ x;INCRBYFLOAT @ 1")]
+    [InlineData("HSET @ f x;HINCRBYFLOAT @ f 1")]
+    [InlineData("INCRBYFLOAT @ nan")]
+    [InlineData("SET @ x NOSUCH")]
+    [InlineData("SET @ x EX 0")]
+    [InlineData("SET @ x IFDEQ 1")]
+    [InlineData("HSET @ a b c")]
+    [InlineData("EXPIRE @ 1 NOSUCH")]
+    [InlineData("RENAME @ @2")]
+    [InlineData("COPY @ @2 DB 16")]
+    [InlineData("ZADD @ 1e999 m")]
+    [InlineData("ZCOUNT @ x 1")]
+    [InlineData("ZUNION 0 @")]
+    public async Task Error_of_Redis_is_recognized_and_lets_a_script_continue(string commands)
+    {
+        var (error, inScript) = await RunAsync(commands);
+        Assert.True(RespErrors.IsRaisedByRedis(error), error);
+        Assert.Equal($"\"{error}\"", inScript);
+    }
+
+    [Theory]
+    [InlineData("INCRBYFLOAT @ 1e29")]
+    [InlineData("INCRBYFLOAT @ inf")]
+    [InlineData("INCRBYFLOAT @ 0x10")]
+    [InlineData("SET @ 1e30;INCRBYFLOAT @ 1")]
+    [InlineData("SET @ 1e28;INCRBYFLOAT @ 1e28")]
+    [InlineData("HINCRBYFLOAT @ f 1e29")]
+    [InlineData("HSET @ f 1e30;HINCRBYFLOAT @ f 1")]
+    [InlineData("HSET @ f 1e28;HINCRBYFLOAT @ f 1e28")]
+    [InlineData("ZADD @ 0x10 m")]
+    [InlineData("ZCOUNT @ 0 (0x10")]
+    [InlineData("ZUNION 1 @ WEIGHTS -0x1")]
+    [InlineData("COPY @ @2 DB 15")]
+    [InlineData("SETRANGE @ 2000000 x")]
+    [InlineData("SETBIT @ 4000000000 1")]
+    [InlineData("MEMORY STATS")]
+    [InlineData("LPUSH @ x")]
+    [InlineData("NOSUCH")]
+    public async Task Error_of_only_Firecloud_is_recognized_and_stops_a_script(string commands)
+    {
+        var (error, inScript) = await RunAsync(commands);
+        Assert.False(RespErrors.IsRaisedByRedis(error), error);
+        Assert.EndsWith("Nothing was written.", inScript, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("")]
+    [InlineData("NOSCRIPT No matching script. Please use EVAL.")]
+    [InlineData("ERR syntax error. Use FIRECLOUD.RANGE")]
+    [InlineData("ERR unknown command 'ERR Unsupported option x'")]
+    [InlineData(RespErrors.NoMemory)]
+    public void IsRaisedByRedis_returns_false_for_an_unlisted_error(string error) =>
+        Assert.False(RespErrors.IsRaisedByRedis(error));
+
+    // Returns the error of the last command, and the response of a script that repeats this command with redis.pcall.
+    private async Task<(string Error, string InScript)> RunAsync(string commands)
+    {
+        await using var client = await fixture.ConnectAsync();
+        string[][] calls = [.. commands.Replace("@", NewKey(), StringComparison.Ordinal).Split(';').Select(c => c.Split(' '))];
+        var error = (await client.PipelineAsync(calls))[^1];
+        Assert.StartsWith("-", error, StringComparison.Ordinal);
+        return (error[1..], await client.ExecuteAsync(["EVAL", "return redis.pcall(unpack(ARGV)).err", "0", .. calls[^1]]));
+    }
+}

@@ -1,0 +1,50 @@
+using Firecloud.TestSupport.Clusters;
+using Xunit;
+
+namespace Firecloud.Tests.Resp;
+
+/// <summary>Tests that keyspace events, DBSIZE and INFO report only the keys of users.</summary>
+public sealed class KeyspaceTests
+{
+    [Fact]
+    public async Task DBSIZE_and_INFO_count_only_the_keys_of_users_directly_after_each_write()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
+        await using var client = await cluster.ConnectAsync(0);
+        await using var other = await cluster.ConnectAsync(2);
+        await client.ExecuteAsync("DEL", "absent", "missing");
+        Assert.DoesNotMatch("^-", await client.ExecuteAsync("FIRECLOUD.LOCK", "job", "me", "60000"));
+        for (var round = 0; round < 5; round++)
+        {
+            Assert.Equal(":0", await other.ExecuteAsync("DBSIZE"));
+            Assert.DoesNotContain("db0", await other.ExecuteAsync("INFO", "keyspace"), StringComparison.Ordinal);
+            var responses = await client.PipelineAsync(["MSET", "a", "1", "b", "2"], ["DBSIZE"], ["SETEX", "c", "600", "3"]);
+            Assert.Equal(":2", responses[1]);
+            Assert.Contains("db0:keys=3,expires=1,", await other.ExecuteAsync("INFO", "keyspace"), StringComparison.Ordinal);
+            await client.ExecuteAsync("DEL", "a", "b", "c");
+        }
+    }
+
+    [Fact]
+    public async Task Keyspace_events_omit_the_keys_that_did_not_change()
+    {
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
+        await using var client = await cluster.ConnectAsync(0);
+        await using var subscriber = await cluster.ConnectAsync(1);
+        await client.ExecuteAsync("SET", "kept", "v");
+        await client.ExecuteAsync("SET", "deleted", "v");
+        await client.ExecuteAsync("DEL", "deleted");
+        await subscriber.ExecuteAsync("PSUBSCRIBE", "__keyspace@0__:*");
+
+        const string Commands = "DEL a;DEL b c deleted;MULTI;DEL d;SETNX kept w;GETDEL deleted;SINTERSTORE e f;EXEC";
+        for (var round = 0; round < 5; round++)
+        {
+            await client.PipelineAsync([.. Commands.Split(';').Select(command => command.Split(' '))]);
+            await client.ExecuteAsync("MGET", "a", "b", "c", "d", "e", "kept", "deleted");
+            await client.ExecuteAsync("SET", $"marker{round}", "v");
+            Assert.EndsWith($":marker{round}\", \"set\"]", await subscriber.ReadAsync(), StringComparison.Ordinal);
+        }
+        await client.ExecuteAsync("DEL", "a", "kept");
+        Assert.EndsWith(":kept\", \"del\"]", await subscriber.ReadAsync(), StringComparison.Ordinal);
+    }
+}

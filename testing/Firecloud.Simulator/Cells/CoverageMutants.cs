@@ -1,0 +1,57 @@
+// The mutants of the rules with which range reads and watches cover the shards of several cells.
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+using Firecloud.Simulator.Simulation;
+
+namespace Firecloud.Simulator.Cells;
+
+internal static class CoverageMutants
+{
+    public static IReadOnlyList<Mutant> All { get; } =
+    [
+        ForRanges<ListOnlySource>(),
+        ForRanges<ListOnlyTarget>(),
+        ForWatches<FingerprintOmitsArrival>(),
+        ForWatches<IgnoreFingerprintChange>(),
+        ForWatches<ResumeAcrossMove>(),
+        ForWatches<ReportFromBothCells>(),
+    ];
+
+    private static Mutant ForRanges<T>()
+        where T : RangeRules, new() =>
+        new(typeof(T).Name, () => new Rules { Ranges = new T() }) { PreferredSwarm = MoveSwarms.Ranges };
+
+    private static Mutant ForWatches<T>()
+        where T : WatchRules, new() =>
+        new(typeof(T).Name, () => new Rules { Watches = new T() }) { PreferredSwarm = MoveSwarms.Watches };
+
+    private sealed class ListOnlySource : RangeRules
+    {
+        public override bool CoversShard(bool isServed, uint? imported, uint? exported) => isServed || exported is not null;
+    }
+
+    private sealed class ListOnlyTarget : RangeRules
+    {
+        public override bool CoversShard(bool isServed, uint? imported, uint? exported) => isServed || imported is not null;
+    }
+
+    private sealed class FingerprintOmitsArrival : WatchRules
+    {
+        public override uint GetFingerprintEpoch(ShardLocation location) => 0;
+    }
+
+    private sealed class IgnoreFingerprintChange : WatchRules
+    {
+        public override bool RevealsMove(bool hasFingerprintChanged) => false;
+    }
+
+    private sealed class ResumeAcrossMove : WatchRules
+    {
+        public override bool CanResume(bool hasSameFingerprints) => true;
+    }
+
+    private sealed class ReportFromBothCells : WatchRules
+    {
+        public override bool MayReport(bool servedAtFullRead, bool servesNow) => true;
+    }
+}

@@ -1,0 +1,114 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+using Firecloud.Simulator.Simulation;
+
+namespace Firecloud.Simulator.Cells;
+
+/// <summary>Defines the swarms (simulation profiles) with a <see cref="CellOutage"/>, and the mutants that they detect.</summary>
+internal static class OutageSwarms
+{
+    /// <summary>Gets the swarm in which the outage is the only fault, so that the other cells must complete everything.</summary>
+    public static Swarm Outage { get; } = new("cell-outage", (_, r) => CreateOptions(r)) { VariesVotes = false };
+
+    /// <summary>Gets the swarm in which the hosts of groups also stall, so that owners resolve their prepared commits.</summary>
+    public static Swarm Stalls { get; } =
+        new("cell-outage-stalls", (_, r) =>
+            CreateOptions(r) with
+            {
+                TransactionStopRate = 0.02,
+                LockTimeoutMs = 40,
+                TickIntervalMs = 40,
+                CommitCleanupRate = r.Pick(0, 0.2),
+            }
+        )
+        {
+            VariesVotes = false,
+        };
+
+    public static IReadOnlyList<Swarm> All { get; } = [Outage, Stalls];
+
+    public static IReadOnlyList<Mutant> Mutants { get; } =
+    [
+        Create<GlobalBackupList>(Outage),
+        Create<SlotInRandomCell>(Outage),
+        Create<CommitWithoutLeader>(Stalls),
+        new(nameof(OneSlotPerGroup), () => new Rules { Groups = new OneSlotPerGroup() }) { PreferredSwarm = Outage },
+    ];
+
+    private static Mutant Create<T>(Swarm swarm)
+        where T : TransactionRules, new() =>
+        new(typeof(T).Name, () => new Rules { Transactions = new T() }) { PreferredSwarm = swarm };
+
+    private static SimOptions CreateOptions(SimRandom r)
+    {
+        int[][] votes = r.Next(16) switch
+        {
+            0 =>
+            [
+                [1],
+                [1, 1, 1],
+            ],
+            1 =>
+            [
+                [1, 1, 1],
+                [1],
+            ],
+            < 5 =>
+            [
+                [1],
+                [1],
+                [1],
+            ],
+            _ =>
+            [
+                [1],
+                [1],
+            ],
+        };
+        return new SimOptions
+        {
+            Cells = new CellOptions
+            {
+                Votes = votes,
+                Moves = 0,
+                HasOutage = true,
+                MeanCommandIntervalMs = 1000,
+            },
+            Shards = 2 * votes.Length,
+            Keys = 2 * votes.Length,
+            Clients = r.Pick(0, 0, 1),
+            Operations = 1,
+            Weights = [4, 2, 2, 1, 0, 0, 0, 2],
+            MaxDelayMs = r.Pick(2, 6),
+            Fifo = true,
+            MaxSyncTimeMs = r.Pick(0, 0, 0, 3),
+            MeanDetectionDelayMs = r.Pick(10, 300),
+            AllowsReconfiguration = true,
+            TickIntervalMs = 100,
+            AnnounceIntervalMs = 1000,
+            SerializesMessages = r.OneIn(16),
+            GroupTimeoutMs = TransactionWorkload.HealedTimeoutMs,
+            Gateway = new(1000, 1000, 20, 100),
+        };
+    }
+
+    private sealed class GlobalBackupList : TransactionRules
+    {
+        public override int GetBackupListShard(int shard) => 0;
+    }
+
+    private sealed class SlotInRandomCell : TransactionRules
+    {
+        public override UInt128 GetSlotName(Key key, UInt128 random) => (random << 64) | random;
+    }
+
+    private sealed class CommitWithoutLeader : TransactionRules
+    {
+        public override bool CommitsPrepared(bool hasLeaderCommitted) => true;
+    }
+
+    private sealed class OneSlotPerGroup : GroupRules
+    {
+        public override bool SeparatesCells => false;
+    }
+}

@@ -1,0 +1,242 @@
+// Redis clients at all nodes send pipelines that mix plain commands, multi-key commands, MULTI and scripts. The history must be
+// strictly serializable and must respect the program order of each connection.
+//
+// The search for a serial order is exponential in the number of concurrent requests. The clients therefore work in small teams,
+// and each team moves to a new group of keys after a few pipelines. No request spans groups, so each group is checked separately.
+using System.Collections.Concurrent;
+using System.Diagnostics;
+using System.Net.Sockets;
+using Firecloud.TestSupport.Checker;
+using Xunit;
+
+namespace Firecloud.TestSupport.Clients;
+
+/// <summary>
+/// The number of requests with each outcome, and the longest search that the checker needed for a group of keys.
+/// </summary>
+internal sealed record MixedLoadResult(int Done, int Refused, int Unknown, long MaxSteps);
+
+/// <summary>Runs Redis clients that send mixed pipelines, and checks their history.</summary>
+/// <param name="getPort">Returns a node's port, or 0 if the node is down.</param>
+/// <param name="nodes">The number of nodes.</param>
+/// <param name="seed">The seed that selects commands and keys.</param>
+internal sealed class MixedPipelineLoad(Func<int, int> getPort, int nodes, int seed)
+{
+    private const int Teams = 2;
+    private const int ClientsPerTeam = 5;
+    private const int PipelinesPerGroup = 15;
+    private const int MaxDepth = 5;
+
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(90);
+    private static readonly TimeSpan Backoff = TimeSpan.FromMilliseconds(50);
+    private static readonly string[] RefusalPrefixes = ["NOQUORUM", "BUSY", "TIMEDOUT", "NOTREADY"];
+
+    private readonly string _prefix = $"mixed-{Guid.NewGuid().ToString("N")[..6]}";
+    private readonly ConcurrentQueue<(string Group, HistoryTransaction Transaction)> _history = [];
+    private readonly int[] _pipelinesByTeam = new int[Teams];
+    private volatile TaskCompletionSource _running = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private volatile bool _isStopped;
+    private Task[] _clients = [];
+    private long _time;
+    private int _connections;
+    private int _values;
+    private int _donePipelines;
+    private int _pipelinesInFlight;
+
+    /// <summary>Runs a scenario, reads all keys, and fails the test unless the history is valid.</summary>
+    /// <param name="scenario">A function that calls <see cref="BurstAsync"/>. It must leave a quorum of nodes healthy.</param>
+    public async Task<MixedLoadResult> RunAsync(Func<Task> scenario)
+    {
+        _clients = [.. Enumerable.Range(0, Teams * ClientsPerTeam).Select(client => Task.Run(() => RunClientAsync(client)))];
+        try
+        {
+            await scenario();
+        }
+        finally
+        {
+            _isStopped = true;
+            _running.TrySetResult();
+            await Task.WhenAll(_clients);
+        }
+        await ReadAllGroupsAsync();
+        var maxSteps = _history.GroupBy(entry => entry.Group, entry => entry.Transaction).Max(group => Check([.. group]));
+        int Count(Outcome outcome) => _history.Count(entry => entry.Transaction.Outcome == outcome);
+        return new MixedLoadResult(Count(Outcome.Done), Count(Outcome.Refused), Count(Outcome.Unknown), maxSteps);
+    }
+
+    /// <summary>Lets the clients run until a number of pipelines has succeeded. The clients are idle between bursts.</summary>
+    /// <param name="pipelines">The number of pipelines. With a fault, this many succeed both before and after the fault.</param>
+    /// <param name="fault">An action that runs while requests are in flight, or null.</param>
+    public async Task BurstAsync(int pipelines, Func<Task>? fault = null)
+    {
+        _running.SetResult();
+        await WaitForPipelinesAsync(pipelines);
+        if (fault is not null)
+        {
+            await fault();
+            await WaitForPipelinesAsync(pipelines);
+        }
+        _running = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+    }
+
+    /// <summary>Waits after a burst until every request has received a reply or has lost its connection.</summary>
+    public async Task UntilIdleAsync()
+    {
+        while (Volatile.Read(ref _pipelinesInFlight) > 0)
+            await Task.Delay(10);
+    }
+
+    // Removes the requests with an unknown outcome that only put values which no client has read. If a serial order exists with
+    // such a request, one also exists without it.
+    private static List<HistoryTransaction> WithoutUnobservedWrites(List<HistoryTransaction> history)
+    {
+        var observed = history.SelectMany(t => t.Operations).Select(o => o.Response.Value).ToHashSet();
+        bool MayMatter(Operation o) => o.Kind != OperationKind.Get && (o.Value is null || observed.Contains(o.Value));
+        return history.FindAll(t => t.Outcome != Outcome.Unknown || t.Operations.Any(MayMatter));
+    }
+
+    private static bool ContainsError(RespReply reply) => reply.IsError || reply.Items.Any(ContainsError);
+
+    private static HistoryTransaction Complete(HistoryTransaction pending, MixedRequest request, RespReply reply, long time)
+    {
+        var prefix = reply.IsError ? reply.Text.Split(' ')[0] : "";
+        if (prefix == "UNKNOWN")
+            return pending;
+        if (RefusalPrefixes.Contains(prefix))
+            return pending with { Outcome = Outcome.Refused };
+        if (ContainsError(reply) || reply is { Kind: '*', IsNull: true })
+            Assert.Fail($"{string.Join("; ", request.Commands.Select(words => string.Join(' ', words)))} returned {reply}");
+        Operation[] operations = [.. request.Operations.Zip(request.Parse(reply), (o, r) => o.At(pending.Call, time, r))];
+        Assert.Equal(request.Operations.Length, operations.Length);
+        return pending with { Operations = operations, Outcome = Outcome.Done, Return = time };
+    }
+
+    private long Check(List<HistoryTransaction> group)
+    {
+        var history = WithoutUnobservedWrites(group);
+        var result = SerializabilityChecker.Check(history);
+        if (!result.IsOk)
+        {
+            var unordered = SerializabilityChecker.Check(history.Select(t => t with { Connection = null }), maxSteps: 1_000_000);
+            Assert.Fail($"Seed {seed}: {result.Verdict}. The verdict without program order is {unordered.Verdict}.\n{result}");
+        }
+        return result.Steps;
+    }
+
+    private async Task WaitForPipelinesAsync(int count)
+    {
+        var (target, clock) = (Volatile.Read(ref _donePipelines) + count, Stopwatch.StartNew());
+        for (var last = 0; Volatile.Read(ref _donePipelines) is var done && done < target; last = done)
+        {
+            if (Array.Find(_clients, client => client.IsFaulted) is { } failed)
+                await failed;
+            if (done > last)
+                clock.Restart();
+            Assert.True(clock.Elapsed < Timeout, $"No pipeline has succeeded for {Timeout}.");
+            await Task.Delay(10);
+        }
+    }
+
+    // Returns the port of the first running node, starting at the given one.
+    private int FindPort(int node) => Enumerable.Range(node, nodes).Select(n => getPort(n % nodes)).First(port => port != 0);
+
+    private MixedRequests CreateRequests(string group, Random random) =>
+        new(group, random, () => $"v{Interlocked.Increment(ref _values)}");
+
+    private async Task RunClientAsync(int client)
+    {
+        var (random, team) = (new Random(seed + client), client / ClientsPerTeam);
+        await using var connection = new Connection(this);
+        while (true)
+        {
+            await _running.Task;
+            if (_isStopped)
+                return;
+            var group = $"{_prefix}-{team}-{Interlocked.Increment(ref _pipelinesByTeam[team]) / PipelinesPerGroup}";
+            var requests = CreateRequests(group, random);
+            MixedRequest[] pipeline = [.. Enumerable.Range(0, random.Next(1, MaxDepth + 1)).Select(_ => requests.Next())];
+            if (await connection.TrySendAsync(FindPort(client), group, pipeline))
+                Interlocked.Increment(ref _donePipelines);
+            else
+                await Task.Delay(Backoff);
+        }
+    }
+
+    // These reads reveal the writes with an unknown outcome that took effect after their team had moved to other keys.
+    private async Task ReadAllGroupsAsync()
+    {
+        await using var connection = new Connection(this);
+        foreach (var group in _history.Select(entry => entry.Group).Distinct().ToList())
+        {
+            var (read, clock) = (CreateRequests(group, Random.Shared).ReadAll(), Stopwatch.StartNew());
+            while (!await connection.TrySendAsync(FindPort(0), group, [read]))
+            {
+                Assert.True(clock.Elapsed < Timeout, $"The keys of {group} could not be read for {Timeout}.");
+                await Task.Delay(Backoff);
+            }
+        }
+    }
+
+    /// <summary>A connection that records its requests. It gets a new ID whenever it reconnects.</summary>
+    private sealed class Connection(MixedPipelineLoad load) : IAsyncDisposable
+    {
+        private RespClient? _client;
+        private int _port;
+        private int _id;
+        private long _sequence;
+
+        /// <summary>Sends the requests in one write, and returns true if all of them are done.</summary>
+        public async Task<bool> TrySendAsync(int port, string group, MixedRequest[] requests)
+        {
+            using var timeout = new CancellationTokenSource(Timeout);
+            var transactions = new List<HistoryTransaction>();
+            Interlocked.Increment(ref load._pipelinesInFlight);
+            try
+            {
+                var client = await ConnectAsync(port, timeout.Token);
+                var call = Interlocked.Increment(ref load._time);
+                foreach (var request in requests)
+                {
+                    var pending = new HistoryTransaction(request.Operations, Outcome.Unknown, call, Operation.Never);
+                    transactions.Add(pending.SentOn(_id, _sequence++));
+                }
+                await client.SendAsync(
+                    [.. requests.SelectMany(r => r.Commands).SelectMany(RespClient.EncodeCommand)],
+                    timeout.Token
+                );
+                foreach (var (i, request) in requests.Index())
+                {
+                    var reply = (await client.ReadAsync(request.Commands.Length, timeout.Token))[^1];
+                    transactions[i] = Complete(transactions[i], request, reply, Interlocked.Increment(ref load._time));
+                }
+                return transactions.TrueForAll(transaction => transaction.Outcome == Outcome.Done);
+            }
+            catch (Exception e) when (e is IOException or SocketException)
+            {
+                await DisposeAsync();
+                return false;
+            }
+            finally
+            {
+                transactions.ForEach(transaction => load._history.Enqueue((group, transaction)));
+                Interlocked.Decrement(ref load._pipelinesInFlight);
+            }
+        }
+
+        public async ValueTask DisposeAsync()
+        {
+            if (_client is not null)
+                await _client.DisposeAsync();
+            _client = null;
+        }
+
+        private async Task<RespClient> ConnectAsync(int port, CancellationToken cancellationToken)
+        {
+            if (_client is not null && port == _port)
+                return _client;
+            await DisposeAsync();
+            (_port, _id, _sequence) = (port, Interlocked.Increment(ref load._connections), 0);
+            return _client = await RespClient.ConnectAsync("127.0.0.1", port, cancellationToken: cancellationToken);
+        }
+    }
+}
