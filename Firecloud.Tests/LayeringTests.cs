@@ -54,10 +54,7 @@ public sealed partial class LayeringTests
     [Theory, MemberData(nameof(Projects))]
     public void Source_folders_depend_only_on_folders_in_lower_layers(string name)
     {
-        var folders = ProductProject
-            .Get(name)
-            .SourceFiles.Select(file => file.Split('/') is [var folder, _, ..] ? folder : RootFolder)
-            .ToHashSet();
+        var folders = ProductProject.Get(name).SourceFiles.Select(GetFolder).ToHashSet();
         if (folders.Count == 1)
             return;
         var order = ReadTable($"### {name}").ConvertAll(row => row.Name);
@@ -65,6 +62,15 @@ public sealed partial class LayeringTests
             folders.SetEquals(order),
             $"The section {name} of {Document} must list exactly these folders: {string.Join(", ", folders)}."
         );
+        // The rows of a folder and its subfolders must be adjacent, or the folder as a whole could be part of a cycle.
+        foreach (var parent in order.Select(GetFolder).Where(parent => parent != RootFolder).Distinct())
+        {
+            bool IsInside(string folder) => $"{folder}/".StartsWith($"{parent}/", StringComparison.Ordinal);
+            Assert.True(
+                order.FindLastIndex(IsInside) - order.FindIndex(IsInside) + 1 == order.Count(IsInside),
+                $"{Document} must list the folders of {name}/{parent} together."
+            );
+        }
         var dependencies = GetDependencies(name);
         Assert.NotEmpty(dependencies);
         var upward = dependencies.Where(d => order.IndexOf(d.To) < order.IndexOf(d.From)).Select(d => d.Description).ToList();
@@ -103,7 +109,6 @@ public sealed partial class LayeringTests
         Assert.All(project.SourceFiles, file => Assert.DoesNotMatch(@"\bI?FirecloudClient\b", project.ReadFile(file)));
     }
 
-    // The other tests infer a type's folder from its namespace, so the two must match.
     [Theory, MemberData(nameof(Projects))]
     public void Namespaces_follow_folders(string name)
     {
@@ -112,7 +117,11 @@ public sealed partial class LayeringTests
         {
             var expected = ExceptionalNamespaces.GetValueOrDefault($"{name}/{file}")
                 ?? string.Join('.', file.Split('/')[..^1].Prepend(project.RootNamespace));
-            var declared = NamespaceDeclaration().Match(project.ReadFile(file)).Groups[1].Value;
+            var source = project.ReadFile(file);
+            var declared = NamespaceDeclaration().Match(source).Groups[1].Value;
+            // Applications need only one using directive for the client's public types.
+            if (name == "Firecloud.Client" && declared == name && source.Contains("\npublic ", StringComparison.Ordinal))
+                continue;
             Assert.True(declared == expected, $"{name}/{file} must declare the namespace '{expected}', not '{declared}'.");
         }
     }
@@ -122,25 +131,31 @@ public sealed partial class LayeringTests
 
     private static List<FolderDependency> FindDependencies(ProductProject project)
     {
-        var prefix = $"{project.RootNamespace}.";
+        var folders = new Dictionary<string, string>();
+        foreach (var file in project.SourceFiles)
+        {
+            var text = project.ReadFile(file);
+            var declared = NamespaceDeclaration().Match(text).Groups[1].Value;
+            foreach (Match type in TypeDeclaration().Matches(text))
+                folders[$"{declared}.{type.Groups["name"].Value}"] = GetFolder(file);
+        }
         var dependencies =
             from type in new ArchLoader().LoadAssembly(project.LoadAssembly()).Build().Types
-            let source = FindFolder(type.Namespace?.FullName) ?? RootFolder
+            let source = FindFolder(type.FullName)
             from used in type.Dependencies.Select(d => d.Target)
             // Skip generic parameters, because they produce false dependencies. ArchUnitNET treats every "T[]" as belonging to
             // the first generic method that declares a type parameter with that name.
             where !used.IsGenericParameter && !used.FullName.Contains("+<", StringComparison.Ordinal)
-            let target = FindFolder(used.Namespace?.FullName)
-            where target is not null && target != source
+            let target = FindFolder(used.FullName)
+            where source is not null && target is not null && target != source
             select new FolderDependency(source, target, $"{type.FullName} uses {used.FullName}");
         return [.. dependencies.Distinct()];
 
-        // Returns the top-level folder of a namespace, or null if the namespace is outside the project's root namespace.
-        string? FindFolder(string? name) =>
-            name == project.RootNamespace ? RootFolder
-            : name?.StartsWith(prefix, StringComparison.Ordinal) == true ? name[prefix.Length..].Split('.')[0]
-            : null;
+        // A nested, generic or array type belongs to the folder of the type with which its name starts.
+        string? FindFolder(string typeName) => folders.GetValueOrDefault(typeName.Split('+', '/', '`', '<', '[', '&')[0]);
     }
+
+    private static string GetFolder(string path) => path.LastIndexOf('/') is >= 0 and var end ? path[..end] : RootFolder;
 
     // Reads the table below a heading. Each row yields the name in its first cell and the names in its second cell.
     private static List<(string Name, string[] Uses)> ReadTable(string heading) =>
@@ -156,11 +171,17 @@ public sealed partial class LayeringTests
 
     private static string[] ReadNames(string cell) => [.. QuotedName().Matches(cell).Select(m => m.Groups[1].Value)];
 
-    [GeneratedRegex(@"`([\w.]+)/?`")]
+    [GeneratedRegex(@"`([\w./]+?)/?`")]
     private static partial Regex QuotedName();
 
     [GeneratedRegex(@"^namespace ([\w.]+)", RegexOptions.Multiline)]
     private static partial Regex NamespaceDeclaration();
+
+    [GeneratedRegex(
+        @"^(?:public|internal) (?:[a-z]+ )*(?:(?:class|struct|record|interface|enum) (?<name>[A-Z]\w*)|delegate .*? (?<name>\w+)[<(])",
+        RegexOptions.Multiline
+    )]
+    private static partial Regex TypeDeclaration();
 
     private sealed record FolderDependency(string From, string To, string Description);
 }

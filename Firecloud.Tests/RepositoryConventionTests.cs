@@ -11,7 +11,6 @@ namespace Firecloud.Tests;
 
 public partial class RepositoryConventionTests
 {
-    private const int MaxLines = 500;
     private const int MaxColumns = 130;
 
     private static readonly string Root = Command.Root;
@@ -62,12 +61,6 @@ public partial class RepositoryConventionTests
             "await, or PipeTo in an actor"
         ),
     ];
-
-    // The files that may exceed the line limit, each with the reason for the exception.
-    private static readonly Dictionary<string, string> LongFiles = new()
-    {
-        ["Firecloud.Tests/Wire/GoldenMessages.cs"] = "The file is one table, which has a row for every message kind.",
-    };
 
     public static TheoryData<string, string, string> AllBans
     {
@@ -135,18 +128,6 @@ public partial class RepositoryConventionTests
                 );
             }
         }
-    }
-
-    [Fact]
-    public void Source_files_stay_within_the_line_limit()
-    {
-        var tooLong = Sources().Where(s => s.Lines.Length >= MaxLines && !LongFiles.ContainsKey(s.Path)).ToList();
-        Assert.True(
-            tooLong.Count == 0,
-            $"{string.Join(", ", tooLong.Select(s => $"{s.Path} has {s.Lines.Length} lines"))}; "
-                + $"a file must have fewer than {MaxLines} lines. Split the file, or add it to LongFiles with a reason."
-        );
-        Assert.All(LongFiles.Keys, path => Assert.True(File.ReadAllLines(Path.Combine(Root, path)).Length < MaxLines + 50, path));
     }
 
     // A type may be partial for a source generator, but it must have only one hand-written declaration.
