@@ -1,9 +1,15 @@
 // Selects a relay for replies immediately after a link failure. A relayed datagram suggests that the direct link to its sender
-// has failed. Until the link probes detect that failure, small datagrams to the sender are also copied through the same relay.
+// has failed. Until the routes have converged, small datagrams to the sender are also copied through the same relay.
 namespace Firecloud.Transport.Links;
 
 internal struct RelayReplyPath()
 {
+    /// <summary>
+    /// The time, in microseconds, that the routes may need to converge after a link failure. It covers the link timeout of an
+    /// idle member, because the two ends of a link detect its failure at different times.
+    /// </summary>
+    public const long ConvergenceUs = 600_000;
+
     /// <summary>The maximum size, in bytes, of a datagram for which a second copy is sent through a relay node.</summary>
     private const int MaxDatagramBytes = 1_200;
 
@@ -15,11 +21,11 @@ internal struct RelayReplyPath()
 
     /// <summary>Records that a new datagram arrived through a relay.</summary>
     /// <param name="via">The member ID of the relay.</param>
-    /// <param name="isDirectLinkUp">True if the direct link from the sender is currently considered up.</param>
+    /// <param name="isFailureRecent">True if a datagram arrived directly within <see cref="ConvergenceUs"/>.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
-    public void OnRelayed(int via, bool isDirectLinkUp, long nowUs)
+    public void OnRelayed(int via, bool isFailureRecent, long nowUs)
     {
-        if (isDirectLinkUp)
+        if (isFailureRecent)
             (_relay, _untilUs) = (via, nowUs + DurationUs);
     }
 

@@ -99,8 +99,9 @@ internal sealed record RouteTable(
     /// <param name="selection">The requested path selection.</param>
     /// <param name="length">The size of the datagram in bytes. Only small datagrams are sent over all paths.</param>
     /// <param name="replyVia">The member ID of an additional relay to use, or -1 for none.</param>
+    /// <param name="isDirectLinkSilent">True if the direct link appears to have failed, rather than to be lossy.</param>
     /// <returns>The number of selected paths, which is at least one.</returns>
-    public int SelectPaths(Span<RoutePath> paths, int member, PathSelection selection, int length, int replyVia)
+    public int SelectPaths(Span<RoutePath> paths, int member, PathSelection selection, int length, int replyVia, bool isDirectLinkSilent)
     {
         var (route, second) = (Routes[member], SecondaryRoutes[member]);
         if (!second.IsKnown)
@@ -113,7 +114,12 @@ internal sealed record RouteTable(
         if (secondaryOnly)
             count = 1;
         if (replyVia >= 0 && replyVia != member)
+        {
             Add(paths, ref count, RoutePath.Via(replyVia));
+            // A datagram reveals only its last relay, which may itself have no link to the member.
+            if (isDirectLinkSilent)
+                AddSecondRelays(paths, ref count, member, replyVia);
+        }
         if (selection == PathSelection.All && length <= MaxAllPathsBytes)
             AddAll(paths, ref count, member);
         return count;
@@ -131,13 +137,17 @@ internal sealed record RouteTable(
         }
         for (var first = 0; first < Routes.Length; first++)
         {
-            if (first == member || first == Self)
-                continue;
-            for (var second = 0; second < Routes.Length; second++)
-            {
-                if (second != member && second != Self && second != first)
-                    Add(paths, ref count, RoutePath.Via(first, second));
-            }
+            if (first != member && first != Self)
+                AddSecondRelays(paths, ref count, member, first);
+        }
+    }
+
+    private void AddSecondRelays(Span<RoutePath> paths, ref int count, int member, int first)
+    {
+        for (var second = 0; second < Routes.Length; second++)
+        {
+            if (second != member && second != Self && second != first)
+                Add(paths, ref count, RoutePath.Via(first, second));
         }
     }
 

@@ -105,7 +105,9 @@ internal sealed class RoutedNetwork(DatagramSender sender)
             return;
         }
         Span<RoutePath> paths = stackalloc RoutePath[RouteTable.MaxPaths];
-        paths = paths[..overlay!.Router.Table.SelectPaths(paths, member, selection, datagram.Length, replyVia)];
+        var router = overlay!.Router;
+        var isSilent = replyVia >= 0 && router.IsDirectLinkSilent(member, MonotonicClock.NowUs);
+        paths = paths[..router.Table.SelectPaths(paths, member, selection, datagram.Length, replyVia, isSilent)];
         if (paths.Length > 1)
             Interlocked.Add(ref Counters.RedundantCopies, paths.Length - 1);
         foreach (var path in paths)

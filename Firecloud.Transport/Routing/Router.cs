@@ -18,6 +18,9 @@ namespace Firecloud.Transport.Routing;
 
 internal sealed class Router
 {
+    // A session tries paths with two relays only after two probe timeouts, which together take longer than this.
+    private const long SilentAfterUs = 20_000;
+
     private readonly int _self;
     private readonly int _count;
     private readonly RouteSettings _settings;
@@ -94,6 +97,9 @@ internal sealed class Router
     /// thread-safe.
     /// </summary>
     public bool HasReceivedSince(int member, long sinceUs) => _links.HasReceivedSince(member, sinceUs);
+
+    /// <summary>Returns true if no datagram has recently arrived directly from a member. This method is thread-safe.</summary>
+    public bool IsDirectLinkSilent(int member, long nowUs) => !HasReceivedSince(member, nowUs - SilentAfterUs);
 
     /// <inheritdoc cref="LinkStates.GetReportedMultiplier"/>
     public int GetReportedMultiplier(int member) => _links.GetReportedMultiplier(member);

@@ -17,10 +17,10 @@ namespace Firecloud.Transport.Sessions;
 internal sealed class FailureDetector(SessionSettings settings, ISessionOwner owner, long nowUs)
 {
     /// <summary>
-    /// The number of retransmission (probe) timeouts after which a peer may be suspected of having failed. The value exceeds one
-    /// so that a single lost packet causes no suspicion.
+    /// The number of failed probes after which a peer may be suspected. The second probe is the first that takes every path, so
+    /// neither a lost packet nor a failed link causes a suspicion.
     /// </summary>
-    private const int SuspectAfterProbeTimeouts = 2;
+    private const int SuspectAfterFailedProbes = 2;
 
     /// <summary>The factor by which the longest recent response time is multiplied to obtain the suspicion timeout.</summary>
     private const int ResponseTimeFactor = 2;
@@ -171,19 +171,19 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     }
 
     /// <summary>Checks the timeouts of a reachable peer, and marks the peer as suspected or unreachable.</summary>
-    /// <param name="probeTimeouts">The number of probe timeouts since the last acknowledgement.</param>
+    /// <param name="failedProbes">The number of consecutive probes whose acknowledgement is overdue.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>True if the peer has just become unreachable. The caller then cleans up and notifies the session owner.</returns>
-    public bool DetectFailure(int probeTimeouts, long nowUs)
+    public bool DetectFailure(int failedProbes, long nowUs)
     {
         if (nowUs < DeadlineUs)
             return false;
         var silentUs = nowUs - SilentSinceUs;
         var isUnreachable = silentUs >= UnreachableAfterUs;
-        // Suspect the peer only after repeated probe timeouts. Postpone any state change while the socket has unread datagrams,
+        // Suspect the peer only after repeated failed probes. Postpone any state change while the socket has unread datagrams,
         // because they may contain the missing acknowledgement.
         var hasEvidence =
-            isUnreachable || (probeTimeouts >= SuspectAfterProbeTimeouts && owner.CanSuspect(nowUs - SuspectAfterUs));
+            isUnreachable || (failedProbes >= SuspectAfterFailedProbes && owner.CanSuspect(nowUs - SuspectAfterUs));
         if (!hasEvidence || !owner.CanDeclareUnreachable(silentUs))
         {
             _lastCheckAtUs = nowUs;

@@ -76,21 +76,24 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     /// Gets the probe timeout (PTO) in microseconds, which doubles with each probe. Unlike in RFC 9002, section 6.2.1, sending
     /// another packet does not restart the timer. Otherwise, a steady stream of lost packets would postpone the probe forever.
     /// </summary>
-    public long ProbeTimeoutUs
-    {
-        get
-        {
-            var basisUs = rtt.HasSample
-                ? rtt.SmoothedUs + Math.Max(4 * rtt.VariationUs, RttEstimator.GranularityUs) + maxAckDelayUs
-                : initialProbeUs;
-            return Math.Min(maxProbeUs, Math.Max(minProbeUs, basisUs) << Math.Min(ProbeCount, 16));
-        }
-    }
+    public long ProbeTimeoutUs => Math.Min(maxProbeUs, FirstProbeTimeoutUs << Math.Min(ProbeCount, 16));
 
     /// <summary>
     /// Gets the time at which the loss detection timer must fire, in microseconds, or long.MaxValue if no packet is in flight.
     /// </summary>
     public long DeadlineUs => PacketsInFlight == 0 ? long.MaxValue : Math.Min(LossTimeUs, _waitingSinceUs + ProbeTimeoutUs);
+
+    private long FirstProbeTimeoutUs =>
+        Math.Max(minProbeUs, rtt.HasSample
+            ? rtt.SmoothedUs + Math.Max(4 * rtt.VariationUs, RttEstimator.GranularityUs) + maxAckDelayUs
+            : initialProbeUs);
+
+    /// <summary>
+    /// Returns the number of consecutive probes whose acknowledgement is overdue. A probe may pass two relays, so it is allowed
+    /// two more round-trip times than a regular packet.
+    /// </summary>
+    public int CountFailedProbes(long nowUs) =>
+        ProbeCount > 0 && nowUs - _waitingSinceUs < FirstProbeTimeoutUs + (2 * rtt.SmoothedUs) ? ProbeCount - 1 : ProbeCount;
 
     public void OnSent(SentPacket packet)
     {

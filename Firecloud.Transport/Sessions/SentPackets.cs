@@ -51,6 +51,9 @@ internal sealed class SentPackets(
     /// </summary>
     public long DeadlineUs => loss.DeadlineUs;
 
+    /// <inheritdoc cref="LossDetection.CountFailedProbes"/>
+    public int CountFailedProbes(long nowUs) => loss.CountFailedProbes(nowUs);
+
     /// <summary>Returns the fallback paths while a fallback is active, and the primary path otherwise.</summary>
     public PathSelection GetPathSelection(long nowUs) => _fallbackPath.GetSelection(nowUs);
 

@@ -264,7 +264,7 @@ internal sealed class Session
             return;
         _path.Mtu.OnTimer(nowUs);
         _keepalive.OnTimer(nowUs);
-        if (Reachable && _failureDetector.DetectFailure(_sent.ProbeTimeouts, nowUs))
+        if (Reachable && _failureDetector.DetectFailure(_sent.CountFailedProbes(nowUs), nowUs))
             OnPeerUnreachable(nowUs);
         _associations.AbortLingering(nowUs);
     }

@@ -40,6 +40,16 @@ internal sealed class RoutedMesh
     /// <summary>Gets the number of datagrams that a member refused to relay.</summary>
     public long Refused { get; private set; }
     public int Unreachable { get; set; }
+    public int Suspicions { get; private set; }
+
+    /// <summary>Gets the minimum one-way delay of a link, in microseconds.</summary>
+    public int DelayUs { get; init; } = 100;
+
+    /// <summary>Gets the only member that sends requests, or null if all members do.</summary>
+    public int? Requester { get; init; }
+
+    /// <summary>Gets a predicate that selects the members that send link probes at the idle rate.</summary>
+    public Predicate<int> IsIdle { get; init; } = _ => false;
     public bool IsDone => _nodes.All(n => n.IsDone);
 
     public void FailLink(int from, int to) => _up[from, to] = false;
@@ -82,7 +92,7 @@ internal sealed class RoutedMesh
     {
         if (!_up[from, to])
             return;
-        _network.Enqueue((from, to, bytes.ToArray()), Now + 100 + _random.Next(200));
+        _network.Enqueue((from, to, bytes.ToArray()), Now + DelayUs + _random.Next(200));
     }
 
     private void OnResponse(int from, int to, long sentAtUs)
@@ -130,6 +140,7 @@ internal sealed class RoutedMesh
         {
             var now = _mesh.Now;
             var buffer = new byte[2_000];
+            Router.IsBusy = !_mesh.IsIdle(Number);
             if (Router.DeadlineUs <= now && Router.OnTimer(now))
             {
                 var length = Router.WriteProbe(buffer.AsSpan(DatagramHeader.Size), now);
@@ -144,7 +155,7 @@ internal sealed class RoutedMesh
             if (due)
                 _nextRequestAtUs = now + 5_000;
             foreach (var peer in _peers)
-                peer?.Poll(due, buffer);
+                peer?.Poll(due && (_mesh.Requester ?? Number) == Number, buffer);
         }
 
         public void Receive(int source, Span<byte> datagram)
@@ -177,7 +188,8 @@ internal sealed class RoutedMesh
         public void Send(int to, Span<byte> datagram, PathSelection selection, int replyRelay)
         {
             Span<RoutePath> paths = stackalloc RoutePath[RouteTable.MaxPaths];
-            foreach (var path in paths[..Router.Table.SelectPaths(paths, to, selection, datagram.Length, replyRelay)])
+            var isSilent = Router.IsDirectLinkSilent(to, _mesh.Now);
+            foreach (var path in paths[..Router.Table.SelectPaths(paths, to, selection, datagram.Length, replyRelay, isSilent)])
             {
                 datagram[DatagramHeader.HopsOffset] = path.Hops;
                 _mesh.Transmit(Number, path.FirstHop(to), datagram);
@@ -197,7 +209,7 @@ internal sealed class RoutedMesh
             public Peer(Member owner, int number)
             {
                 (_owner, _number, _mesh) = (owner, number, owner._mesh);
-                var settings = SessionSimulationTests.SessionSettings with { IsPersistent = true };
+                var settings = SessionSimulationTests.SessionSettings with { IsPersistent = true, SuspectAfterUs = 50_000 };
                 Session = new Session(
                     settings,
                     1,
@@ -255,7 +267,7 @@ internal sealed class RoutedMesh
                 if (source == _number)
                     _owner.Router.OnReceivedFrom(_number, _mesh.Now);
                 else
-                    _replyPath.OnRelayed(source, _owner.Router.Table.IsDirectLinkUp(_number), _mesh.Now);
+                    _replyPath.OnRelayed(source, _owner.Router.HasReceivedSince(_number, _mesh.Now - RelayReplyPath.ConvergenceUs), _mesh.Now);
             }
 
             public IAssociationSink OnAccepted(Association association)
@@ -270,9 +282,9 @@ internal sealed class RoutedMesh
 
             public void OnBlackHole() { }
 
-            public void OnSuspicion(bool suspected) { }
+            public void OnSuspicion(bool suspected) => _mesh.Suspicions += suspected ? 1 : 0;
 
-            public bool CanSuspect(long sinceUs) => true;
+            public bool CanSuspect(long sinceUs) => !_owner.Router.HasReceivedSince(_number, sinceUs);
 
             public bool CanDeclareUnreachable(long silentUs) => true;
 

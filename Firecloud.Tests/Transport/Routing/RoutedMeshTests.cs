@@ -36,11 +36,35 @@ public sealed class RoutedMeshTests(ITestOutputHelper output)
             Assert.True(mesh.IsDone && mesh.AllDirect && mesh.Relayed > 0, $"seed {seed}");
             Assert.Equal((0, 0), (mesh.Refused, mesh.Unreachable));
         }
-        // A session normally finds a working path before the router detects the link failure. The chain topology has a higher
-        // latency limit because it needs two relays in each direction. Only the router finds such a route, and only after the
-        // failed link times out.
-        Assert.InRange(maxLatencyUs, 1, name.StartsWith("chain", StringComparison.Ordinal) ? 250_000 : 100_000);
+        // A session normally finds a working path before the router detects the link failure.
+        Assert.InRange(maxLatencyUs, 1, 100_000);
         output.WriteLine($"{name}: max response time {maxLatencyUs / 1_000.0:0.0} ms in {seeds} runs");
+    }
+
+    // A suspected owner's writes are retried at another member, which can make their outcomes unknown.
+    [Theory]
+    [InlineData(0, 100)]
+    [InlineData(3, 100)]
+    [InlineData(null, 100)]
+    [InlineData(3, 2_000)]
+    [InlineData(null, 2_000)]
+    [InlineData(3, 7_000)]
+    public void No_member_is_suspected_when_only_a_chain_of_links_remains(int? requester, int delayUs)
+    {
+        for (var seed = 0; seed < 16; seed++)
+        {
+            var mesh = new RoutedMesh(seed) { Requester = requester, DelayUs = delayUs, IsIdle = member => (seed >> member & 1) != 0 };
+            mesh.Run(700_000 + (seed * 7_000), sendRequests: true);
+            mesh.ResetMaxLatency();
+            foreach (var (from, to) in new[] { (0, 2), (0, 3), (1, 3) })
+            {
+                mesh.FailLink(from, to);
+                mesh.FailLink(to, from);
+            }
+            mesh.Run(1_500_000, sendRequests: true);
+            output.WriteLine($"seed {seed}: slowest response {mesh.MaxLatencyUs} us, {mesh.SlowestRequest}");
+            Assert.Equal((null, 0), (mesh.Violation, mesh.Suspicions));
+        }
     }
 
     [Fact]

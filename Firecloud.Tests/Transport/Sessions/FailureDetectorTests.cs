@@ -40,7 +40,7 @@ public class FailureDetectorTests
     public void FailureDetector_does_not_suspect_a_peer_when_no_acknowledgement_is_pending()
     {
         Assert.Equal(StartUs + 350_000, _detector.DeadlineUs);
-        Assert.False(_detector.DetectFailure(probeTimeouts: 2, StartUs + 300_000));
+        Assert.False(_detector.DetectFailure(failedProbes: 2, StartUs + 300_000));
         Assert.False(_detector.Suspected);
     }
 
@@ -50,11 +50,11 @@ public class FailureDetectorTests
         const long SentAtUs = StartUs + 1_000_000;
         _detector.IsOnDemand = true;
 
-        Assert.False(_detector.DetectFailure(probeTimeouts: 0, SentAtUs));
+        Assert.False(_detector.DetectFailure(failedProbes: 0, SentAtUs));
         _detector.OnAckElicitingSent(SentAtUs);
-        Assert.False(_detector.DetectFailure(probeTimeouts: 2, SentAtUs + 50_000));
+        Assert.False(_detector.DetectFailure(failedProbes: 2, SentAtUs + 50_000));
         Assert.True(_detector.Suspected);
-        Assert.True(_detector.DetectFailure(probeTimeouts: 2, SentAtUs + 350_000));
+        Assert.True(_detector.DetectFailure(failedProbes: 2, SentAtUs + 350_000));
     }
 
     [Fact]
