@@ -405,7 +405,7 @@ internal sealed class PeerLink
         if (member < 0)
             return;
         if (via >= 0)
-            _relayReplyPath.OnRelayed(via, _node.Network.HasReceivedSince(member, nowUs - RelayReplyPath.ConvergenceUs), nowUs);
+            _relayReplyPath.OnRelayed(via, _node.Network.MayRouteBeStale(member, nowUs), nowUs);
         else if (from == Key)
             _node.Network.OnReceivedFrom(member);
     }

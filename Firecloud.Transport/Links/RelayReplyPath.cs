@@ -4,12 +4,6 @@ namespace Firecloud.Transport.Links;
 
 internal struct RelayReplyPath()
 {
-    /// <summary>
-    /// The time, in microseconds, that the routes may need to converge after a link failure. It covers the link timeout of an
-    /// idle member, because the two ends of a link detect its failure at different times.
-    /// </summary>
-    public const long ConvergenceUs = 600_000;
-
     /// <summary>The maximum size, in bytes, of a datagram for which a second copy is sent through a relay node.</summary>
     private const int MaxDatagramBytes = 1_200;
 
@@ -21,11 +15,11 @@ internal struct RelayReplyPath()
 
     /// <summary>Records that a new datagram arrived through a relay.</summary>
     /// <param name="via">The member ID of the relay.</param>
-    /// <param name="isFailureRecent">True if a datagram arrived directly within <see cref="ConvergenceUs"/>.</param>
+    /// <param name="mayRouteBeStale">True if the route to the sender may still use a failed link.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
-    public void OnRelayed(int via, bool isFailureRecent, long nowUs)
+    public void OnRelayed(int via, bool mayRouteBeStale, long nowUs)
     {
-        if (isFailureRecent)
+        if (mayRouteBeStale)
             (_relay, _untilUs) = (via, nowUs + DurationUs);
     }
 

@@ -19,6 +19,11 @@ internal sealed record RouteSettings(long IntervalUs, long LinkTimeoutUs, long H
     /// <summary>Gets the maximum interval between link probes, which applies after a long idle period.</summary>
     public long MaxIntervalUs => 4 * IntervalUs;
 
+    /// <summary>
+    /// Gets the time in which all members learn of a link failure. It includes the fourfold link timeout of an idle member.
+    /// </summary>
+    public long ConvergenceUs => 6 * LinkTimeoutUs;
+
     /// <summary>Gets the maximum jitter of the probe interval, which prevents members from probing in lockstep.</summary>
     public long JitterUs => IntervalUs / 8;
 }
@@ -82,6 +87,20 @@ internal sealed class LinkStates
     }
 
     public bool IsUp(int from, int to) => _upSinceUs[(from * Count) + to] != Down;
+
+    /// <summary>Returns true if a link is down between two other members whose reports reach this node.</summary>
+    public bool HasFailedLink()
+    {
+        for (var from = 0; from < Count; from++)
+        {
+            for (var to = 0; to < Count; to++)
+            {
+                if (from != to && HasReport(from) && HasReport(to) && !IsUp(from, to))
+                    return true;
+            }
+        }
+        return false;
+    }
 
     /// <summary>
     /// Returns true if a link has never failed, or has stayed up for <see cref="RouteSettings.HoldDownUs"/> since it recovered.

@@ -101,7 +101,14 @@ internal sealed record RouteTable(
     /// <param name="replyVia">The member ID of an additional relay to use, or -1 for none.</param>
     /// <param name="isDirectLinkSilent">True if the direct link appears to have failed, rather than to be lossy.</param>
     /// <returns>The number of selected paths, which is at least one.</returns>
-    public int SelectPaths(Span<RoutePath> paths, int member, PathSelection selection, int length, int replyVia, bool isDirectLinkSilent)
+    public int SelectPaths(
+        Span<RoutePath> paths,
+        int member,
+        PathSelection selection,
+        int length,
+        int replyVia,
+        bool isDirectLinkSilent
+    )
     {
         var (route, second) = (Routes[member], SecondaryRoutes[member]);
         if (!second.IsKnown)

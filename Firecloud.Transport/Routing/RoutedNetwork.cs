@@ -80,6 +80,9 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     /// <summary>Returns true if a datagram arrived directly from a member after the given time in microseconds.</summary>
     public bool HasReceivedSince(int member, long sinceUs) => GetRouter(member)?.HasReceivedSince(member, sinceUs) ?? false;
 
+    /// <inheritdoc cref="Router.MayRouteBeStale"/>
+    public bool MayRouteBeStale(int member, long nowUs) => GetRouter(member)?.MayRouteBeStale(member, nowUs) ?? false;
+
     /// <summary>Records that a non-duplicate session packet arrived directly from a member.</summary>
     public void OnReceivedFrom(int member) => GetRouter(member)?.OnReceivedFrom(member, MonotonicClock.NowUs);
 

@@ -101,6 +101,13 @@ internal sealed class Router
     /// <summary>Returns true if no datagram has recently arrived directly from a member. This method is thread-safe.</summary>
     public bool IsDirectLinkSilent(int member, long nowUs) => !HasReceivedSince(member, nowUs - SilentAfterUs);
 
+    /// <summary>
+    /// Returns true if the direct link from a member worked so recently that the routes may not reflect its failure yet. This
+    /// method is thread-safe.
+    /// </summary>
+    public bool MayRouteBeStale(int member, long nowUs) =>
+        _table.IsDirectLinkUp(member) || HasReceivedSince(member, nowUs - _settings.ConvergenceUs);
+
     /// <inheritdoc cref="LinkStates.GetReportedMultiplier"/>
     public int GetReportedMultiplier(int member) => _links.GetReportedMultiplier(member);
 
@@ -121,7 +128,9 @@ internal sealed class Router
         var isProbeDue = nowUs >= _nextProbeAtUs;
         if (isProbeDue)
         {
-            _intervalUs = IsBusy ? _settings.IntervalUs : Math.Min(_intervalUs * 5 / 4, _settings.MaxIntervalUs);
+            // While a link is down, other members depend on the forwarded reports, which would expire at the idle interval.
+            var maySlowDown = !IsBusy && !_links.HasFailedLink();
+            _intervalUs = maySlowDown ? Math.Min(_intervalUs * 5 / 4, _settings.MaxIntervalUs) : _settings.IntervalUs;
             var jitterUs = _settings.JitterUs;
             (_lastProbeAtUs, _nextProbeAtUs) = (nowUs, nowUs + _intervalUs + _random.NextInt64(-jitterUs, jitterUs + 1));
             _sequence++;

@@ -182,8 +182,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
         var isUnreachable = silentUs >= UnreachableAfterUs;
         // Suspect the peer only after repeated failed probes. Postpone any state change while the socket has unread datagrams,
         // because they may contain the missing acknowledgement.
-        var hasEvidence =
-            isUnreachable || (failedProbes >= SuspectAfterFailedProbes && owner.CanSuspect(nowUs - SuspectAfterUs));
+        var hasEvidence = isUnreachable || (failedProbes >= SuspectAfterFailedProbes && owner.CanSuspect(nowUs - SuspectAfterUs));
         if (!hasEvidence || !owner.CanDeclareUnreachable(silentUs))
         {
             _lastCheckAtUs = nowUs;

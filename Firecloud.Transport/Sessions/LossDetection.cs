@@ -84,9 +84,12 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     public long DeadlineUs => PacketsInFlight == 0 ? long.MaxValue : Math.Min(LossTimeUs, _waitingSinceUs + ProbeTimeoutUs);
 
     private long FirstProbeTimeoutUs =>
-        Math.Max(minProbeUs, rtt.HasSample
-            ? rtt.SmoothedUs + Math.Max(4 * rtt.VariationUs, RttEstimator.GranularityUs) + maxAckDelayUs
-            : initialProbeUs);
+        Math.Max(
+            minProbeUs,
+            rtt.HasSample
+                ? rtt.SmoothedUs + Math.Max(4 * rtt.VariationUs, RttEstimator.GranularityUs) + maxAckDelayUs
+                : initialProbeUs
+        );
 
     /// <summary>
     /// Returns the number of consecutive probes whose acknowledgement is overdue. A probe may pass two relays, so it is allowed

@@ -267,7 +267,7 @@ internal sealed class RoutedMesh
                 if (source == _number)
                     _owner.Router.OnReceivedFrom(_number, _mesh.Now);
                 else
-                    _replyPath.OnRelayed(source, _owner.Router.HasReceivedSince(_number, _mesh.Now - RelayReplyPath.ConvergenceUs), _mesh.Now);
+                    _replyPath.OnRelayed(source, _owner.Router.MayRouteBeStale(_number, _mesh.Now), _mesh.Now);
             }
 
             public IAssociationSink OnAccepted(Association association)

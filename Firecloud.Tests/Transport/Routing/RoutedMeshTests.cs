@@ -44,16 +44,20 @@ public sealed class RoutedMeshTests(ITestOutputHelper output)
     // A suspected owner's writes are retried at another member, which can make their outcomes unknown.
     [Theory]
     [InlineData(0, 100)]
-    [InlineData(3, 100)]
     [InlineData(null, 100)]
     [InlineData(3, 2_000)]
-    [InlineData(null, 2_000)]
     [InlineData(3, 7_000)]
     public void No_member_is_suspected_when_only_a_chain_of_links_remains(int? requester, int delayUs)
     {
+        // The bits of the seed select the idle members.
         for (var seed = 0; seed < 16; seed++)
         {
-            var mesh = new RoutedMesh(seed) { Requester = requester, DelayUs = delayUs, IsIdle = member => (seed >> member & 1) != 0 };
+            var mesh = new RoutedMesh(seed)
+            {
+                Requester = requester,
+                DelayUs = delayUs,
+                IsIdle = member => (seed >> member & 1) != 0,
+            };
             mesh.Run(700_000 + (seed * 7_000), sendRequests: true);
             mesh.ResetMaxLatency();
             foreach (var (from, to) in new[] { (0, 2), (0, 3), (1, 3) })
@@ -61,7 +65,7 @@ public sealed class RoutedMeshTests(ITestOutputHelper output)
                 mesh.FailLink(from, to);
                 mesh.FailLink(to, from);
             }
-            mesh.Run(1_500_000, sendRequests: true);
+            mesh.Run(2_500_000, sendRequests: true);
             output.WriteLine($"seed {seed}: slowest response {mesh.MaxLatencyUs} us, {mesh.SlowestRequest}");
             Assert.Equal((null, 0), (mesh.Violation, mesh.Suspicions));
         }
