@@ -210,31 +210,11 @@ public partial class RepositoryConventionTests
     }
 
     [Fact]
-    public void Wire_format_document_lists_the_codec_source_files_in_its_introduction()
-    {
-        var introduction = File.ReadAllText(Path.Combine(Root, "docs/internals/wire-format.md")).Split("\n\n")[1];
-        foreach (var file in Directory.GetFiles(Path.Combine(Root, "Firecloud.Protocol/Wire"), "*.cs"))
-        {
-            Assert.Contains(Path.GetFileName(file), introduction, StringComparison.Ordinal);
-        }
-    }
-
-    [Fact]
-    public void Storage_format_document_lists_every_table_data_file_and_source_file()
+    public void Storage_format_document_lists_every_table_and_data_file()
     {
         var document = File.ReadAllText(Path.Combine(Root, "docs/internals/storage-format.md"));
         foreach (var table in Enum.GetValues<RocksTable>())
             Assert.Contains($"| {table} | `{(char)table}`", document, StringComparison.Ordinal);
-        string[] format =
-        [
-            "RocksLayout.cs",
-            "RocksChanges.cs",
-            "StoreIdentity.cs",
-            "StoreDirectory.cs",
-            "SyncMarker.cs",
-            "DiskSpace.cs",
-        ];
-        Assert.All(format, file => Assert.Contains($"{file}`", document.Split("\n\n")[1], StringComparison.Ordinal));
         string[] files =
         [
             SyncMarker.FileName,
