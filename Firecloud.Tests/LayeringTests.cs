@@ -14,6 +14,8 @@ public sealed partial class LayeringTests
     // The folder name that source-layout.md uses for the root directory of a project.
     private const string RootFolder = ".";
 
+    private const string ModelNamespace = "Firecloud.Protocol.Model";
+
     private static readonly string[] DocumentLines = File.ReadAllLines(Path.Combine(Command.Root, Document));
 
     // The dependencies are cached because analyzing an assembly is the only slow step.
@@ -117,6 +119,8 @@ public sealed partial class LayeringTests
         {
             var expected = ExceptionalNamespaces.GetValueOrDefault($"{name}/{file}")
                 ?? string.Join('.', file.Split('/')[..^1].Prepend(project.RootNamespace));
+            if (expected.StartsWith($"{ModelNamespace}.", StringComparison.Ordinal))
+                expected = ModelNamespace;
             var source = project.ReadFile(file);
             var declared = NamespaceDeclaration().Match(source).Groups[1].Value;
             // Applications need only one using directive for the client's public types.

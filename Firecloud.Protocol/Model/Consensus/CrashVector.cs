@@ -36,7 +36,7 @@ internal sealed class CrashVector : IEquatable<CrashVector>
     /// <param name="known">The highest incarnation number that a quorum has reported for the member.</param>
     /// <param name="epoch">The epoch of the current configuration.</param>
     public static long NextIncarnation(long known, uint epoch) =>
-        Math.Max(known, (long)(epoch - Configuration.FirstEpoch) << IncarnationsPerEpochBits) + 1;
+        Math.Max(known, (long)(epoch - Epochs.First) << IncarnationsPerEpochBits) + 1;
 
     /// <summary>Gets the latest known incarnation number of a member.</summary>
     /// <param name="member">The zero-based member index.</param>

@@ -47,7 +47,7 @@ internal readonly struct Key : IEquatable<Key>
     public uint ShardHash => (uint)(_hash >> 32);
 
     /// <summary>Gets the index of the leaf that contains this key in its shard's Merkle tree.</summary>
-    public int Leaf => (int)(_hash >> 8 & (MerkleTree.LeafCount - 1));
+    public int Leaf => (int)(_hash >> 8 & (KeyHash.LeafCount - 1));
 
     /// <summary>Gets the <see cref="KeyHash"/> from which <see cref="Shard"/> and <see cref="Leaf"/> are derived.</summary>
     internal ulong Hash => _hash;

@@ -9,6 +9,9 @@ namespace Firecloud.Protocol.Model;
 /// </summary>
 internal static class KeyHash
 {
+    /// <summary>The number of leaves among which the hash distributes the keys of a shard.</summary>
+    public const int LeafCount = 64;
+
     public static ulong Compute(ReadOnlySpan<byte> key)
     {
         var hash = XxHash3.HashToUInt64(key);

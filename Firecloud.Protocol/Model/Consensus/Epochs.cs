@@ -6,6 +6,9 @@ namespace Firecloud.Protocol.Model;
 /// </summary>
 internal static class Epochs
 {
+    /// <summary>The epoch of a cluster's first configuration.</summary>
+    public const uint First = 1;
+
     /// <summary>
     /// The number of epochs that a forced recovery skips. The jump is large enough to pass any epoch that the lost members could
     /// plausibly have reached.

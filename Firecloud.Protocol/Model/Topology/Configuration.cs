@@ -40,7 +40,7 @@ internal sealed record Member(string Host, int Port)
 internal sealed class Configuration
 {
     /// <summary>The epoch of a cluster's first configuration.</summary>
-    public const uint FirstEpoch = 1;
+    public const uint FirstEpoch = Epochs.First;
 
     /// <summary>Creates and validates a configuration.</summary>
     /// <param name="members">

@@ -128,7 +128,7 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
 
     public void WriteLeaf(int value)
     {
-        Invariant.That(value is >= 0 and < MerkleTree.LeafCount);
+        Invariant.That(value is >= 0 and < KeyHash.LeafCount);
         WriteByte((byte)value);
     }
 

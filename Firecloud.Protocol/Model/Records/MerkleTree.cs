@@ -11,7 +11,7 @@ namespace Firecloud.Protocol.Model;
 internal sealed class MerkleTree
 {
     /// <summary>The number of tree leaves per shard.</summary>
-    public const int LeafCount = 64;
+    public const int LeafCount = KeyHash.LeafCount;
 
     private readonly ulong[] _leaves = new ulong[LeafCount];
 
