@@ -28,6 +28,7 @@ internal static class ClientSystem
     /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
     public static Config BuildConfig(FirecloudClientOptions options)
     {
+        var secrets = options.Secret is null ? [] : options.OlderSecrets.Prepend(options.Secret);
         var config = ConfigurationFactory
             .ParseString(
                 $$"""
@@ -36,24 +37,22 @@ internal static class ClientSystem
                 akka.stdout-logger-class = "Firecloud.Transport.Logs.AkkaErrorLog, Firecloud.Transport"
                 {{(options.LoggerFactory is null ? "" : "akka.loggers = []")}}
                 akka.coordinated-shutdown.run-by-clr-shutdown-hook = off
-                akka.remote.firecloud-udp.allow-insecure = {{(options.AllowInsecure ? "on" : "off")}}
+                firecloud.security.allow-insecure = {{(options.AllowInsecure ? "on" : "off")}}
                 akka.remote.firecloud-udp.fast-path = {{(options.FastPath ? "on" : "off")}}
-                akka.remote.firecloud-udp.secrets = [{{(
-                    options.Secret is null ? "" : string.Join(", ", options.OlderSecrets.Prepend(options.Secret).Select(Quote))
-                )}}]
+                firecloud.security.secrets = {{Hocon.List(secrets)}}
                 """
             )
             .WithFallback(AkkaOverUdp.Config);
         try
         {
-            _ = new UdpSettings(config.GetConfig(UdpSettings.Section));
+            _ = new UdpSettings(config);
             return config;
         }
         catch (ConfigurationException e)
         {
             // The transport's message is addressed to the operator of a node.
             var cause = e
-                .Message.Replace($"{UdpSettings.Section}.secrets[0]", "The client's secret", StringComparison.Ordinal)
+                .Message.Replace($"{Secrets.Section}.secrets[0]", "The client's secret", StringComparison.Ordinal)
                 .Replace($" {Secrets.WeakSecretRemedy}", "", StringComparison.Ordinal);
             throw new FirecloudRefusedException(RefusalReason.InvalidRequest, $"{cause} {SecretRemedy}", e);
         }
@@ -66,7 +65,7 @@ internal static class ClientSystem
         "Check that the nodes are running, that these are their UDP ports and not their Redis or HTTP ports, that UDP traffic "
         + $"is not blocked, and that their actor system is named '{nodeSystemName}' (nodeSystemName). "
         + (
-            SettingTypes.GetStrings(config, $"{UdpSettings.Section}.secrets").Count == 0
+            Secrets.GetEntries(config).Count == 0
                 ? "The client has no secret, so nodes that have one ignore it. 'firecloud client-secret' prints the secret to use."
                 : "Nodes also ignore a client whose secret is wrong."
         );
@@ -80,13 +79,8 @@ internal static class ClientSystem
     /// </exception>
     public static ActorSystem Create(IPAddress local, Config config, ClientLog? log)
     {
-        var transport = config.GetConfig(UdpSettings.Section);
         // The transport makes the same check, but its message names the settings of a node.
-        if (
-            !IPAddress.IsLoopback(local)
-            && !transport.GetBoolean("allow-insecure")
-            && SettingTypes.GetStrings(transport, "secrets").Count == 0
-        )
+        if (!IPAddress.IsLoopback(local) && !Secrets.AllowsInsecure(config) && Secrets.GetEntries(config).Count == 0)
         {
             throw new FirecloudRefusedException(
                 RefusalReason.InvalidRequest,
@@ -161,10 +155,6 @@ internal static class ClientSystem
     /// <summary>Validates node addresses for assemblies that cannot access the protocol's types.</summary>
     /// <inheritdoc cref="ParseAddresses" path="/exception"/>
     public static void ValidateAddresses(IReadOnlyList<string> nodes) => _ = ParseAddresses(nodes);
-
-    /// <summary>Escapes and quotes a string for use in HOCON.</summary>
-    public static string Quote(string text) =>
-        $"\"{text.Replace("\\", "\\\\", StringComparison.Ordinal).Replace("\"", "\\\"", StringComparison.Ordinal)}\"";
 
     /// <summary>Returns the local address from which this machine reaches a node.</summary>
     /// <exception cref="NoRouteException">The node's host name cannot be resolved, or there is no route to the node.</exception>

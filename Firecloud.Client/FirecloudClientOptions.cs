@@ -8,8 +8,7 @@ namespace Firecloud.Client;
 public sealed record FirecloudClientOptions
 {
     /// <summary>
-    /// Gets the limits of the client's built-in gateway. The values match the defaults of a node's gateway (firecloud.gateway in
-    /// reference.conf).
+    /// Gets the limits of the client's built-in gateway. The values match the defaults of a node's gateway.
     /// </summary>
     internal static GatewayLimits GatewayLimits { get; } =
         new(MaxPending: 16384, AttemptTimeoutMs: 1500, BackoffMs: 20, QuorumGraceMs: 300)
@@ -67,7 +66,7 @@ public sealed record FirecloudClientOptions
     /// Gets the shared secret with which the client authenticates, either as literal text or as "file:PATH". Use the client
     /// secret for data operations and the members' secret for admin commands. The default is null, which works only if the nodes
     /// have no secret. This option applies to a client that creates its own actor system. An application's actor system uses
-    /// the setting akka.remote.firecloud-udp.secrets instead.
+    /// the setting firecloud.security.secrets instead.
     /// </summary>
     public string? Secret { get; init; }
 

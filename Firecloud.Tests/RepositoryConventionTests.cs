@@ -1,7 +1,6 @@
 // Tests the repository conventions that the compiler cannot enforce. Each failure message explains how to fix the violation.
 using System.Reflection;
 using System.Text.RegularExpressions;
-using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Processes;
@@ -146,48 +145,6 @@ public partial class RepositoryConventionTests
     }
 
     [Fact]
-    public void Reference_conf_contains_exactly_the_settings_that_the_code_reads()
-    {
-        var read = Read("NodeSettings", "firecloud.")
-            .Where(r => r is not ("firecloud.storage" or "firecloud.resp" or "firecloud.security"))
-            .Concat(Read("ControlSettings", "firecloud."))
-            .Concat(Read("JoinSettings", "firecloud."))
-            .Concat(Read("ClusterIdSetting", "firecloud."))
-            .Concat(Read("StorageSettings", "firecloud.storage."))
-            .Concat(Read("RespSettings", "firecloud.resp."))
-            .Concat(Read("SecuritySettings", "firecloud.security."))
-            .Concat(Read("UserSettings", "firecloud.security."))
-            .Distinct()
-            .Order(StringComparer.Ordinal);
-        var defined = UnknownKeys.GetPaths(NodeSettings.Reference, "firecloud").Order(StringComparer.Ordinal);
-        Assert.Equal(defined, read);
-
-        static IEnumerable<string> Read(string file, string prefix) =>
-            SettingRead()
-                .Matches(File.ReadAllText(Path.Combine(Root, $"Firecloud.Actors/Settings/{file}.cs")))
-                .Select(m => prefix + m.Groups[1].Value);
-    }
-
-    [Fact]
-    public void Every_setting_in_reference_conf_has_a_comment_above_it()
-    {
-        var lines = File.ReadAllLines(Path.Combine(Root, "Firecloud.Actors/reference.conf"));
-        for (var i = 0; i < lines.Length; i++)
-        {
-            if (!SettingDefinition().IsMatch(lines[i]))
-                continue;
-            var above = Enumerable
-                .Range(1, i)
-                .Select(n => lines[i - n].Trim())
-                .First(l => !SettingDefinition().IsMatch(l) && !l.EndsWith('{'));
-            Assert.True(
-                above.StartsWith('#'),
-                $"reference.conf:{i + 1}: {lines[i].Trim()} has no comment. Document the unit, the range and the effect of changing the value."
-            );
-        }
-    }
-
-    [Fact]
     public void Wire_format_document_lists_every_message_kind()
     {
         // The datagram section is skipped because it numbers its packet kinds independently of the message kinds.
@@ -243,14 +200,8 @@ public partial class RepositoryConventionTests
             )
             .Select(f => (f.Path, File.ReadAllLines(f.Full)));
 
-    [GeneratedRegex("""reader\s*\.(?!InvalidSetting|GetFullName)\w+\(\s*"([a-z0-9.-]+)["]""")]
-    private static partial Regex SettingRead();
-
     [GeneratedRegex(@"\bpartial (?:class|struct|record|interface)(?: struct| class)? (\w+)")]
     private static partial Regex PartialClass();
-
-    [GeneratedRegex(@"^\s*[a-z][a-z0-9-]* = ")]
-    private static partial Regex SettingDefinition();
 
     [GeneratedRegex(@"^(?:##|\|) (\d+) [A-Z]")]
     private static partial Regex KindHeading();

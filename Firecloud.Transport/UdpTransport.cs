@@ -45,7 +45,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     /// <summary>Initializes the transport. Akka calls this constructor.</summary>
     /// <param name="system">The actor system.</param>
     /// <param name="config">The transport's configuration section.</param>
-    /// <exception cref="ConfigurationException">A setting is missing or out of range.</exception>
+    /// <exception cref="ConfigurationException">A setting is unknown or out of range.</exception>
     public UdpTransport(ActorSystem system, Config config)
     {
         ArgumentNullException.ThrowIfNull(system);
@@ -53,7 +53,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         System = system;
         Config = config;
         SchemeIdentifier = Scheme;
-        _settings = new UdpSettings(config);
+        _settings = new UdpSettings(system.Settings.Config, config);
         MaximumPayloadBytes = _settings.MaximumFrameBytes;
         var address = new Address("akka." + Scheme, system.Name, _settings.Hostname, ushort.MaxValue).ToString();
         if (address.Length > Hello.MaxAddressLength || !Ascii.IsValid(address))
@@ -186,7 +186,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         {
             throw CreateAssociationError(remoteAddress, "the address must have the form akka.udp://system@host:port");
         }
-        var timeout = TimeSpan.FromMicroseconds(_settings.ConnectTimeoutUs);
+        var timeout = TimeSpan.FromMicroseconds(UdpSettings.ConnectTimeoutUs);
         IPEndPoint remote;
         try
         {
@@ -275,7 +275,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     {
         if (!Instances.TryGetValue(system, out var transport) || transport._settings.Ring is not { } ring)
             return () => { };
-        var next = new UdpSettings(config.GetConfig(UdpSettings.Section), ring.MemberSecrets).Ring!;
+        var next = Secrets.Read(config, ring.MemberSecrets)!;
         if (next.Clients.Count > 0)
             transport._settings.RequireClientRestrictions();
         return () =>

@@ -20,8 +20,8 @@ x-settings: &settings
   FIRECLOUD__HTTP__LISTEN: "*:9808"
   # To run without a login, replace the next line with FIRECLOUD__SECURITY__ANONYMOUS_ACCESS: write and FIRECLOUD__SECURITY__PROTECTED_MODE: "off".
   FIRECLOUD__SECURITY__USERS: default ${FIRECLOUD_PASSWORD_HASH:?add it to .env as shown at the top of this file} admin, clients - write
-  AKKA__REMOTE__FIRECLOUD_UDP__DERIVED_CLIENT_SECRET: "on"
-  AKKA__REMOTE__FIRECLOUD_UDP__SECRETS: ${FIRECLOUD_SECRET:?add it to .env as shown at the top of this file}
+  FIRECLOUD__SECURITY__DERIVED_CLIENT_SECRET: "on"
+  FIRECLOUD__SECURITY__SECRETS: ${FIRECLOUD_SECRET:?add it to .env as shown at the top of this file}
 
 services:
   node-0:

@@ -137,9 +137,9 @@ spec:
             - { name: FIRECLOUD__CONTROL__PORT, value: "8908" }
             - { name: FIRECLOUD__RESP__LISTEN, value: "*:7379" }
             - { name: FIRECLOUD__HTTP__LISTEN, value: "*:9808" }
-            - name: AKKA__REMOTE__FIRECLOUD_UDP__SECRETS
+            - name: FIRECLOUD__SECURITY__SECRETS
               valueFrom: { secretKeyRef: { name: firecloud, key: members } }
-            - { name: AKKA__REMOTE__FIRECLOUD_UDP__DERIVED_CLIENT_SECRET, value: "on" }
+            - { name: FIRECLOUD__SECURITY__DERIVED_CLIENT_SECRET, value: "on" }
           # A node without a quorum still passes the liveness probe, because a restart would not restore the quorum.
           livenessProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }
           readinessProbe: { httpGet: { path: /readyz, port: http }, periodSeconds: 2, timeoutSeconds: 2 }

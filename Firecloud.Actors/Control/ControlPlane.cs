@@ -15,7 +15,7 @@ namespace Firecloud.Actors.Control;
 /// </summary>
 internal sealed class ControlPlane
 {
-    // The following durations are in multiples of firecloud.control.interval.
+    // The following durations are in multiples of firecloud.advanced.control.interval.
     private const int BootstrapDelay = 10;
     private const int FirstCleanupDelay = 10;
     private const int JoinTimeout = 20;

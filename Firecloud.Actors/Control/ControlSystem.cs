@@ -116,7 +116,6 @@ internal sealed class ControlSystem
 
     private static Config CreateConfig(Config node, NodeSettings settings, long? freeBytes)
     {
-        const string Transport = UdpSettings.Section;
         var ms = (long)settings.Control.Interval.TotalMilliseconds;
         var level = node.GetString("akka.loglevel").Equals("DEBUG", StringComparison.OrdinalIgnoreCase) ? "INFO" : "OFF";
         string?[] roles =
@@ -128,14 +127,14 @@ internal sealed class ControlSystem
         ];
         // Client secrets are not accepted.
         var text = $$"""
+            firecloud.security.secrets = {{Hocon.List(Secrets.GetEntries(node))}}
+            firecloud.security.allow-insecure = {{(Secrets.AllowsInsecure(node) ? "on" : "off")}}
             akka {
               loglevel = {{level}}
               stdout-loglevel = {{level}}
               remote.firecloud-udp {
                 hostname = {{Hocon.Quote(settings.Address.Host)}}
                 port = {{settings.Control.Port}}
-                secrets = {{Hocon.List(SettingTypes.GetStrings(node, $"{Transport}.secrets"))}}
-                allow-insecure = {{Hocon.Quote(node.GetString($"{Transport}.allow-insecure"))}}
               }
               cluster {
                 roles = {{Hocon.List(roles.OfType<string>())}}

@@ -38,6 +38,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     // The client library sends at most 500 requests in a frame, so it never reaches this limit.
     private const int MaxRequestsPerClientFrame = 1024;
+    private const int TickMs = 50;
+    private const int AnnounceIntervalMs = 100;
     private static readonly TimeSpan RecheckDelay = TimeSpan.FromMilliseconds(5);
 
     private readonly DenialAudit _denials = new(Context.System);
@@ -79,8 +81,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var gateway = settings.Gateway with { LargeValues = node.LargeValues, Pacer = _pacer };
         var limits = new CoordinatorLimits(gateway, settings.Proposer, settings.MaxGateways, settings.FrameSize)
         {
-            TickMs = settings.TickMs,
-            AnnounceIntervalMs = settings.AnnounceMs,
+            TickMs = TickMs,
         };
         // Seed the retry jitter with the random ID of this run of the node. The jitter only needs to differ between nodes.
         _coordinator = new Firecloud.Protocol.Owner.Coordinator(
@@ -116,7 +117,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
         _coordinator.OnTick(NowMs);
         _otherCells.OnConfigurationInstalled(_node.Configuration, NowMs);
-        _ticker = new AdaptiveTicker(Timers, _node.Settings.TickMs, IdleTickMs) { IsBusy = true };
+        _ticker = new AdaptiveTicker(Timers, TickMs, IdleTickMs) { IsBusy = true };
     }
 
     protected override void PostStop()
@@ -403,7 +404,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         // Every member stores every value, so a node without large values knows that no member has requests to pace.
         if (_node.LargeValues.HasRecordedAny && _pacer.TakeReport() is { } principalIds)
             SendToOtherCoordinators(_node.Encode(new ActivityReport(principalIds)));
-        if (now - _lastAnnounceMs < _node.Settings.AnnounceMs)
+        if (now - _lastAnnounceMs < AnnounceIntervalMs)
             return;
         _lastAnnounceMs = now;
         _traces.EndExpired();

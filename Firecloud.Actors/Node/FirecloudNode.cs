@@ -64,13 +64,7 @@ public sealed class FirecloudNode : IExtension, IStore
         var log = Logging.GetLogger(system, typeof(FirecloudNode));
         Reloader = new SettingsReloader(system.Settings.Config, settings, log, TimeProvider.System);
         Reloader.Register((security, _) => () => settings.Access.ReplaceUsers(security));
-        Reloader.Register(
-            (_, config) =>
-                UdpTransport.PrepareClientSecrets(
-                    system,
-                    config.WithFallback(AkkaOverUdp.Config).WithFallback(NodeSettings.Reference)
-                )
-        );
+        Reloader.Register((_, config) => UdpTransport.PrepareClientSecrets(system, config));
         system.RegisterOnTermination(Reloader.Dispose);
         _context = new NodeContext(settings, store.Configuration, boot, log, system.Time())
         {
@@ -189,8 +183,8 @@ public sealed class FirecloudNode : IExtension, IStore
         system.HasExtension<FirecloudNode>() ? system.GetExtension<FirecloudNode>() : null;
 
     /// <summary>
-    /// Builds the complete configuration for a node's actor system by combining the user's settings with the defaults for Akka,
-    /// the transport and Firecloud.
+    /// Builds the complete configuration for a node's actor system by combining the user's settings with the defaults for Akka
+    /// and the transport.
     /// </summary>
     /// <param name="user">The user's configuration, which contains the <c>firecloud</c> section and any Akka overrides.</param>
     /// <exception cref="ConfigurationException">
@@ -199,22 +193,20 @@ public sealed class FirecloudNode : IExtension, IStore
     public static Config SystemConfig(Config user)
     {
         var settings = NodeSettings.From(user);
+        SecuritySettings.ThrowIfMisplaced(user);
         var address = ConfigurationFactory.ParseString(
             $$"""
             akka.remote.firecloud-udp {
               hostname = "{{settings.Address.Host}}"
               port = {{settings.Address.Port}}
-              members = [{{string.Join(", ", settings.Configuration.Members.Select(m => $"\"{m}\""))}}]
+              members = {{Hocon.List(settings.Configuration.Members)}}
             }
             """
         );
-        var config = SecuritySettings
-            .ResolveDefaultAccess(user)
-            .WithFallback(address)
-            .WithFallback(AkkaOverUdp.Config)
-            .WithFallback(NodeSettings.Reference);
+        // The defaults of the firecloud section are omitted, because they would hide the security settings of a later fallback.
+        var config = user.WithFallback(address).WithFallback(AkkaOverUdp.Config);
         // Validate the transport settings now, because the error is clearer here than when the actor system fails to start.
-        _ = new UdpSettings(config.GetConfig(UdpSettings.Section));
+        _ = new UdpSettings(config);
         return config;
     }
 
@@ -359,7 +351,7 @@ public sealed class FirecloudNode : IExtension, IStore
     /// <exception cref="StoreCorruptedException">The store is corrupt, and the node would move it aside at startup.</exception>
     internal static void InspectStore(NodeSettings settings)
     {
-        var stored = RocksDirectory.Inspect(settings.Storage.CreateStoreOptions(settings.Self, settings.Configuration));
+        var stored = RocksDirectory.Inspect(settings.Storage.StoreOptions);
         if (stored is var (record, identity) && ValidateMembership(settings, record, identity) is { } error)
             throw new StoreRefusedException(error);
     }
@@ -388,7 +380,7 @@ public sealed class FirecloudNode : IExtension, IStore
     {
         var (storage, configuration) = (settings.Storage, settings.Configuration);
         return storage.IsOnDisk
-            ? RocksRecordStore.OpenOrRecreate(storage.CreateStoreOptions(settings.Self, configuration))
+            ? RocksRecordStore.OpenOrRecreate(storage.StoreOptions)
             : new MemoryRecordStore(configuration.Shards, configuration.Members.Count) { Identity = new StoreIdentity(boot) };
     }
 

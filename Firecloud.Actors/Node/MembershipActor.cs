@@ -21,6 +21,11 @@ namespace Firecloud.Actors.Node;
 /// </summary>
 internal sealed class MembershipActor : UntypedActor, IWithTimers
 {
+    /// <summary>The time without a heartbeat response after which a session is reset, even if other datagrams arrive.</summary>
+    public const int UnresponsiveTimeoutMs = 2000;
+
+    private const int HeartbeatIntervalMs = 200;
+
     /// <summary>
     /// The heartbeat interval of an idle cluster, in milliseconds. The cluster is idle if all members are reachable, all can
     /// vote, and none has written new data.
@@ -67,12 +72,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         Context.System.EventStream.Subscribe(Self, typeof(PeerUnreachable));
         Context.System.EventStream.Subscribe(Self, typeof(PeerSuspected));
         IndexMembers();
-        Timers.StartPeriodicTimer(
-            Tick.Instance,
-            Tick.Instance,
-            TimeSpan.Zero,
-            TimeSpan.FromMilliseconds(_node.Settings.HeartbeatIntervalMs)
-        );
+        Timers.StartPeriodicTimer(Tick.Instance, Tick.Instance, TimeSpan.Zero, TimeSpan.FromMilliseconds(HeartbeatIntervalMs));
     }
 
     protected override void OnReceive(object message)
@@ -126,7 +126,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     private (ReachabilityView View, Firecloud.Protocol.Messages.Heartbeat?[] Heartbeats) CreateReachabilityState() =>
         (
-            new ReachabilityView(_node.Configuration.Members.Count, _node.Self, _node.Settings.UnresponsiveTimeoutMs),
+            new ReachabilityView(_node.Configuration.Members.Count, _node.Self, UnresponsiveTimeoutMs),
             new Firecloud.Protocol.Messages.Heartbeat?[_node.Configuration.Members.Count]
         );
 
@@ -210,7 +210,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     // the same moment, which needs fewer datagrams and thread wake-ups than separate exchanges.
     private void JoinHeartbeatRound()
     {
-        if (NowMs - _lastHeartbeatMs >= Math.Max(IdleHeartbeatIntervalMs, _node.Settings.HeartbeatIntervalMs) / 2)
+        if (NowMs - _lastHeartbeatMs >= IdleHeartbeatIntervalMs / 2)
             SendHeartbeats();
     }
 
@@ -309,7 +309,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     private void ResetUnresponsiveSessions()
     {
-        _reachability.OnTick(NowMs, _node.Settings.HeartbeatIntervalMs, PeerDirectory.For(Context.System).TimeoutMultiplier);
+        _reachability.OnTick(NowMs, HeartbeatIntervalMs, PeerDirectory.For(Context.System).TimeoutMultiplier);
         var unresponsive = _reachability.TakeUnresponsive(NowMs);
         foreach (var member in unresponsive)
         {

@@ -169,7 +169,7 @@ internal sealed class AccessPolicy
     public void ReplaceUsers(SecuritySettings security)
     {
         Users.Replace(security.Users);
-        if (security.RequiresClientsUser)
+        if (security.HasUserList)
             _defaultClient.Revoke();
     }
 

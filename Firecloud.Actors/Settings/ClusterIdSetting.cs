@@ -1,5 +1,6 @@
 using System.Globalization;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 

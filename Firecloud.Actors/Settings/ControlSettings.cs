@@ -1,17 +1,19 @@
+using Firecloud.Transport.Settings;
+
 namespace Firecloud.Actors.Settings;
 
-/// <summary>Contains the settings of the control plane, from <c>firecloud.control</c> and <c>firecloud.zone</c>.</summary>
+/// <summary>Contains the settings of the control plane.</summary>
 internal sealed class ControlSettings
 {
     private const int DayMs = 86_400_000;
 
     internal ControlSettings(ConfigReader reader)
     {
-        IsEnabled = reader.ReadBoolean("control.enabled");
+        IsEnabled = reader.ReadBoolean("advanced.control.enabled");
         Port = reader.ReadInt("control.port", 0, 65_535);
         ReplaceAfterMs = reader.ReadMilliseconds("control.replace-after", 1000, 20 * DayMs);
-        MoveIntervalMs = reader.ReadMilliseconds("control.move-interval", 0, DayMs);
-        Interval = TimeSpan.FromMilliseconds(reader.ReadMilliseconds("control.interval", 50, 60_000));
+        MoveIntervalMs = reader.ReadMilliseconds("advanced.control.move-interval", 0, DayMs);
+        Interval = TimeSpan.FromMilliseconds(reader.ReadMilliseconds("advanced.control.interval", 50, 60_000));
         var zone = reader.ReadString("zone");
         if (zone.Length > 63 || !zone.All(c => char.IsAsciiLetterOrDigit(c) || c is '-' or '_' or '.'))
             throw reader.InvalidSetting(

@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Common;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 
@@ -37,9 +38,9 @@ internal sealed record JoinSettings(Member Address, IReadOnlyList<Member> Seeds,
                 "[]",
                 "not set. List the address of at least one member (--join), or set firecloud.join.discovery."
             );
-        if (!reader.ReadBoolean("control.enabled"))
+        if (!reader.ReadBoolean("advanced.control.enabled"))
             throw reader.InvalidSetting(
-                "control.enabled",
+                "advanced.control.enabled",
                 "off",
                 "must be on, because a spare is found through the control plane."
             );

@@ -2,6 +2,7 @@ using System.Net;
 using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Transport.Common;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 
@@ -22,11 +23,21 @@ internal sealed class ListenAddress
     /// <summary>Gets the TCP port. The value 0 selects any free port.</summary>
     public int Port { get; }
 
-    /// <returns>The parsed address, or null if the text is not a valid address.</returns>
-    internal static ListenAddress? ParseOrNull(string key, string text) =>
-        HostPort.ParseOrGetError(text, out var host, out var port, minPort: 0) is null
-            ? new ListenAddress(key, text, host, port)
-            : null;
+    /// <summary>Reads a listen address, or returns null if the setting is an empty string.</summary>
+    public static ListenAddress? Read(ConfigReader reader, string key)
+    {
+        var text = reader.ReadString(key);
+        if (text.Length == 0)
+            return null;
+        return HostPort.ParseOrGetError(text, out var host, out var port, minPort: 0) is null
+            ? new ListenAddress(reader.GetFullName(key), text, host, port)
+            : throw reader.InvalidSetting(
+                key,
+                text,
+                "not a valid address. Use host:port with a port from 0 to 65535 (0 selects any free port), "
+                    + "for example 127.0.0.1:7379."
+            );
+    }
 
     /// <summary>Resolves the host name and returns the endpoint to bind to.</summary>
     /// <exception cref="ConfigurationException">The host name cannot be resolved.</exception>

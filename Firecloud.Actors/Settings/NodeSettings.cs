@@ -5,8 +5,6 @@ using Akka.Configuration;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
-using Firecloud.Transport;
-using Firecloud.Transport.Common;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
@@ -14,8 +12,9 @@ namespace Firecloud.Actors.Settings;
 /// <summary>Contains the settings of a node, which are read and validated once at startup.</summary>
 internal sealed class NodeSettings
 {
-    private NodeSettings(ConfigReader reader, bool hasSecret)
+    private NodeSettings(Config config)
     {
+        var reader = new ConfigReader(config.WithFallback(Reference).GetConfig("firecloud"), "firecloud");
         (Join, Control) = (JoinSettings.Read(reader), new ControlSettings(reader));
         Configuration = Join is null ? ReadConfiguration(reader) : new Configuration([Join.Address], new Votes([1]), shards: 1);
         var members = Configuration.Members.Count;
@@ -33,48 +32,39 @@ internal sealed class NodeSettings
                 $"out of range. There are {members} members, so the allowed range is 0 to {members - 1}."
             );
         DeclaredClusterId = ClusterIdSetting.Read(reader) is var id && Configuration.Placement.Cell == 0 ? id : 0;
-        Storage = new StorageSettings(reader.GetSection("storage"), Join is null ? Self : null, Address);
+        Storage = new StorageSettings(reader, Configuration, Self, isSpare: Join is not null);
         Limits = new SizeLimits(reader.ReadBytes("limits.key", 1, 65536), reader.ReadBytes("limits.value", 1, 8 << 20));
         RequestTimeoutMs = reader.ReadMilliseconds("request-timeout", 10, 600_000);
         Gateway = ReadGatewayLimits(reader);
         Proposer = new ProposerLimits(
-            reader.ReadInt("coordinator.max-inflight-calls", 16, 10_000_000),
-            reader.ReadInt("coordinator.max-cached-keys", 16, 100_000_000),
-            reader.ReadInt("coordinator.max-retransmit-backlog", 0, 10_000_000),
-            reader.ReadMilliseconds("coordinator.retransmit-after", 20, 60_000),
-            reader.ReadMilliseconds("coordinator.read-quorum-timeout", 1, 10_000),
-            reader.ReadMilliseconds("coordinator.blind-write-delay", 0, 60_000),
-            reader.ReadMilliseconds("coordinator.tombstone-purge-delay", 0, 600_000)
+            MaxInFlightCalls: 65_536,
+            reader.ReadInt("advanced.coordinator.max-cached-keys", 16, 100_000_000),
+            reader.ReadInt("advanced.coordinator.max-retransmit-backlog", 0, 10_000_000),
+            reader.ReadMilliseconds("advanced.coordinator.retransmit-after", 20, 60_000),
+            ReadQuorumTimeoutMs: 30,
+            BlindWriteDelayMs: 2000, // The delay outlasts the retries of the requests that a failover interrupts.
+            reader.ReadMilliseconds("advanced.coordinator.tombstone-purge-delay", 0, 600_000)
         )
         {
             MaxValueBytes = Limits.MaxValueBytes,
-            MaxBatches = reader.ReadInt("coordinator.max-batches", 1, 1000),
-            AcceptDelayMs = reader.ReadMilliseconds("coordinator.accept-delay", 0, 100),
-            HedgeAfterMs = reader.ReadMilliseconds("coordinator.hedge-after", 0, 10_000),
-            ReclaimAfterGets = reader.ReadInt("coordinator.reclaim-after-gets", 0, 1_000_000),
-            MaxMemoryBytes = reader.ReadMemoryLimit("coordinator.memory", 256 << 20),
+            MaxBatches = 1,
+            AcceptDelayMs = reader.ReadMilliseconds("advanced.coordinator.accept-delay", 0, 100),
+            HedgeAfterMs = reader.ReadMilliseconds("advanced.coordinator.hedge-after", 0, 10_000),
+            ReclaimAfterGets = 16,
+            MaxMemoryBytes = reader.ReadMemoryLimit("advanced.coordinator.memory", 256 << 20),
         };
-        TickMs = reader.ReadMilliseconds("coordinator.tick-interval", 5, 1000);
-        AnnounceMs = reader.ReadMilliseconds("coordinator.announce-interval", 10, 60_000);
-        MaxGateways = reader.ReadInt("coordinator.max-gateways", 16, 10_000_000);
-        FrameSize = reader.ReadBytes("frame-size", 1024, 1 << 20);
-        AntiEntropyIntervalMs = reader.ReadMilliseconds("anti-entropy-interval", 20, 3_600_000);
-        HeartbeatIntervalMs = reader.ReadMilliseconds("heartbeat-interval", 20, 60_000);
-        Kv739 = reader.ReadString("kv739") == "auto" ? null : reader.ReadBoolean("kv739");
-        Kv739MaxIds = reader.ReadInt("kv739-max-ids", 16, 10_000_000);
-        LogFormat = reader.ReadString("log-format") switch
-        {
-            "auto" => LogFormat.Auto,
-            "text" => LogFormat.Text,
-            "json" => LogFormat.Json,
-            var other => throw reader.InvalidSetting("log-format", other, "must be auto, text or json."),
-        };
-        Resp = new RespSettings(reader.GetSection("resp"));
-        Http = reader.ReadListenAddress("http.listen");
+        MaxGateways = reader.ReadInt("advanced.coordinator.max-gateways", 16, 10_000_000);
+        FrameSize = reader.ReadBytes("advanced.frame-size", 1024, 1 << 20);
+        AntiEntropyIntervalMs = reader.ReadMilliseconds("advanced.anti-entropy-interval", 20, 3_600_000);
+        bool? kv739 = reader.ReadString("kv739") == "auto" ? null : reader.ReadBoolean("kv739");
+        LogFormat = reader.ReadChoice<LogFormat>("log-format", "auto, text or json");
+        Resp = new RespSettings(reader);
+        Http = ListenAddress.Read(reader, "http.listen");
         HttpMemoryBytes = reader.ReadMemoryLimit("http.memory", 128 << 20);
-        HttpPeerTimeoutMs = reader.ReadMilliseconds("http.peer-timeout", 2000, 3_600_000);
-        Security = new SecuritySettings(reader.GetSection("security"));
-        Access = new AccessPolicy(Kv739, hasSecret, Security);
+        HttpPeerTimeoutMs = reader.ReadMilliseconds("advanced.http.peer-timeout", 2000, 3_600_000);
+        var hasUserList = SettingTypes.Find(config, "firecloud.security.users") is not null;
+        Security = new SecuritySettings(reader.GetSection("security"), hasUserList);
+        Access = new AccessPolicy(kv739, hasSecret: Secrets.GetEntries(config).Count > 0, Security);
     }
 
     /// <summary>
@@ -112,12 +102,6 @@ internal sealed class NodeSettings
     /// <summary>Gets the resource limits and timeouts of the coordinator.</summary>
     public ProposerLimits Proposer { get; }
 
-    /// <summary>Gets the interval at which the coordinator checks for timeouts, in milliseconds.</summary>
-    public int TickMs { get; }
-
-    /// <summary>Gets the interval at which the coordinator announces the shards that it owns, in milliseconds.</summary>
-    public int AnnounceMs { get; }
-
     /// <summary>
     /// Gets the maximum number of request senders (other nodes and client libraries) for which this node keeps the state that is
     /// needed to execute each sender's requests in order.
@@ -129,24 +113,6 @@ internal sealed class NodeSettings
 
     /// <summary>Gets the interval between anti-entropy rounds while no differences are found, in milliseconds.</summary>
     public int AntiEntropyIntervalMs { get; }
-
-    /// <summary>Gets the interval between heartbeats, in milliseconds.</summary>
-    public int HeartbeatIntervalMs { get; }
-
-    /// <summary>
-    /// Gets the time to wait for a heartbeat response, in milliseconds. After this time the session with the member is reset,
-    /// even if other datagrams from the member still arrive.
-    /// </summary>
-    public int UnresponsiveTimeoutMs => Math.Max(2000, 3 * HeartbeatIntervalMs);
-
-    /// <summary>
-    /// Gets a value indicating whether the node serves the kv739 text protocol. If the value is null, the protocol is enabled
-    /// only on a node that requires no authentication.
-    /// </summary>
-    public bool? Kv739 { get; }
-
-    /// <summary>Gets the maximum number of request IDs that the UDP text protocol (kv739) retains for deduplication.</summary>
-    public int Kv739MaxIds { get; }
 
     /// <summary>Gets the format of the log output.</summary>
     public LogFormat LogFormat { get; }
@@ -174,8 +140,9 @@ internal sealed class NodeSettings
     /// <summary>Gets the address of this node's UDP socket.</summary>
     public Member Address => Configuration.Members[Self];
 
-    /// <summary>Gets the default settings from reference.conf.</summary>
-    public static Config Reference { get; } = ConfigurationFactory.FromResource<NodeSettings>("Firecloud.Actors.reference.conf");
+    /// <summary>Gets the defaults of all settings of the node and its transport.</summary>
+    public static Config Reference { get; } =
+        ConfigurationFactory.FromResource<NodeSettings>("Firecloud.Actors.reference.conf").WithFallback(UdpSettings.Reference);
 
     /// <summary>Reads and validates the <c>firecloud</c> configuration section.</summary>
     /// <param name="config">The user's configuration. This method adds the defaults.</param>
@@ -184,15 +151,10 @@ internal sealed class NodeSettings
     /// </exception>
     public static NodeSettings From(Config config)
     {
-        var transport = UdpTransport.DefaultConfig();
         SettingTypes.Check(config, Reference);
-        SettingTypes.Check(config, transport);
-        UnknownKeys.ThrowIfUnknown(config, Reference, "firecloud");
-        UnknownKeys.ThrowIfUnknown(config, transport, UdpSettings.Section);
-        return new NodeSettings(
-            new ConfigReader(config.WithFallback(Reference).GetConfig("firecloud"), "firecloud"),
-            hasSecret: SettingTypes.GetStrings(config, $"{UdpSettings.Section}.secrets").Count > 0
-        );
+        UnknownKeys.ThrowIfUnknown(UnknownKeys.GetPaths(config, "firecloud"), Reference);
+        UnknownKeys.ThrowIfUnknown(UnknownKeys.GetPaths(config, UdpSettings.Section), Reference);
+        return new NodeSettings(config);
     }
 
     /// <summary>
@@ -213,33 +175,20 @@ internal sealed class NodeSettings
 
     private static GatewayLimits ReadGatewayLimits(ConfigReader reader) =>
         new(
-            reader.ReadInt("gateway.max-pending", 1, 1_000_000),
-            reader.ReadMilliseconds("gateway.attempt-timeout", 20, 60_000),
-            reader.ReadMilliseconds("gateway.backoff", 1, 10_000),
-            reader.ReadMilliseconds("gateway.quorum-grace", 0, 10_000)
+            reader.ReadInt("advanced.gateway.max-pending", 1, 1_000_000),
+            reader.ReadMilliseconds("advanced.gateway.attempt-timeout", 20, 60_000),
+            BackoffMs: 20,
+            reader.ReadMilliseconds("advanced.gateway.quorum-grace", 0, 10_000)
         )
         {
-            MaxBatches = reader.ReadInt("gateway.max-batches", 1, 1000),
-            MaxPendingBytes = reader.ReadMemoryLimit("gateway.memory", 128 << 20),
-            WindowBytes = reader.ReadBytes("gateway.window", 64 << 10, 1 << 30),
+            MaxBatches = 1,
+            MaxPendingBytes = reader.ReadMemoryLimit("advanced.gateway.memory", 128 << 20),
+            WindowBytes = reader.ReadBytes("advanced.gateway.window", 64 << 10, 1 << 30),
         };
 
     private static Configuration ReadConfiguration(ConfigReader reader)
     {
-        var members = new List<Member>();
-        foreach (var text in reader.ReadStrings("members"))
-        {
-            if (HostPort.ParseOrGetError(text, out var host, out var port) is { } error)
-                throw reader.InvalidSetting("members", $"\"{text}\"", error);
-            var member = new Member(host, port);
-            if (members.Contains(member))
-                throw reader.InvalidSetting(
-                    "members",
-                    $"\"{text}\"",
-                    $"Two members have the address {member}. Each member must have a unique address."
-                );
-            members.Add(member);
-        }
+        var members = reader.ReadMembers("members").ConvertAll(member => new Member(member.Host, member.Port));
         if (members.Count == 0)
             throw reader.InvalidSetting(
                 "members",
@@ -248,7 +197,7 @@ internal sealed class NodeSettings
             );
         var shards = reader.ReadInt("shards", 1, 65536);
         var votes = reader.ReadInts("votes");
-        var cell = reader.ReadInt("cell", 0, int.MaxValue);
+        var cell = reader.ReadInt("advanced.cell", 0, int.MaxValue);
         try
         {
             var configuration = new Configuration(members, new Votes(votes), shards);

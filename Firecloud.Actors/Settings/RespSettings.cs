@@ -1,30 +1,32 @@
+using Firecloud.Transport.Settings;
+
 namespace Firecloud.Actors.Settings;
 
-/// <summary>Contains the settings of a node's Redis protocol (RESP) listener, from the <c>firecloud.resp</c> section.</summary>
+/// <summary>Contains the settings of a node's Redis protocol (RESP) listener.</summary>
 internal sealed class RespSettings
 {
     private const int MiB = 1 << 20;
 
     internal RespSettings(ConfigReader reader)
     {
-        Listen = reader.ReadListenAddress("listen");
-        MaxClients = reader.ReadInt("max-clients", 1, 1_000_000);
-        MaxUnauthenticatedConnections = reader.ReadInt("max-unauthenticated-connections", 1, 100_000);
-        MaxPipeline = reader.ReadInt("max-pipeline", 1, 65_536);
-        MaxQueryBytes = reader.ReadBytes("max-query-buffer", MiB, 1 << 30);
-        MaxOutputBytes = reader.ReadBytes("max-output", MiB, 1 << 30);
-        MemoryBytes = reader.ReadMemoryLimit("memory", 256 * MiB);
-        OutputTimeoutMs = reader.ReadMilliseconds("output-timeout", 100, 600_000);
-        LoginTimeoutMs = reader.ReadMilliseconds("login-timeout", 100, 600_000);
-        KeepAliveMs = reader.ReadMilliseconds("keepalive", 0, 7_200_000);
-        IdleTimeoutMs = reader.ReadMilliseconds("idle-timeout", 0, 86_400_000);
+        Listen = ListenAddress.Read(reader, "resp.listen");
+        MaxClients = reader.ReadInt("resp.max-clients", 1, 1_000_000);
+        MaxUnauthenticatedConnections = reader.ReadInt("advanced.resp.max-unauthenticated-connections", 1, 100_000);
+        MaxPipeline = reader.ReadInt("advanced.resp.max-pipeline", 1, 65_536);
+        MaxQueryBytes = reader.ReadBytes("advanced.resp.max-query-buffer", MiB, 1 << 30);
+        MaxOutputBytes = reader.ReadBytes("advanced.resp.max-output", MiB, 1 << 30);
+        MemoryBytes = reader.ReadMemoryLimit("resp.memory", 256 * MiB);
+        OutputTimeoutMs = reader.ReadMilliseconds("advanced.resp.output-timeout", 100, 600_000);
+        LoginTimeoutMs = reader.ReadMilliseconds("advanced.resp.login-timeout", 100, 600_000);
+        KeepAliveMs = reader.ReadMilliseconds("advanced.resp.keepalive", 0, 7_200_000);
+        IdleTimeoutMs = reader.ReadMilliseconds("resp.idle-timeout", 0, 86_400_000);
         Scripts = new ScriptSettings(
-            reader.ReadBoolean("scripts.enabled"),
-            reader.ReadInt("scripts.max-instructions", 10_000, int.MaxValue),
-            reader.ReadMilliseconds("scripts.max-time", 200, 60_000),
-            reader.ReadBytes("scripts.max-memory", 4 * MiB, 1 << 30)
+            reader.ReadBoolean("resp.scripts.enabled"),
+            reader.ReadInt("resp.scripts.max-instructions", 10_000, int.MaxValue),
+            reader.ReadMilliseconds("resp.scripts.max-time", 200, 60_000),
+            reader.ReadBytes("resp.scripts.max-memory", 4 * MiB, 1 << 30)
         );
-        AllowsFlush = reader.ReadBoolean("allow-flushall");
+        AllowsFlush = reader.ReadBoolean("resp.allow-flushall");
     }
 
     /// <summary>Gets the address of the RESP listener, or null if the listener is disabled.</summary>

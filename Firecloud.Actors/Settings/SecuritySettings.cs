@@ -19,36 +19,16 @@ internal enum AuditKind
 /// <summary>Contains the users, TLS files and audit level of all listeners, from the <c>firecloud.security</c> section.</summary>
 internal sealed class SecuritySettings
 {
-    internal SecuritySettings(ConfigReader reader)
+    internal SecuritySettings(ConfigReader reader, bool hasUserList)
     {
-        AnonymousLevel = reader.ReadString("anonymous-access") switch
-        {
-            "auto" => null,
-            "none" => AccessLevel.None,
-            "status" => AccessLevel.Status,
-            "read" => AccessLevel.Read,
-            "write" => AccessLevel.Write,
-            "admin" => AccessLevel.Admin,
-            var other => throw reader.InvalidSetting(
-                "anonymous-access",
-                other,
-                "must be auto, none, status, read, write or admin."
-            ),
-        };
+        HasUserList = hasUserList;
+        if (reader.ReadString("anonymous-access") != "auto")
+            AnonymousLevel = reader.ReadChoice<AccessLevel>("anonymous-access", "auto, none, status, read, write or admin");
+        else if (hasUserList)
+            AnonymousLevel = AccessLevel.None;
         IsProtected = reader.ReadBoolean("protected-mode");
         Users = UserSettings.ReadAll(reader);
-        RequiresClientsUser = reader.ReadBoolean("require-clients-user") || Users.Count > 0;
-        Audit = reader.ReadString("audit") switch
-        {
-            "off" => AuditKind.Off,
-            "admin" => AuditKind.Admin,
-            "writes" => AuditKind.Writes,
-            var other => throw reader.InvalidSetting(
-                "audit",
-                other,
-                "must be off, admin (logins and admin commands) or writes (all writes as well)."
-            ),
-        };
+        Audit = reader.ReadChoice<AuditKind>("audit", "off, admin (logins and admin commands) or writes (all writes as well)");
         Certificate = reader.ReadPemPath("tls.certificate");
         CertificateKey = reader.ReadPemPath("tls.key");
         ClientCa = reader.ReadPemPath("tls.client-ca");
@@ -80,7 +60,7 @@ internal sealed class SecuritySettings
         }
     }
 
-    /// <summary>Gets the level of clients that have not logged in, or null if the setting is <c>auto</c>.</summary>
+    /// <summary>Gets the level of clients that have not logged in, or null if it depends on secrets and TLS.</summary>
     public AccessLevel? AnonymousLevel { get; }
 
     /// <summary>
@@ -92,8 +72,11 @@ internal sealed class SecuritySettings
     /// <summary>Gets the users of all listeners.</summary>
     public IReadOnlyList<UserSettings> Users { get; }
 
-    /// <summary>Gets a value indicating whether unnamed client secrets have no rights without the user "clients".</summary>
-    public bool RequiresClientsUser { get; }
+    /// <summary>
+    /// Gets a value indicating whether a user list is configured, which disables the default rights of anonymous clients and of
+    /// unnamed client secrets. An empty list counts too, so that removing the last user does not open the node.
+    /// </summary>
+    public bool HasUserList { get; }
 
     /// <summary>Gets the kinds of events that are written to the audit log.</summary>
     public AuditKind Audit { get; }
@@ -121,18 +104,16 @@ internal sealed class SecuritySettings
     /// </summary>
     public bool SubjectIsUser { get; }
 
-    /// <summary>
-    /// Disables the default rights of anonymous clients and of unnamed client secrets if a configuration has a user list. This
-    /// also applies to an empty list, so that removing the last user does not open the node.
-    /// </summary>
+    /// <summary>Rejects a <c>security</c> section outside <c>firecloud</c>, where unknown settings are not detected.</summary>
     /// <param name="user">The user's configuration, without the defaults.</param>
-    public static Config ResolveDefaultAccess(Config user)
+    /// <exception cref="ConfigurationException">A security setting would be ignored.</exception>
+    public static void ThrowIfMisplaced(Config user)
     {
-        if (SettingTypes.Find(user, "firecloud.security.users") is null)
-            return user;
-        var overrides = "firecloud.security.require-clients-user = on";
-        if (SettingTypes.Find(user, "firecloud.security.anonymous-access")?.GetString() is null or "auto")
-            overrides += "\nfirecloud.security.anonymous-access = none";
-        return ConfigurationFactory.ParseString(overrides).WithFallback(user);
+        var paths = UnknownKeys.GetPaths(user.Root).ToList();
+        foreach (var unset in UnknownKeys.GetPaths(NodeSettings.Reference, Secrets.Section).Except(paths))
+        {
+            if (paths.Find(path => $".{path}".EndsWith(unset["firecloud".Length..], StringComparison.Ordinal)) is { } misplaced)
+                throw new ConfigurationException($"{Secrets.Redact(misplaced)} would be ignored by the node. Set {unset}.");
+        }
     }
 }

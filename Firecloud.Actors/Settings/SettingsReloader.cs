@@ -67,8 +67,7 @@ internal sealed class SettingsReloader : IDisposable
     {
         lock (_lock)
         {
-            if (source is not null)
-                _source = opened => SecuritySettings.ResolveDefaultAccess(source(opened));
+            _source = source ?? _source;
             // The digest is taken first, so that a change during the reload causes another one.
             _loadedDigest = ComputeDigest();
             var files = new SortedSet<string>(StringComparer.Ordinal);
@@ -121,7 +120,7 @@ internal sealed class SettingsReloader : IDisposable
     // A reload never turns a protection on or off, so a file that has lost some of its lines cannot open the node.
     private static (string Name, object Value)[] GetFixedSettings(NodeSettings settings) =>
         [
-            ($"{UdpSettings.Section}.secrets", settings.Access.HasSecret),
+            ("firecloud.security.secrets", settings.Access.HasSecret),
             ("firecloud.security.tls.certificate", settings.Security.Certificate.Length > 0),
             ("firecloud.security.tls.client-ca", settings.Security.ClientCa.Length > 0),
             ("firecloud.security.tls.client-crl", settings.Security.ClientCrl.Length > 0),
@@ -153,11 +152,10 @@ internal sealed class SettingsReloader : IDisposable
         var config = _source(files);
         var next = NodeSettings.From(config);
         files.UnionWith(GetNamedFiles(next.Security, config));
-        if (Security.Users.Count > 0 && SettingTypes.Find(config, "firecloud.security.users") is null)
-            throw new ConfigurationException("firecloud.security.users is missing. To remove all users, set it to [].");
-        if (Security.RequiresClientsUser && !next.Security.RequiresClientsUser)
+        if (Security.HasUserList && !next.Security.HasUserList)
             throw new ConfigurationException(
-                "The change would allow unnamed client secrets to write every key. Keep firecloud.security.users and firecloud.security.require-clients-user, or restart the node."
+                "firecloud.security.users is missing, which would allow unnamed client secrets to write every key. "
+                    + "To remove all users, set it to []."
             );
         if (GetFixedSettings(next).Except(GetFixedSettings(_initial)).FirstOrDefault().Name is { } name)
             throw new ConfigurationException(

@@ -1,4 +1,5 @@
 using Akka.Configuration;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 

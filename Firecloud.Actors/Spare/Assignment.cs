@@ -4,6 +4,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Spare;
 
@@ -87,7 +88,7 @@ internal sealed record Assignment(Placement Placement, int Slot)
             akka.remote.firecloud-udp.members = {{members}}
             firecloud {
               join { address = "", seeds = [], discovery = "" }
-              cell = {{Placement.Cell}}
+              advanced.cell = {{Placement.Cell}}
               {{clusterId}}
               node = {{Slot}}
               members = {{members}}

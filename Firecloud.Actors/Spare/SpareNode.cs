@@ -21,11 +21,12 @@ internal sealed class SpareNode : IAsyncDisposable
     // The settings of the actor system that logs and polls. It uses a port of its own, so that the data port stays closed.
     private static readonly Config PollingConfig = ConfigurationFactory.ParseString(
         $$"""
+        firecloud.security { client-secrets = [], derived-client-secret = off }
         akka {
           coordinated-shutdown { run-by-clr-shutdown-hook = off, run-by-actor-system-terminate = off }
           remote.log-remote-lifecycle-events = DEBUG
-          remote.firecloud-udp { port = 0, members = [], receive-buffer = 208 KiB, send-buffer = 208 KiB, datagrams-per-call = 2 }
-          remote.firecloud-udp { client-secrets = [], derived-client-secret = off }
+          remote.firecloud-udp { port = 0, members = [] }
+          remote.firecloud-udp.advanced { receive-buffer = 208 KiB, send-buffer = 208 KiB, datagrams-per-call = 2 }
           discovery.dns.class = "{{typeof(DnsDiscovery).FullName}}, {{typeof(DnsDiscovery).Assembly.GetName().Name}}"
         }
         """

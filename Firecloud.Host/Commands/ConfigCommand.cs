@@ -3,7 +3,6 @@ using System.Text.RegularExpressions;
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
 using Firecloud.Actors.Settings;
-using Firecloud.Client;
 using Firecloud.Host.Settings;
 using Firecloud.Host.Shared;
 using Firecloud.Transport.Settings;
@@ -19,11 +18,7 @@ internal static partial class ConfigCommand
     private const string DefaultSource = "default";
 
     // The settings whose values are secrets and must be redacted. A "file:" reference is not a secret and is printed.
-    private static readonly string[] SecretSettings =
-    [
-        "akka.remote.firecloud-udp.secrets",
-        "akka.remote.firecloud-udp.client-secrets",
-    ];
+    private static readonly string[] SecretSettings = ["firecloud.security.secrets", "firecloud.security.client-secrets"];
 
     private static readonly string[] DerivedSettings =
     [
@@ -57,7 +52,7 @@ internal static partial class ConfigCommand
         var pathsBySource = layers
             .Select(l => (l.Source, Paths: GetLeafSettings(l.Values).Select(s => s.Path).ToHashSet()))
             .ToList();
-        var effective = SettingsLayer.Merge(layers).WithFallback(KnownSettings.Defaults);
+        var effective = SettingsLayer.Merge(layers).WithFallback(NodeSettings.Reference);
         foreach (var (path, value) in GetLeafSettings(effective).OrderBy(s => s.Path, StringComparer.Ordinal))
         {
             var source = pathsBySource.Find(l => l.Paths.Contains(path)).Source ?? DefaultSource;
@@ -89,7 +84,7 @@ internal static partial class ConfigCommand
             return Redacted;
         if (path == "firecloud.security.users")
             text = UserSettings.Redact(text);
-        return UnquotedStringPattern().IsMatch(text) ? text : ClientSystem.Quote(text);
+        return UnquotedStringPattern().IsMatch(text) ? text : Hocon.Quote(text);
     }
 
     [GeneratedRegex("^[A-Za-z0-9][A-Za-z0-9. -]*$")]

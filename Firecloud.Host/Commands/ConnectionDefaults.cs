@@ -2,10 +2,8 @@ using System.CommandLine;
 using System.CommandLine.Parsing;
 using System.Runtime.CompilerServices;
 using Akka.Configuration;
-using Firecloud.Actors.Settings;
 using Firecloud.Host.Jobs;
 using Firecloud.Host.Settings;
-using Firecloud.Transport;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands;
@@ -95,17 +93,15 @@ internal sealed record ConnectionDefaults(string[] Nodes, string[] Secrets)
             }
             if (config.IsEmpty)
                 return new([], []);
-            SettingTypes.Check(config, NodeSettings.Reference);
-            SettingTypes.Check(config, UdpTransport.DefaultConfig());
             return new(
                 [
                     .. SettingTypes.GetStrings(config, "firecloud.members"),
                     .. SettingTypes.GetStrings(config, "firecloud.join.seeds"),
                 ],
-                [.. SettingTypes.GetStrings(config, $"{UdpSettings.Section}.secrets")]
+                [.. Transport.Settings.Secrets.GetEntries(config)]
             )
             {
-                AllowsInsecure = config.GetString($"{UdpSettings.Section}.allow-insecure") is "on" or "true" or "yes",
+                AllowsInsecure = Transport.Settings.Secrets.AllowsInsecure(config),
             };
         }
         catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)

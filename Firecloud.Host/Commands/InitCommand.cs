@@ -2,7 +2,6 @@ using System.CommandLine;
 using System.Security.Cryptography;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
-using Firecloud.Client;
 using Firecloud.Host.Shared;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Settings;
@@ -149,16 +148,16 @@ internal static class InitCommand
                 Path.Combine(machineDirectory, "firecloud.conf"),
                 $$"""
                 # To print all settings, including defaults, run: firecloud config --config firecloud.conf
-                akka.remote.firecloud-udp.secrets = [{{ClientSystem.Quote($"file:{secretFile}")}}]
+                firecloud.security.secrets = [{{Hocon.Quote($"file:{secretFile}")}}]
                 # Applications use the secret that `firecloud client-secret` prints. To give each application its own
                 # secret, replace the next line with client-secrets, and add a user with the name of each secret.
-                akka.remote.firecloud-udp.derived-client-secret = on
+                firecloud.security.derived-client-secret = on
                 firecloud {
                   # The zero-based index of this node in the members list.
                   node = {{i}}
                   members = [{{string.Join(", ", members.Select(m => $"\"{m}\""))}}]
                   votes = [{{string.Join(", ", votes)}}]
-                  storage.data-dir = {{ClientSystem.Quote(data)}}
+                  storage.data-dir = {{Hocon.Quote(data)}}
                   # If a firewall separates the nodes, set the UDP port of the control plane and open it.
                   # control.port = 8908
                   # The users for HTTP and the Redis protocol. The password of admin is in the file admin-password, which the node does not read.

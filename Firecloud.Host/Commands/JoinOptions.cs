@@ -1,7 +1,6 @@
 using System.CommandLine;
-using Akka.Configuration;
-using Firecloud.Actors.Control;
 using Firecloud.Host.Settings;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands;
 
@@ -42,16 +41,13 @@ internal static class JoinOptions
     public static IEnumerable<SettingsLayer> Read(ParseResult parseResult)
     {
         if (parseResult.GetValue(Address) is { } address)
-            yield return Create(Address, $"join.address = {Hocon.Quote(address)}");
+            yield return SettingsLayer.Parse(Address.Name, $"join.address = {Hocon.Quote(address)}");
         if (parseResult.GetValue(Join) is [_, ..] seeds)
-            yield return Create(
-                Join,
+            yield return SettingsLayer.Parse(
+                Join.Name,
                 $"join.seeds = {Hocon.List(seeds.SelectMany(list => list.Split(',', StringSplitOptions.TrimEntries)))}"
             );
         if (parseResult.GetValue(Zone) is { } zone)
-            yield return Create(Zone, $"zone = {Hocon.Quote(zone)}");
+            yield return SettingsLayer.Parse(Zone.Name, $"zone = {Hocon.Quote(zone)}");
     }
-
-    private static SettingsLayer Create(Option option, string setting) =>
-        new(option.Name, ConfigurationFactory.ParseString($"firecloud.{setting}"));
 }

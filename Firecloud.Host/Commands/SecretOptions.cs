@@ -14,7 +14,6 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static class SecretOptions
 {
-    private const string TransportSection = "akka.remote.firecloud-udp";
     private const string SecretFileVariable = "FIRECLOUD_SECRET_FILE";
 
     private static readonly Option<string?> SecretFileOption = new("--secret-file")
@@ -81,13 +80,8 @@ internal static class SecretOptions
     public static IEnumerable<SettingsLayer> Read(ParseResult parseResult, Config settings)
     {
         if (parseResult.GetValue(AllowInsecure))
-        {
-            yield return new SettingsLayer(
-                AllowInsecure.Name,
-                ConfigurationFactory.ParseString($"{TransportSection}.allow-insecure = on")
-            );
-        }
-        var hasConfiguredSecret = SettingTypes.GetStrings(settings, $"{TransportSection}.secrets").Count > 0;
+            yield return SettingsLayer.Parse(AllowInsecure.Name, "security.allow-insecure = on");
+        var hasConfiguredSecret = Secrets.GetEntries(settings).Count > 0;
         if (
             !hasConfiguredSecret
             && parseResult.GetValue(SecretFileOption) is null
@@ -98,9 +92,9 @@ internal static class SecretOptions
             );
         if ((hasConfiguredSecret ? parseResult.GetValue(SecretFileOption) : GetSecretFile(parseResult)) is { } file)
         {
-            yield return new SettingsLayer(
+            yield return SettingsLayer.Parse(
                 parseResult.GetValue(SecretFileOption) is null ? SecretFileVariable : SecretFileOption.Name,
-                ConfigurationFactory.ParseString($"{TransportSection}.secrets = [{ClientSystem.Quote($"file:{file}")}]")
+                $"security.secrets = [{Hocon.Quote($"file:{file}")}]"
             );
         }
     }

@@ -1,7 +1,7 @@
 using System.CommandLine;
 using Akka.Configuration;
-using Firecloud.Client;
 using Firecloud.Host.Settings;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands;
 
@@ -37,15 +37,10 @@ internal static class StorageOptions
             (not null, true) => throw new ConfigurationException(
                 "--data and --memory are mutually exclusive. Specify only one of them."
             ),
-            (null, true) => [new(MemoryOption.Name, ConfigurationFactory.ParseString("firecloud.storage.kind = memory"))],
+            (null, true) => [SettingsLayer.Parse(MemoryOption.Name, "storage.kind = memory")],
             ({ } directory, _) =>
             [
-                new(
-                    DataDirectoryOption.Name,
-                    ConfigurationFactory.ParseString(
-                        $"firecloud.storage {{\nkind = disk\ndata-dir = {ClientSystem.Quote(directory)}\n}}"
-                    )
-                ),
+                SettingsLayer.Parse(DataDirectoryOption.Name, $"storage {{ kind = disk, data-dir = {Hocon.Quote(directory)} }}"),
             ],
             _ => [],
         };

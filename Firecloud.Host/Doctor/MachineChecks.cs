@@ -29,11 +29,7 @@ internal static class MachineChecks
     {
         var settings = NodeSettings.From(config);
         var address = $"{settings.Address}";
-        var (udpFindings, isRunning) = await CheckUdpPortAsync(
-            new UdpSettings(config.GetConfig(UdpSettings.Section)),
-            settings,
-            address
-        );
+        var (udpFindings, isRunning) = await CheckUdpPortAsync(new UdpSettings(config), settings, address);
         List<Finding> findings =
         [
             .. udpFindings,

@@ -1,30 +1,17 @@
 using System.Text.RegularExpressions;
 using Akka.Configuration;
-using Firecloud.Client;
+using Firecloud.Actors.Settings;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Settings;
 
 /// <summary>
-/// Reads settings from environment variables. For example, <c>FIRECLOUD__STORAGE__WRITE_BUFFER</c> sets
-/// <c>firecloud.storage.write-buffer</c>, and <c>AKKA__LOGLEVEL</c> sets <c>akka.loglevel</c>.
+/// Reads settings from environment variables. For example, <c>FIRECLOUD__STORAGE__BLOCK_CACHE</c> sets
+/// <c>firecloud.storage.block-cache</c>, and <c>AKKA__LOGLEVEL</c> sets <c>akka.loglevel</c>.
 /// </summary>
 internal static partial class EnvironmentSettings
 {
     private static readonly string[] Prefixes = ["FIRECLOUD__", "AKKA__"];
-
-    private static readonly string[] SecurityVariables =
-    [
-        "AKKA__REMOTE__FIRECLOUD_UDP__SECRETS",
-        "AKKA__REMOTE__FIRECLOUD_UDP__CLIENT_SECRETS",
-        "FIRECLOUD__SECURITY__ANONYMOUS_ACCESS",
-        "FIRECLOUD__SECURITY__AUDIT",
-        "FIRECLOUD__SECURITY__USERS",
-        "FIRECLOUD__SECURITY__TLS__CERTIFICATE",
-        "FIRECLOUD__SECURITY__TLS__KEY",
-        "FIRECLOUD__SECURITY__TLS__CLIENT_CA",
-        "FIRECLOUD__SECURITY__TLS__CLIENT_CRL",
-    ];
 
     /// <summary>
     /// Returns one settings layer for each environment variable that starts with <c>FIRECLOUD__</c> or <c>AKKA__</c>.
@@ -37,7 +24,9 @@ internal static partial class EnvironmentSettings
     public static IReadOnlyList<SettingsLayer> Read(IEnumerable<KeyValuePair<string, string>> variables)
     {
         var all = variables.ToList();
-        RejectMisspelledNames([.. all.Select(v => IndexSuffixPattern().Replace(v.Key, ""))]);
+        // Most client commands have no such variable, and start faster without parsing the defaults.
+        if (all.Exists(v => v.Key.Contains("security", StringComparison.OrdinalIgnoreCase)))
+            RejectMisspelledNames([.. all.Select(v => IndexSuffixPattern().Replace(v.Key, ""))]);
         return
         [
             .. all.Where(v => Prefixes.Any(b => v.Key.StartsWith(b, StringComparison.Ordinal)))
@@ -53,7 +42,10 @@ internal static partial class EnvironmentSettings
     // be ignored, and the node would start without the intended protection.
     private static void RejectMisspelledNames(List<string> names)
     {
-        foreach (var expected in SecurityVariables.Except(names))
+        var securityVariables = UnknownKeys
+            .GetPaths(NodeSettings.Reference, Secrets.Section)
+            .Select(path => path.ToUpperInvariant().Replace(".", "__", StringComparison.Ordinal).Replace('-', '_'));
+        foreach (var expected in securityVariables.Except(names))
         {
             if (names.Find(name => GetLetters(name) == GetLetters(expected)) is { } misspelled)
                 throw new ConfigurationException(
@@ -95,13 +87,13 @@ internal static partial class EnvironmentSettings
             );
         }
         if (!isList && !isNumbered)
-            return ClientSystem.Quote(value);
+            return Hocon.Quote(value);
         if (value.TrimStart() is ['[' or '{', ..])
         {
             HoconValidator.Check(path, value);
             return value;
         }
-        return $"[{string.Join(", ", items.Select(ClientSystem.Quote))}]";
+        return Hocon.List(items);
     }
 
     [GeneratedRegex("__[0-9]+$")]

@@ -21,25 +21,22 @@ internal static class KnownSettings
         "akka.discovery",
     ];
 
-    private static readonly Lazy<Config> AkkaDefaults = new(() =>
+    private static readonly Lazy<Config> Defaults = new(() =>
         AkkaOverUdp
             .Config.WithFallback(
                 ConfigurationFactory.FromResource("Akka.Remote.Configuration.Remote.conf", typeof(RemoteSettings).Assembly)
             )
             .WithFallback(ConfigurationFactory.Default())
+            .WithFallback(NodeSettings.Reference)
     );
-
-    /// <summary>Gets the default values of the Firecloud and transport settings.</summary>
-    public static Config Defaults { get; } = NodeSettings.Reference.WithFallback(UdpTransport.DefaultConfig());
 
     /// <summary>Rejects settings that are unknown, have the wrong type or would expose secrets.</summary>
     /// <exception cref="ConfigurationException">A setting is rejected.</exception>
     public static void Check(Config userConfig)
     {
-        SettingTypes.Check(userConfig, NodeSettings.Reference);
-        SettingTypes.Check(userConfig, AkkaDefaults.Value);
-        UnknownKeys.ThrowIfUnknown(userConfig, NodeSettings.Reference, "firecloud");
-        UnknownKeys.ThrowIfUnknown(userConfig, AkkaDefaults.Value, "akka", OpenSections);
+        SettingTypes.Check(userConfig, Defaults.Value);
+        var akka = UnknownKeys.GetPaths(userConfig, "akka").Where(path => !IsInOpenSection(path));
+        UnknownKeys.ThrowIfUnknown(UnknownKeys.GetPaths(userConfig, "firecloud").Concat(akka), Defaults.Value);
         if (SettingTypes.Find(userConfig, "akka.log-config-on-start")?.GetString() is not (null or "off" or "false" or "no"))
         {
             throw new ConfigurationException(
@@ -50,6 +47,7 @@ internal static class KnownSettings
 
     /// <summary>Returns true if the value of a setting is a list.</summary>
     /// <param name="path">The path of the setting, for example firecloud.members.</param>
-    public static bool IsList(string path) =>
-        SettingTypes.IsList(SettingTypes.Find(Defaults, path) ?? SettingTypes.Find(AkkaDefaults.Value, path));
+    public static bool IsList(string path) => SettingTypes.IsList(SettingTypes.Find(Defaults.Value, path));
+
+    private static bool IsInOpenSection(string path) => OpenSections.Any(s => path.StartsWith($"{s}.", StringComparison.Ordinal));
 }

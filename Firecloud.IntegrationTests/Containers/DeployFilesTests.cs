@@ -103,7 +103,7 @@ public sealed class DeployFilesTests
             : Text(variable["name"]) switch
             {
                 "FIRECLOUD__NODE" => $"{node}",
-                "AKKA__REMOTE__FIRECLOUD_UDP__SECRETS" => TestSecrets.Members,
+                "FIRECLOUD__SECURITY__SECRETS" => TestSecrets.Members,
                 var name => throw new InvalidOperationException($"The test has no value for {name}."),
             };
 

@@ -70,7 +70,7 @@ public sealed class DoctorCommandTests
             await File.WriteAllTextAsync(
                 Path.Combine(directory, "node.conf"),
                 $$"""
-                akka.remote.firecloud-udp.receive-buffer = 1 GiB
+                akka.remote.firecloud-udp.advanced.receive-buffer = 1 GiB
                 firecloud {
                   node = 0
                   members = ["127.0.0.1:8808", "127.0.0.2:8808"]

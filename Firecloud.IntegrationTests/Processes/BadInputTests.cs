@@ -16,9 +16,9 @@ public sealed class BadInputTests
 
     [Theory]
     [InlineData(
-        $"node = 0, {Members}, gatway.backoff = 20 ms",
-        "firecloud.gatway.backoff is not a Firecloud setting",
-        "firecloud.gateway.backoff"
+        $"node = 0, {Members}, storge.kind = memory",
+        "firecloud.storge.kind is not a Firecloud setting",
+        "firecloud.storage.kind"
     )]
     [InlineData(
         $"node = 0, {Members}, votes = [0, 0, 0, 0]",

@@ -53,7 +53,7 @@ public sealed class InitCommandTests : IDisposable
         var configs = Directory.GetDirectories(_directory).Select(d => ConfigFiles.Read($"{d}/firecloud.conf")).ToList();
         Assert.Equal(3, configs.DistinctBy(c => c.GetString("firecloud.http.listen")).Count());
         Assert.Equal(3, configs.DistinctBy(c => NodeSettings.From(c).Storage.DataDirectory).Count());
-        Assert.All(configs, c => Assert.NotNull(Secrets.Read(c.GetConfig(UdpSettings.Section), acceptsDerived: true, null)));
+        Assert.All(configs, c => Assert.NotNull(Secrets.Read(c)));
     }
 
     [Fact]

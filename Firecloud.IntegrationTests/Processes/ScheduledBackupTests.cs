@@ -22,7 +22,7 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
     {
         await using var cluster = await InProcessCluster.StartAsync(
             [1],
-            settings: $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]"
+            settings: $"firecloud.security.secrets = [\"{TestSecrets.Members}\"]"
         );
         await RunAsync(0, $"umask 077; echo '{TestSecrets.Members}' > members");
         await File.WriteAllTextAsync(
@@ -31,7 +31,7 @@ public sealed class ScheduledBackupTests(InProcessNode node) : IClassFixture<InP
             firecloud.node = 0
             firecloud.members = ["{cluster.GetEndpoint(0)}"]
             firecloud.votes = [1]
-            akka.remote.firecloud-udp.secrets = ["file:{_directory}/members"]
+            firecloud.security.secrets = ["file:{_directory}/members"]
             """
         );
         var unit = ReadDeployFile("firecloud-backup.service")

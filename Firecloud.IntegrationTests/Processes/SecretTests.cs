@@ -31,8 +31,7 @@ public sealed class SecretTests : IAsyncLifetime
                 Votes = [1, 1],
                 OnDisk = true,
                 RootDirectory = _directory,
-                Settings =
-                    "akka.remote.firecloud-udp.derived-client-secret = on\nfirecloud.security.users = [\"clients - write k\"]",
+                Settings = "firecloud.security.derived-client-secret = on\nfirecloud.security.users = [\"clients - write k\"]",
                 WrapCommand = (node, _) =>
                     node == 0
                         ? Command.Host("--config", ConfigFile(0), "--secret-file", MembersFile)

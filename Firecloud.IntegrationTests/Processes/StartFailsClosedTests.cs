@@ -11,6 +11,7 @@ using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
@@ -69,7 +70,7 @@ public sealed class StartFailsClosedTests : IDisposable
     [InlineData("nodes = \"127.0.0.1:1\"", "akka.firecloud.nodes = 127.0.0.1:1: expected a list")]
     [InlineData("secret = [hidden]", "akka.firecloud.secret = [***]: expected a string")]
     [InlineData("secret = null", "akka.firecloud.secret = null: expected a string")]
-    [InlineData("allow-insecure = perhaps", "akka.firecloud.allow-insecure = perhaps: expected on or off")]
+    [InlineData("allow-insecure = perhaps", "akka.firecloud.allow-insecure = perhaps: cannot be parsed. Expected on or off")]
     public async Task SystemClient_rejects_a_setting_of_the_wrong_type(string setting, string expected)
     {
         var system = ActorSystem.Create("app", $"akka.firecloud {{\nnodes = [\"127.0.0.1:1\"]\n{setting}\n}}");
@@ -84,16 +85,12 @@ public sealed class StartFailsClosedTests : IDisposable
     }
 
     [Theory]
-    [InlineData(HoconAddMode.Prepend, true, true)]
-    [InlineData(HoconAddMode.Append, false, true)]
-    [InlineData(HoconAddMode.Prepend, false, false)]
-    public async Task WithFirecloudNode_does_not_silently_drop_a_secret_that_is_configured_elsewhere(
-        HoconAddMode mode,
-        bool isFirst,
-        bool fails
-    )
+    [InlineData(HoconAddMode.Prepend, true)]
+    [InlineData(HoconAddMode.Append, false)]
+    [InlineData(HoconAddMode.Prepend, false)]
+    public async Task WithFirecloudNode_applies_security_settings_that_are_configured_elsewhere(HoconAddMode mode, bool isFirst)
     {
-        const string Secret = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]";
+        const string Secret = $"firecloud.security {{ secrets = [\"{TestSecrets.Members}\"], users = [] }}";
         var node =
             $"firecloud {{ members = [\"127.0.0.1:{FreePorts.Udp(1)[0]}\"], votes = [1], node = 0, storage.kind = memory }}";
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
@@ -107,11 +104,9 @@ public sealed class StartFailsClosedTests : IDisposable
         var system = host.Services.GetRequiredService<ActorSystem>();
         try
         {
-            if (fails)
-                Assert.Contains("is set outside WithFirecloudNode", $"{error}", StringComparison.Ordinal);
-            else
-                Assert.True(error is null, $"{error}");
-            Assert.Equal(fails, system.Settings.Config.GetStringList("akka.remote.firecloud-udp.secrets").Count == 0);
+            Assert.True(error is null, $"{error}");
+            Assert.NotNull(Secrets.Read(system.Settings.Config));
+            Assert.True(FirecloudNode.Find(system)!.Settings is { Access.HasSecret: true, Security.HasUserList: true });
         }
         finally
         {

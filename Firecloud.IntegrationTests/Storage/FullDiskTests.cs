@@ -10,7 +10,7 @@ namespace Firecloud.IntegrationTests.Storage;
 public class FullDiskTests
 {
     private const string SmallDiskSettings = """
-        firecloud.storage {
+        firecloud.advanced.storage {
           write-buffer = 1 MiB
           reserve = 6 MiB
         }

@@ -201,7 +201,7 @@ internal static class Balancer
             ?? (
                 isSettled && !history.IsResting(cell.Id)
                     ? null
-                    : $"Cell {cell.Id} pauses between two moves (firecloud.control.move-interval)."
+                    : $"Cell {cell.Id} pauses between two moves (firecloud.advanced.control.move-interval)."
             );
 
         static bool IsHealthy(NodeStatus status) =>

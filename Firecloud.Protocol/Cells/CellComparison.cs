@@ -13,9 +13,9 @@ internal static class CellComparison
     {
         if (reported is not { Map.ClusterId: 0, IsSuspended: true } && reported?.Map.IsOfSameCluster(known) != true)
             return $"The members of cell {cell} run another cluster than {known.ClusterId:x}, so their clients see other data. "
-                + "Stop them, and check their data directories, firecloud.cell and firecloud.cluster-id.";
+                + "Stop them, and check their data directories, firecloud.advanced.cell and firecloud.cluster-id.";
         if (reported.Cell != cell)
-            return $"The members of cell {cell} run as cell {reported.Cell}. Check firecloud.cell and their data directories.";
+            return $"The members of cell {cell} run as cell {reported.Cell}. Check firecloud.advanced.cell and their stores.";
         if (reported.SuspensionReason is { } reason)
             return reason;
         var incarnation = known.FindCell(cell)!.Incarnation;

@@ -17,7 +17,7 @@ namespace Firecloud.Protocol.Gateways;
 /// </param>
 internal sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int BackoffMs, int QuorumGraceMs)
 {
-    /// <summary>The default of <c>firecloud.gateway.window</c>, which remote clients also use.</summary>
+    /// <summary>The default of <c>firecloud.advanced.gateway.window</c>, which remote clients also use.</summary>
     public const long DefaultWindowBytes = 2 << 20;
 
     /// <summary>Gets the estimated number of bytes in flight at which further requests wait in a fair queue.</summary>

@@ -168,7 +168,7 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
             ? FailureResults.Cancelled
             : FailureResults.Busy(
                 $"The request could not start early enough for its timeout of {request.TimeoutMs} ms, because earlier requests "
-                    + $"filled the window of {limits.WindowBytes} bytes (firecloud.gateway.window)."
+                    + $"filled the window of {limits.WindowBytes} bytes (firecloud.advanced.gateway.window)."
             );
 
     private void Discard(PendingRequest request, in OperationResult refusal)
@@ -183,8 +183,10 @@ internal sealed class GatewayQueue(GatewayLimits limits, Action<PendingRequest> 
 
     private string? GetFullReason(int factor) =>
         Count / factor >= limits.MaxPending
-            ? $"The gateway has reached its limit of {limits.MaxPending} pending requests (firecloud.gateway.max-pending)."
+            ? $"The gateway has reached its limit of {limits.MaxPending} pending requests "
+                + "(firecloud.advanced.gateway.max-pending)."
         : _bytes / factor >= limits.MaxPendingBytes
-            ? $"The pending requests use {_bytes} bytes, but the limit is {limits.MaxPendingBytes} (firecloud.gateway.memory)."
+            ? $"The pending requests use {_bytes} bytes, but the limit is {limits.MaxPendingBytes} "
+                + "(firecloud.advanced.gateway.memory)."
         : null;
 }

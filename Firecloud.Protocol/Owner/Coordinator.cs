@@ -34,9 +34,6 @@ internal sealed record CoordinatorLimits(GatewayLimits Gateway, ProposerLimits P
 {
     /// <summary>Gets the interval between timer ticks on an idle node, in milliseconds.</summary>
     public int TickMs { get; init; }
-
-    /// <summary>Gets the interval between announcements of ballots and chosen versions, in milliseconds.</summary>
-    public int AnnounceIntervalMs { get; init; }
 }
 
 /// <summary>The state machine that executes or forwards the requests that arrive at one node.</summary>
@@ -52,7 +49,7 @@ internal sealed class Coordinator
     private const int PauseThresholdMs = 500;
 
     /// <summary>
-    /// The minimum time for which a gateway receives shard ownership announcements after its last request, in milliseconds.
+    /// The time for which a gateway receives shard ownership announcements after its last request, in milliseconds.
     /// </summary>
     private const int RecentGatewayWindowMs = 1000;
 
@@ -306,9 +303,7 @@ internal sealed class Coordinator
     /// versions.
     /// </summary>
     public IEnumerable<ReplyTarget> GetRecentGateways() =>
-        _gateways
-            .GetRecent(_context.NowMs - Math.Max(RecentGatewayWindowMs, _limits.AnnounceIntervalMs), MaxAnnouncementRecipients)
-            .Select(g => g.ReplyTo);
+        _gateways.GetRecent(_context.NowMs - RecentGatewayWindowMs, MaxAnnouncementRecipients).Select(g => g.ReplyTo);
 
     /// <summary>
     /// Removes and returns the pending announcements for the shards that this node owns, or null if there are none.

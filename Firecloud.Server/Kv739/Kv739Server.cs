@@ -33,6 +33,7 @@ internal sealed class Kv739Server : IAsyncDisposable
 {
     private const int TimeoutMs = 3000;
     private const int MaxInFlight = 4096;
+    private const int MaxClaims = 100_000;
     private const long ClaimLifetimeMs = 600_000;
     private static readonly TimeSpan CleanupInterval = TimeSpan.FromSeconds(30);
 
@@ -147,9 +148,9 @@ internal sealed class Kv739Server : IAsyncDisposable
 
     private async Task<(OperationResult Result, bool IsCopy)> ClaimAndPutAsync(Kv739Request request, IPEndPoint client)
     {
-        if (_claims.Count >= _node.Settings.Kv739MaxIds)
+        if (_claims.Count >= MaxClaims)
         {
-            var message = $"The node has reached its limit of {_node.Settings.Kv739MaxIds} tracked kv739 request IDs.";
+            var message = $"The node has reached its limit of {MaxClaims} tracked kv739 request IDs.";
             return (OperationResult.Refused(RefusalCode.Busy, $"{message} Retry later."), false);
         }
         var key = new Key(request.Key);

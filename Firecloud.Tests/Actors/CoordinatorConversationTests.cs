@@ -208,7 +208,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
         RespondOk(accept, from: [Master]);
 
-        Advance(milliseconds: 499); // The default of coordinator.retransmit-after is 500 ms.
+        Advance(milliseconds: 499); // The default of advanced.coordinator.retransmit-after is 500 ms.
         ExpectNoMsgAt(Replicas);
 
         Advance(milliseconds: 1);
@@ -227,7 +227,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         Submit(Make.Put("v"));
         var first = ExpectForwardedRequest(at: Master);
 
-        Advance(milliseconds: 1499); // The default of gateway.attempt-timeout is 1500 ms.
+        Advance(milliseconds: 1499); // The default of advanced.gateway.attempt-timeout is 1500 ms.
         Coordinators[Master].ExpectNoMsg();
 
         Advance(milliseconds: 51); // The timeout has up to 20 ms of jitter and is checked every 50 ms.
@@ -315,7 +315,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         SetReachable(1, 2);
         Submit(Make.Put("v"), timeoutMs: 5000);
 
-        Advance(milliseconds: 299); // The default of gateway.quorum-grace is 300 ms.
+        Advance(milliseconds: 299); // The default of advanced.gateway.quorum-grace is 300 ms.
         Client.ExpectNoMsg();
 
         Advance(milliseconds: 1);

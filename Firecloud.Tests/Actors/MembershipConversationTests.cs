@@ -20,16 +20,11 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
         var warnings = CreateTestProbe();
         Sys.EventStream.Subscribe(warnings, typeof(Warning));
         PeerDirectory.For(Sys).SetReachable(MembershipActors[1].Ref.Path.Address, true);
-        var timeoutMs = 0;
-        Start<MembershipActor>(Master, node =>
-        {
-            timeoutMs = node.Settings.UnresponsiveTimeoutMs;
-            return Props.Create(() => new MembershipActor(node, StoreOpened.From(Store)));
-        });
+        Start<MembershipActor>(Master, node => Props.Create(() => new MembershipActor(node, StoreOpened.From(Store))));
         if (inNewEpoch)
             Install(Membership.Next(MembersReplacing(3), [2, 1, 1, 1]));
 
-        Advance(2 * timeoutMs);
+        Advance(2 * MembershipActor.UnresponsiveTimeoutMs);
 
         warnings.FishForMessage<Warning>(w => $"{w.Message}".StartsWith("F202 node1:1000", StringComparison.Ordinal));
     }

@@ -44,7 +44,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         Dictionary<string, BackupRecord> saved = [];
         await using (
             var cluster = await InProcessCluster.StartAsync(
-                settings: "firecloud.coordinator.tombstone-purge-delay = 100 ms",
+                settings: "firecloud.advanced.coordinator.tombstone-purge-delay = 100 ms",
                 onDisk: onDisk
             )
         )
@@ -141,7 +141,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     [Fact]
     public async Task RangeScanReader_returns_every_key_when_the_membership_changes_during_the_scan()
     {
-        await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.frame-size = 1 KiB");
+        await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.advanced.frame-size = 1 KiB");
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
         // The reader buffers two pages of at most 160 of these keys.
         for (var i = 0; i < 600; i++)
@@ -161,7 +161,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     public async Task Backup_reads_all_acknowledged_writes_as_long_as_a_quorum_is_available()
     {
         await using var cluster = await InProcessCluster.StartAsync(
-            settings: "firecloud.coordinator.max-retransmit-backlog = 0, firecloud.anti-entropy-interval = 1 h"
+            settings: "firecloud.advanced.coordinator.max-retransmit-backlog = 0, firecloud.advanced.anti-entropy-interval = 1 h"
         );
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
         for (var i = 0; i < 300; i++)

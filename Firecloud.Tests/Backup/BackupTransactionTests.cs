@@ -324,7 +324,7 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
 
         public async Task InitializeAsync()
         {
-            Cluster = await InProcessCluster.StartAsync(settings: "firecloud.frame-size = 1 KiB");
+            Cluster = await InProcessCluster.StartAsync(settings: "firecloud.advanced.frame-size = 1 KiB");
             Client = await FirecloudClient.ConnectAsync(Cluster.GetEndpoint(1));
             await Task.WhenAll(Enumerable.Range(0, PaddingKeys).Select(i => Client.PutAsync($"m{i}", new byte[400])));
         }

@@ -68,7 +68,7 @@ public sealed class LostCellTests : IDisposable
     {
         await using var cluster = await InProcessCluster.StartAsync(
             [1],
-            "firecloud.coordinator.tombstone-purge-delay = 10 m",
+            "firecloud.advanced.coordinator.tombstone-purge-delay = 10 m",
             spares: 7
         );
         await cluster.AddCellAsync(1);

@@ -85,8 +85,8 @@ public sealed class CellClientTests(ITestOutputHelper output)
     public async Task Client_uses_other_cells_when_the_cell_of_its_seed_is_empty_unreachable_or_replaced()
     {
         const string Secrets = $"""
-            akka.remote.firecloud-udp.secrets = ["{TestSecrets.Members}"]
-            akka.remote.firecloud-udp.client-secrets = ["{TestSecrets.Clients}"]
+            firecloud.security.secrets = ["{TestSecrets.Members}"]
+            firecloud.security.client-secrets = ["{TestSecrets.Clients}"]
             """;
         await using var cluster = await InProcessCluster.StartAsync(
             settings: $"{TestCells.FastMoves}\n{Secrets}",
@@ -114,7 +114,7 @@ public sealed class CellClientTests(ITestOutputHelper output)
         // Cell 2 reuses the addresses of cell 1.
         var members = string.Join(", ", TestCells.GetNodes(1).Select(node => $"\"{cluster.GetEndpoint(node)}\""));
         foreach (var node in TestCells.GetNodes(1))
-            cluster.StartNode(node, $"firecloud {{ cell = 2, node = {node % 4}, members = [{members}] }}");
+            cluster.StartNode(node, $"firecloud {{ advanced.cell = 2, node = {node % 4}, members = [{members}] }}");
         Member[] addresses = [.. TestCells.GetNodes(1).Select(node => cluster.Node(node).Address)];
         await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Add) { Members = addresses });
         await MoveAsync(cluster, source: 0, target: 2);

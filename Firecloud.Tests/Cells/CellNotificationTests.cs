@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Cells;
 public sealed class CellNotificationTests
 {
     private const string Settings = """
-        firecloud { resp.listen = "127.0.0.1:0", http.listen = "127.0.0.1:0", coordinator.tombstone-purge-delay = 5 m }
+        firecloud { resp.listen = "127.0.0.1:0", http.listen = "127.0.0.1:0", advanced.coordinator.tombstone-purge-delay = 5 m }
         """;
 
     [Fact]

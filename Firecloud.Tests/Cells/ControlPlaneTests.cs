@@ -22,7 +22,7 @@ public sealed class ControlPlaneTests
     [Fact]
     public async Task Singleton_schedules_the_cleanup_of_a_default_cluster_and_moves_when_its_node_fails()
     {
-        var settings = $"{TestSpares.Settings}\nakka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]";
+        var settings = $"{TestSpares.Settings}\nfirecloud.security.secrets = [\"{TestSecrets.Members}\"]";
         await using var cluster = await InProcessCluster.StartAsync(votes: [1, 1, 1], settings);
         foreach (var node in cluster.RunningNodes)
         {

@@ -171,7 +171,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
         {
             string[] deleted = [.. Enumerable.Range(9000, 40).Select(i => $"k{i}")];
             Cluster = await InProcessCluster.StartAsync(
-                settings: Resp + "firecloud.coordinator.tombstone-purge-delay = 10 m",
+                settings: Resp + "firecloud.advanced.coordinator.tombstone-purge-delay = 10 m",
                 spares: 4
             );
             await PutAsync(Cluster, Keys.Where((_, i) => i % 2 == 0).Concat(deleted));

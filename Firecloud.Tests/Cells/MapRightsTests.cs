@@ -17,9 +17,9 @@ public sealed class MapRightsTests
         await using var cluster = await InProcessCluster.StartAsync(
             [1],
             $"""
-            akka.remote.firecloud-udp.secrets = ["{TestSecrets.Members}"]
-            akka.remote.firecloud-udp.client-secrets = ["{TestSecrets.Clients}"]
-            akka.remote.firecloud-udp.client-paths = ["/user/firecloud/clients", "/user/firecloud/master"]
+            firecloud.security.secrets = ["{TestSecrets.Members}"]
+            firecloud.security.client-secrets = ["{TestSecrets.Clients}"]
+            akka.remote.firecloud-udp.advanced.client-paths = ["/user/firecloud/clients", "/user/firecloud/master"]
             """
         );
         await cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));

@@ -21,7 +21,7 @@ public sealed class SpareTests
     [InlineData("firecloud.join.seeds = []", "firecloud.join.seeds")]
     [InlineData("firecloud.join.seeds = [\"a\"]", "host:port")]
     [InlineData("firecloud.members = [\"a:1\"]", "cannot be combined")]
-    [InlineData("firecloud.control.enabled = off", "must be on")]
+    [InlineData("firecloud.advanced.control.enabled = off", "must be on")]
     [InlineData("firecloud.zone = \"a b\"", "firecloud.zone")]
     public void Invalid_setting_is_refused_with_the_remedy(string setting, string message) =>
         Assert.Contains(message, Assert.Throws<ConfigurationException>(() => NodeSettings.From(Join + setting)).Message);

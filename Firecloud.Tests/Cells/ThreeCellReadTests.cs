@@ -205,8 +205,8 @@ public sealed class ThreeCellReadTests(ThreeCellReadTests.Fixture fixture) : ICl
         {
             var settings = $$"""
                 {{TestCells.FastMoves}}
-                akka.remote.firecloud-udp.secrets = ["{{TestSecrets.Members}}"]
-                akka.remote.firecloud-udp.client-secrets = [{ name = app, secret = "{{TestSecrets.Clients}}" }]
+                firecloud.security.secrets = ["{{TestSecrets.Members}}"]
+                firecloud.security.client-secrets = [{ name = app, secret = "{{TestSecrets.Clients}}" }]
                 firecloud { resp.listen = "127.0.0.1:0", http.listen = "127.0.0.1:0" }
                 firecloud.security.users = ["app {{PasswordHash.Create("sesame"u8.ToArray(), 1000)}} write a: c:"]
                 """;

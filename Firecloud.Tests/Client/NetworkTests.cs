@@ -27,7 +27,7 @@ public sealed class NetworkTests
 {
     private const string Ipv6 = "[::1]";
     private const string SecretSettings = $$"""
-        akka.remote.firecloud-udp { secrets = ["{{TestSecrets.Members}}"], client-secrets = ["{{TestSecrets.Old}}"] }
+        firecloud.security { secrets = ["{{TestSecrets.Members}}"], client-secrets = ["{{TestSecrets.Old}}"] }
         """;
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(30);

@@ -23,8 +23,8 @@ public sealed class ClientAttackTests
 {
     private const string MaliciousAssembly = "firecloud-evil-assembly";
     private const string Settings =
-        $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]\n"
-        + $"akka.remote.firecloud-udp.client-secrets = [\"{TestSecrets.Clients}\", {{ name = billing, secret = \"{TestSecrets.Other}\" }}]\n"
+        $"firecloud.security.secrets = [\"{TestSecrets.Members}\"]\n"
+        + $"firecloud.security.client-secrets = [\"{TestSecrets.Clients}\", {{ name = billing, secret = \"{TestSecrets.Other}\" }}]\n"
         + "firecloud.security.users = [\"billing - write\", \"clients - write\"]\n";
 
     // A forged sender could redirect a response to a third party, or submit requests as the gateway of another node.
@@ -142,7 +142,7 @@ public sealed class ClientAttackTests
 
     private static string Hocon(string secret) =>
         $$"""
-            akka.remote.firecloud-udp.secrets = ["{{secret}}"]
+            firecloud.security.secrets = ["{{secret}}"]
             akka.actor.serializers.firecloud = "Firecloud.Transport.FrameSerializer, Firecloud.Transport"
             akka.actor.serialization-bindings { "Firecloud.Transport.Remoting.Frame, Firecloud.Transport" = firecloud }
             """;

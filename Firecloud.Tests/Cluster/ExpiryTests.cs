@@ -14,7 +14,7 @@ public sealed class ExpiryTests
     {
         var clock = new ManualWallClock();
         await using var cluster = await InProcessCluster.StartAsync(
-            settings: "firecloud.coordinator.tombstone-purge-delay = 0 ms",
+            settings: "firecloud.advanced.coordinator.tombstone-purge-delay = 0 ms",
             onDisk: onDisk,
             time: clock
         );

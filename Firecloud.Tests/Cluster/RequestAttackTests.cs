@@ -22,8 +22,8 @@ namespace Firecloud.Tests.Cluster;
 public sealed class RequestAttackTests
 {
     private const string Settings =
-        $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]\n"
-        + $"akka.remote.firecloud-udp.client-secrets = [\"{TestSecrets.Clients}\"]\nfirecloud.coordinator.max-gateways = 16\n";
+        $"firecloud.security.secrets = [\"{TestSecrets.Members}\"]\n"
+        + $"firecloud.security.client-secrets = [\"{TestSecrets.Clients}\"]\nfirecloud.advanced.coordinator.max-gateways = 16\n";
 
     private static readonly RecordVersion MaxRoundVersion = new(new Ballot(1, Ballot.MaxRound, 0, 1), 1);
 
@@ -286,7 +286,7 @@ public sealed class RequestAttackTests
     private static UdpSystem StartAttacker() =>
         UdpSystem.Start(
             hocon: $$"""
-            akka.remote.firecloud-udp.secrets = ["{{TestSecrets.Clients}}"]
+            firecloud.security.secrets = ["{{TestSecrets.Clients}}"]
             akka.actor.serializers.firecloud = "Firecloud.Transport.FrameSerializer, Firecloud.Transport"
             akka.actor.serialization-bindings { "Firecloud.Transport.Remoting.Frame, Firecloud.Transport" = firecloud }
             """,

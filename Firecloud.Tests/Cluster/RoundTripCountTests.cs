@@ -16,7 +16,7 @@ public sealed class RoundTripCountTests
 
     // Retransmission is delayed, and hedging and Accepts are immediate, so that message counts do not depend on response times.
     private const string Settings =
-        "firecloud { shards = 1, coordinator { retransmit-after = 60 s, hedge-after = 0 s, accept-delay = 0 s } }";
+        "firecloud { shards = 1, advanced.coordinator { retransmit-after = 60 s, hedge-after = 0 s, accept-delay = 0 s } }";
 
     [Fact]
     public async Task Each_operation_takes_the_number_of_round_trips_that_the_protocol_specifies()

@@ -70,5 +70,5 @@ public sealed class SecretRotationTests(ITestOutputHelper output)
         );
 
     private static string Secrets(params string[] secrets) =>
-        $"\nakka.remote.firecloud-udp.derived-client-secret = on\nakka.remote.firecloud-udp.secrets = [{string.Join(", ", secrets.Select(s => $"\"{s}\""))}]\n";
+        $"\nfirecloud.security.derived-client-secret = on\nfirecloud.security.secrets = [{string.Join(", ", secrets.Select(s => $"\"{s}\""))}]\n";
 }

@@ -25,7 +25,7 @@ public sealed class TrustTests
     private const string MemberSecret = TestSecrets.Members;
     private const string ClientSecret = TestSecrets.Clients;
     private const string Settings =
-        $"akka.remote.firecloud-udp.secrets = [\"{MemberSecret}\"]\nakka.remote.firecloud-udp.client-secrets = [\"{ClientSecret}\"]\n";
+        $"firecloud.security.secrets = [\"{MemberSecret}\"]\nfirecloud.security.client-secrets = [\"{ClientSecret}\"]\n";
     private static readonly string[] Actors =
     [
         "replica",
@@ -91,7 +91,7 @@ public sealed class TrustTests
     public void Control_allowlist_permits_every_Akka_Cluster_message_type_except_router_pools()
     {
         var allowed = ControlSystem
-            .FixedConfig.GetStringList("akka.remote.firecloud-udp.member-manifests")
+            .FixedConfig.GetStringList("akka.remote.firecloud-udp.advanced.member-manifests")
             .Except(["A", "B", "C", "D"]);
         var manifests = typeof(Akka.Cluster.Serialization.ClusterMessageSerializer)
             .GetFields(BindingFlags.Static | BindingFlags.NonPublic)
@@ -118,7 +118,7 @@ public sealed class TrustTests
     {
         await using var cluster = await InProcessCluster.StartAsync(
             [2, 1],
-            $"akka.remote.firecloud-udp {{ secrets = [\"{MemberSecret}\"], derived-client-secret = on }}"
+            $"firecloud.security {{ secrets = [\"{MemberSecret}\"], derived-client-secret = on }}"
         );
         await using var client = await ConnectAsync($"127.0.0.1:{cluster.Ports[0]}", Secrets.DeriveClientSecret(MemberSecret));
         await client.PutAsync("k", "v");
@@ -136,9 +136,7 @@ public sealed class TrustTests
         await cluster.PutAsync(0, "k", "v");
         await cluster.UntilAsync(1, s => s.Counters["keys"] == 1);
         var (keys, badFramesBefore) = (cluster.Node(1).Counters.Keys, cluster.Node(1).Counters.BadFrames);
-        await using var hostile = new NonBlockingShutdown(
-            StartAttacker($"akka.remote.firecloud-udp.secrets = [\"{ClientSecret}\"]")
-        );
+        await using var hostile = new NonBlockingShutdown(StartAttacker($"firecloud.security.secrets = [\"{ClientSecret}\"]"));
         var attacker = hostile.System;
         var epoch = cluster.Node(1).Settings.Configuration.Epoch;
         var accept = new Frame(RandomMessages.Codec.Encode(Accept(cluster, epoch)));
@@ -222,7 +220,7 @@ public sealed class TrustTests
         // The impostor binds the address of the crashed member but has only a client secret.
         await using var impostor = UdpSystem.Start(
             cluster.Ports[3],
-            Hocon($"akka.remote.firecloud-udp.secrets = [\"{ClientSecret}\"]"),
+            Hocon($"firecloud.security.secrets = [\"{ClientSecret}\"]"),
             "firecloud"
         );
         Resolve(impostor, cluster.Ports[1], "links").Tell(new Frame(RandomMessages.Codec.Encode(new Heartbeat(3, 5, 5))));

@@ -22,7 +22,7 @@ public sealed class ConfigFilesTests : IDisposable
     [InlineData("a = \"\"\"x\n\"\"\"\n}", "line 3: unexpected '}' without a matching opening bracket")]
     [InlineData("firecloud.node = ${?NODE}", "line 1: ${?NODE} is not supported")]
     [InlineData("firecloud.node = ${NODE}", "NODE")]
-    [InlineData("akka.remote.firecloud-udp.secret = [a]", "Did you mean akka.remote.firecloud-udp.secrets?")]
+    [InlineData("akka.remote.firecloud-udp.secret = [a]", "Did you mean firecloud.security.secrets?")]
     [InlineData("akka.logelvel = DEBUG", "Did you mean akka.loglevel?")]
     [InlineData("fireclod.node = 1", "unknown top-level key 'fireclod'")]
     public void ConfigFiles_rejects_unbalanced_brackets_unresolved_substitutions_and_unknown_keys(string text, string error)

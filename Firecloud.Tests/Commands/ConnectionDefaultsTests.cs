@@ -18,7 +18,7 @@ public sealed class ConnectionDefaultsTests : IDisposable
             ConfigFile,
             $"""
             firecloud.members = ["a:1", "b:2"]
-            akka.remote.firecloud-udp.secrets = ["{_secrets[0]}", "{_secrets[1]}"]
+            firecloud.security.secrets = ["{_secrets[0]}", "{_secrets[1]}"]
             """
         );
 
@@ -64,7 +64,7 @@ public sealed class ConnectionDefaultsTests : IDisposable
     [InlineData("firecloud.membres = []", "membres")]
     [InlineData("firecloud.node = 0", "sets neither")]
     [InlineData("firecloud.members = [\"a\"]", "not a valid address")]
-    [InlineData("firecloud.join.seeds = [\"a:1\"]\nakka.remote.firecloud-udp.secrets = [\"file:/missing\"]", "/missing")]
+    [InlineData("firecloud.join.seeds = [\"a:1\"]\nfirecloud.security.secrets = [\"file:/missing\"]", "/missing")]
     public void Unusable_configuration_is_a_parse_error_except_for_doctor(string text, string error)
     {
         File.WriteAllText(ConfigFile, text);

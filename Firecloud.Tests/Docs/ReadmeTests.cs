@@ -1,5 +1,4 @@
 using System.Text.RegularExpressions;
-using Firecloud.Actors.Settings;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 
@@ -17,14 +16,6 @@ public sealed partial class ReadmeTests
         var example = Assert.Single(CodeSamples.ReadMarked(project, page));
         var block = Assert.Single(CodeSamples.ReadMarkdown(Path.Combine(Command.Root, page)));
         Assert.EndsWith(example, block, StringComparison.Ordinal);
-    }
-
-    [Fact]
-    public void Reference_documentation_describes_every_setting()
-    {
-        var reference = File.ReadAllText(Path.Combine(Command.Root, "docs", "reference", "configuration.md"));
-        var settings = UnknownKeys.GetPaths(NodeSettings.Reference, "firecloud");
-        Assert.All(settings, key => Assert.Contains($"`{key["firecloud.".Length..]}`", reference, StringComparison.Ordinal));
     }
 
     [Fact]

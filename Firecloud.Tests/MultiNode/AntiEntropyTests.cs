@@ -15,7 +15,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
 {
     // Limits how many writes the coordinator retransmits, so that anti-entropy must repair most of the writes that a partitioned
     // node misses.
-    private const string SmallBacklog = $"{FastAntiEntropy}\nfirecloud.coordinator.max-retransmit-backlog = 16";
+    private const string SmallBacklog = $"{FastAntiEntropy}\nfirecloud.advanced.coordinator.max-retransmit-backlog = 16";
 
     [Fact]
     public async Task Isolated_node_catches_up_after_the_partition_heals()
@@ -36,7 +36,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
 
     [Fact]
     public Task A_node_that_was_isolated_under_load_converges() =>
-        IsolateUnderLoadAsync($"{SmallBacklog}\nfirecloud.coordinator.tombstone-purge-delay = 200 ms", load =>
+        IsolateUnderLoadAsync($"{SmallBacklog}\nfirecloud.advanced.coordinator.tombstone-purge-delay = 200 ms", load =>
             load.BurstAsync(300)
         );
 
@@ -55,7 +55,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
     public async Task Tombstones_are_purged_only_after_every_member_has_accepted_them()
     {
         const int Keys = 300;
-        await StartClusterAsync($"{FastAntiEntropy}\nfirecloud.coordinator.tombstone-purge-delay = 0 ms");
+        await StartClusterAsync($"{FastAntiEntropy}\nfirecloud.advanced.coordinator.tombstone-purge-delay = 0 ms");
         await PutKeysAsync(Keys, 0);
         await IsolateNode3Async();
         await RunOnKeysAsync(Keys, [0], _ => Operation.Delete());
@@ -76,7 +76,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
     public Task A_mass_deletion_leaves_no_keys_in_stores_or_Merkle_trees() =>
         DeleteManyAsync(
             keys: 2000,
-            $"{FastAntiEntropy}\nfirecloud.coordinator {{ max-retransmit-backlog = 320, tombstone-purge-delay = 200 ms }}"
+            $"{FastAntiEntropy}\nfirecloud.advanced.coordinator {{ max-retransmit-backlog = 320, tombstone-purge-delay = 200 ms }}"
         );
 
     [Fact]

@@ -41,12 +41,12 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
 
     /// <summary>Settings that disable failure detection and failover for the duration of a test.</summary>
     protected const string NoFailover = """
-        akka.remote.firecloud-udp { suspect-after = 60 s, unreachable-after = 60 s }
-        firecloud { gateway.attempt-timeout = 60 s, gateway.quorum-grace = 10 s }
+        akka.remote.firecloud-udp.advanced { suspect-after = 60 s, unreachable-after = 60 s }
+        firecloud { advanced.gateway.attempt-timeout = 60 s, advanced.gateway.quorum-grace = 10 s }
         """;
 
     /// <summary>Settings that make replicas compare their Merkle trees often, so that they converge quickly.</summary>
-    protected const string FastAntiEntropy = "firecloud.anti-entropy-interval = 50 ms";
+    protected const string FastAntiEntropy = "firecloud.advanced.anti-entropy-interval = 50 ms";
 
     private const string TestKitConfig = """
         akka { loglevel = WARNING, test.startup-timeout = 60 s }
@@ -54,11 +54,11 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         """;
 
     /// <summary>The setting that makes nodes run the control plane, as they do in production.</summary>
-    protected const string WithControlPlane = "firecloud.control.enabled = on";
+    protected const string WithControlPlane = "firecloud.advanced.control.enabled = on";
 
     private const string NodeConfig = """
         akka { loglevel = INFO, loggers = [], stdout-loglevel = ERROR, test.startup-timeout = 60 s }
-        firecloud.storage.reserve = 12 MiB
+        firecloud.advanced.storage.reserve = 12 MiB
         """;
 
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(25);

@@ -17,8 +17,8 @@ public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(
         // fails the test.
         await StartClusterAsync(
             """
-            akka.remote.firecloud-udp { relay-rate = 0 B, unreachable-after = 2 s }
-            firecloud.gateway.attempt-timeout = 60 s
+            akka.remote.firecloud-udp.advanced { relay-rate = 0 B, unreachable-after = 2 s }
+            firecloud.advanced.gateway.attempt-timeout = 60 s
             """
         );
         for (var i = 0; i < 8; i++)

@@ -20,7 +20,7 @@ public sealed class RangeIndexTests(ITestOutputHelper output) : MultiNodeTestKit
     [Fact]
     public async Task Range_is_correct_after_anti_entropy_and_recovery_and_without_the_master()
     {
-        await StartClusterAsync($"{FastAntiEntropy}\nfirecloud.coordinator.max-retransmit-backlog = 16", onDisk: true);
+        await StartClusterAsync($"{FastAntiEntropy}\nfirecloud.advanced.coordinator.max-retransmit-backlog = 16", onDisk: true);
         await PartitionAsync([3], [0, 1, 2]);
         await AwaitVotesAsync(4, 0, 1, 2);
         await PutKeysAsync(Keys, 0, 1, 2);

@@ -14,8 +14,8 @@ public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(outp
     // These tests do not retry requests, so they use a long quorum grace period. Requests then wait instead of failing when a
     // busy machine makes a healthy member appear unreachable.
     private const string Settings = """
-        akka.remote.firecloud-udp.hold-down = 100 ms
-        firecloud.gateway.quorum-grace = 10 s
+        akka.remote.firecloud-udp.advanced.hold-down = 100 ms
+        firecloud.advanced.gateway.quorum-grace = 10 s
         """;
 
     private readonly Random _random = new(1);

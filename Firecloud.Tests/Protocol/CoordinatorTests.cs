@@ -248,13 +248,13 @@ public class CoordinatorTests
     }
 
     [Fact]
-    public void Coordinator_treats_a_request_sender_as_inactive_after_one_idle_announcement_interval()
+    public void Coordinator_treats_a_request_sender_as_inactive_after_one_idle_second()
     {
-        var node = CreateNode(0, Limits with { AnnounceIntervalMs = 5000 });
+        var node = CreateNode(0);
         node.OnRequests(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), new ReplyTarget("there"));
-        node.OnTick(104_900);
+        node.OnTick(100_900);
         Assert.Single(node.GetRecentGateways());
-        node.OnTick(105_100);
+        node.OnTick(101_100);
         Assert.Empty(node.GetRecentGateways());
     }
 

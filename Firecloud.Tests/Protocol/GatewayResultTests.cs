@@ -149,7 +149,11 @@ public class GatewayResultTests
         bench.Submit(Make.Put("v"));
         var third = bench.Submit(Make.Put("v"));
         GatewayHarness.AssertRefused(third, RefusalCode.Busy);
-        Assert.Contains("firecloud.gateway.max-pending", GatewayHarness.GetResult(third).Message, StringComparison.Ordinal);
+        Assert.Contains(
+            "firecloud.advanced.gateway.max-pending",
+            GatewayHarness.GetResult(third).Message,
+            StringComparison.Ordinal
+        );
         Assert.Equal(2, bench.TakeAllRequests().Count);
     }
 

@@ -134,7 +134,11 @@ public class MemoryBoundsTests
         var calls = Enumerable.Range(0, 10).Select(_ => bench.Submit(Make.Put(Value))).ToArray();
         Assert.Equal(5, calls.Count(c => !c.Task.IsCompleted));
         GatewayHarness.AssertRefused(calls[^1], RefusalCode.Busy);
-        Assert.Contains("firecloud.gateway.memory", GatewayHarness.GetResult(calls[^1]).Message, StringComparison.Ordinal);
+        Assert.Contains(
+            "firecloud.advanced.gateway.memory",
+            GatewayHarness.GetResult(calls[^1]).Message,
+            StringComparison.Ordinal
+        );
         foreach (var sent in bench.TakeAllRequests())
             bench.ReplyDone(sent);
         Assert.False(bench.Submit(Make.Put(Value)).Task.IsCompleted);

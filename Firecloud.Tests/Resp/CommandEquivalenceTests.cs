@@ -15,8 +15,8 @@ public sealed class CommandEquivalenceTests
 
     // The master must remain the owner of all keys, even on a busy machine.
     private const string NoFailover = """
-        akka.remote.firecloud-udp { suspect-after = 60 s, unreachable-after = 60 s }
-        firecloud { request-timeout = 60 s, gateway.attempt-timeout = 60 s }
+        akka.remote.firecloud-udp.advanced { suspect-after = 60 s, unreachable-after = 60 s }
+        firecloud { request-timeout = 60 s, advanced.gateway.attempt-timeout = 60 s }
         """;
 
     private static readonly int[] Nodes = [0, 1, 2, 3];

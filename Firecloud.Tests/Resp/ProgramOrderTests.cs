@@ -9,7 +9,7 @@ namespace Firecloud.Tests.Resp;
 public sealed class ProgramOrderTests(ITestOutputHelper output)
 {
     // Short timeouts make requests end as refused or unknown while a fault lasts.
-    private const string ShortTimeouts = "firecloud { request-timeout = 1 s, gateway.attempt-timeout = 400 ms }";
+    private const string ShortTimeouts = "firecloud { request-timeout = 1 s, advanced.gateway.attempt-timeout = 400 ms }";
     private const string LongTimeout = "firecloud.request-timeout = 60 s";
 
     private static readonly int[] Nodes = [0, 1, 2, 3];

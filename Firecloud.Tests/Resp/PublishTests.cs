@@ -26,7 +26,7 @@ public sealed class PublishFixture : IAsyncLifetime
         // A suspected member is not counted, and a busy test machine causes false suspicions with the default timeouts.
         Cluster = await InProcessCluster.StartWithRespAsync(
             $"users = [{string.Join(", ", entries)}]",
-            "akka.remote.firecloud-udp { suspect-after = 5 s, unreachable-after = 5 s }",
+            "akka.remote.firecloud-udp.advanced { suspect-after = 5 s, unreachable-after = 5 s }",
             [1, 1, 1]
         );
     }

@@ -68,7 +68,11 @@ public sealed class RespParserTests
     {
         var half = $"${MaxBytes / 2}\r\n{new string('x', MaxBytes / 2)}\r\n";
         var error = Parse(Encoding.Latin1.GetBytes("*2\r\n" + half + half), _ => 4096).Error;
-        Assert.Contains($"larger than {MaxBytes} bytes (firecloud.resp.max-query-buffer)", error, StringComparison.Ordinal);
+        Assert.Contains(
+            $"larger than {MaxBytes} bytes (firecloud.advanced.resp.max-query-buffer)",
+            error,
+            StringComparison.Ordinal
+        );
         // Each argument has a fixed overhead, so many empty arguments also exceed the limit.
         var small = string.Concat(Enumerable.Repeat("$0\r\n\r\n", (MaxBytes / RespParser.ArgumentOverheadBytes) + 1));
         Assert.Contains(

@@ -26,7 +26,7 @@ public sealed class RespResourceLimitTests
             ["PING"],
         ]);
         Assert.Equal(2, responses.Count(response => response.StartsWith('"')));
-        Assert.Matches("^-ERR GET: .*firecloud.resp.max-output", responses[^2]);
+        Assert.Matches("^-ERR GET: .*firecloud.advanced.resp.max-output", responses[^2]);
         Assert.Equal("+PONG", responses[^1]);
     }
 

@@ -47,7 +47,11 @@ public sealed class RespResponseTests(ITestOutputHelper output)
     [Fact]
     public async Task Multi_key_commands_write_nothing_when_the_gateway_refuses_some_keys()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.gateway.max-pending = 8", [2, 1]);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
+            "",
+            "firecloud.advanced.gateway.max-pending = 8",
+            [2, 1]
+        );
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", "v"));
         var pairs = Enumerable.Range(0, 20).SelectMany(i => new[] { $"k{i}", "v" }).ToArray();

@@ -165,11 +165,15 @@ public sealed class RespSecurityTests
     [InlineData("listen = nowhere", "firecloud.resp.listen = nowhere", "Use host:port")]
     [InlineData("listen = \"a:65536\"", "firecloud.resp.listen = a:65536", "port from 0 to 65535")]
     [InlineData("max-clients = 0", "firecloud.resp.max-clients = 0", "allowed range is 1 to 1000000")]
-    [InlineData("max-pipeline = 100000", "firecloud.resp.max-pipeline = 100000", "allowed range is 1 to 65536")]
-    [InlineData("max-query-buffer = 1 KiB", "firecloud.resp.max-query-buffer = 1024 B", "1048576 B to")]
-    [InlineData("max-output = 2 GiB", "firecloud.resp.max-output = 2147483648 B", "allowed range is 1048576 B to 1073741824 B")]
+    [InlineData("max-pipeline = 100000", "firecloud.advanced.resp.max-pipeline = 100000", "allowed range is 1 to 65536")]
+    [InlineData("max-query-buffer = 1 KiB", "firecloud.advanced.resp.max-query-buffer = 1024 B", "1048576 B to")]
+    [InlineData(
+        "max-output = 2 GiB",
+        "firecloud.advanced.resp.max-output = 2147483648 B",
+        "allowed range is 1048576 B to 1073741824 B"
+    )]
     [InlineData("memory = 1 KiB", "firecloud.resp.memory = 1024 B", "0 for the default, or a size from 1048576 B to")]
-    [InlineData("output-timeout = 1 ms", "firecloud.resp.output-timeout = 1 ms", "100 ms to")]
+    [InlineData("output-timeout = 1 ms", "firecloud.advanced.resp.output-timeout = 1 ms", "100 ms to")]
     [InlineData("idle-timeout = 2 d", "firecloud.resp.idle-timeout = 172800000 ms", "allowed range is 0 ms to 86400000 ms")]
     [InlineData("users = [\"a b\"]", "firecloud.security.users = *** (entry 1)", "NAME HASH RIGHTS")]
     [InlineData(
@@ -190,11 +194,11 @@ public sealed class RespSecurityTests
     [InlineData("tls.subject-is-user = on", "firecloud.security.tls.subject-is-user = on", "Set tls.client-ca as well")]
     [InlineData(
         "max-unauthenticated-connections = 0",
-        "firecloud.resp.max-unauthenticated-connections = 0",
+        "firecloud.advanced.resp.max-unauthenticated-connections = 0",
         "allowed range is 1 to 100000"
     )]
-    [InlineData("login-timeout = 1 ms", "firecloud.resp.login-timeout = 1 ms", "100 ms to")]
-    [InlineData("keepalive = 3 h", "firecloud.resp.keepalive = 10800000 ms", "allowed range is 0 ms to 7200000 ms")]
+    [InlineData("login-timeout = 1 ms", "firecloud.advanced.resp.login-timeout = 1 ms", "100 ms to")]
+    [InlineData("keepalive = 3 h", "firecloud.advanced.resp.keepalive = 10800000 ms", "allowed range is 0 ms to 7200000 ms")]
     [InlineData("protected-mode = perhaps", "firecloud.security.protected-mode = perhaps", "Expected on or off")]
     [InlineData("max-client = 1", "firecloud.resp.max-client is not a Firecloud setting", "firecloud.resp.max-clients")]
     public void RespSettings_rejects_an_invalid_value_with_an_actionable_error(

@@ -137,7 +137,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         }
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", new string('x', 1_000_000)));
         await using var greedy = await cluster.ConnectAsync();
-        Assert.Matches("^-ERR MGET: .*firecloud.resp.max-output", await greedy.ExecuteAsync("MGET", "k", "k"));
+        Assert.Matches("^-ERR MGET: .*firecloud.advanced.resp.max-output", await greedy.ExecuteAsync("MGET", "k", "k"));
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
     }
 

@@ -92,7 +92,7 @@ public sealed class TransactionTests
         Assert.Equal("+OK", await client.ExecuteAsync("MULTI"));
         Assert.Equal("+QUEUED", await client.ExecuteAsync("SET", "k", large));
         Assert.Equal(
-            "-ERR A transaction can contain at most 1048576 bytes (firecloud.resp.max-query-buffer).",
+            "-ERR A transaction can contain at most 1048576 bytes (firecloud.advanced.resp.max-query-buffer).",
             await client.ExecuteAsync("SET", "k", large)
         );
         Assert.StartsWith("-EXECABORT ", await client.ExecuteAsync("EXEC"), StringComparison.Ordinal);

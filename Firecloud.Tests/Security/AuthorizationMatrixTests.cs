@@ -18,7 +18,7 @@ namespace Firecloud.Tests.Security;
 public sealed class AuthorizationMatrixTests
 {
     private const string Password = "open sesame";
-    private const string Secret = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]\n";
+    private const string Secret = $"firecloud.security.secrets = [\"{TestSecrets.Members}\"]\n";
     private const string Listeners = "firecloud { resp.listen = \"127.0.0.1:0\", http.listen = \"127.0.0.1:0\" }\n";
     private const string Users = "firecloud.security.users = [\"reader # read\", \"writer # write\", \"boss # admin\"]\n";
 
@@ -133,8 +133,8 @@ public sealed class AuthorizationMatrixTests
             $$"""
             {{Secret}}
             firecloud { security.anonymous-access = admin }
-            akka.remote.firecloud-udp.client-secrets = ["{{TestSecrets.Clients}}"]
-            akka.remote.firecloud-udp.client-paths = ["/user/firecloud/clients", "/user/firecloud/master"]
+            firecloud.security.client-secrets = ["{{TestSecrets.Clients}}"]
+            akka.remote.firecloud-udp.advanced.client-paths = ["/user/firecloud/clients", "/user/firecloud/master"]
             """
         );
         var (node, timeout) = (cluster.GetEndpoint(0), TimeSpan.FromSeconds(10));
@@ -158,10 +158,10 @@ public sealed class AuthorizationMatrixTests
     [Fact]
     public async Task Derived_client_secret_is_rejected_when_the_client_secrets_setting_is_an_empty_list()
     {
-        const string Named = $"akka.remote.firecloud-udp.client-secrets = [{{ name = web, secret = \"{TestSecrets.Clients}\" }}]";
+        const string Named = $"firecloud.security.client-secrets = [{{ name = web, secret = \"{TestSecrets.Clients}\" }}]";
         await using var cluster = await InProcessCluster.StartAsync([1], $"{Secret}{Named}");
         await cluster.CrashAsync(0);
-        cluster.StartNode(0, "akka.remote.firecloud-udp.client-secrets = []");
+        cluster.StartNode(0, "firecloud.security.client-secrets = []");
         await cluster.UntilAsync(0, status => status.Serving);
         await using var member = Connect(TestSecrets.Members);
         await member.WithTimeout(TimeSpan.FromSeconds(30)).PutAsync("k", "v");

@@ -274,7 +274,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     [InlineData(false, "10.0.0.9")]
     public void Caller_is_charged_to_its_principal_or_source_address_whatever_host_name_it_claims(bool hasSecret, string name)
     {
-        var secrets = hasSecret ? $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]" : "";
+        var secrets = hasSecret ? $"firecloud.security.secrets = [\"{TestSecrets.Members}\"]" : "";
         var config = $"firecloud {{ members = [\"127.0.0.1:1\"], votes = [1], node = 0 }}\n{secrets}";
         var settings = NodeSettings.From(FirecloudNode.SystemConfig(config));
         var system = fixture.Cluster.System(0);
@@ -292,7 +292,7 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     public void Caller_at_the_address_of_a_member_is_a_member_only_with_the_secret_of_the_members()
     {
         var config = $"firecloud {{ members = [\"127.0.0.1:1\", \"node5:2\"], votes = [2, 1], node = 0 }}\n";
-        var secrets = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]";
+        var secrets = $"firecloud.security.secrets = [\"{TestSecrets.Members}\"]";
         var settings = NodeSettings.From(FirecloudNode.SystemConfig(config + secrets));
         var (system, sender) = (fixture.Cluster.System(0), new Sender(new Address("akka.udp", "firecloud", "node5", 2)));
         var node = new NodeContext(settings, null, 1, NoLogger.Instance, TimeProvider.System);
@@ -411,8 +411,8 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     {
         private const string Settings = $$"""
             akka { loglevel = INFO, stdout-loglevel = OFF, loggers = [] }
-            akka.remote.firecloud-udp.secrets = ["{{TestSecrets.Members}}"]
-            akka.remote.firecloud-udp.client-secrets = [
+            firecloud.security.secrets = ["{{TestSecrets.Members}}"]
+            firecloud.security.client-secrets = [
               { name = app, secret = "{{TestSecrets.Clients}}" },
               { name = reader, secret = "{{TestSecrets.Old}}" },
               { name = unlisted, secret = "{{TestSecrets.Other}}" }

@@ -32,8 +32,8 @@ public sealed class InformationLeakTests : IAsyncLifetime
     {
         var settings = $$"""
             akka { loglevel = INFO, stdout-loglevel = OFF, loggers = [] }
-            akka.remote.firecloud-udp.secrets = ["{{TestSecrets.Members}}"]
-            akka.remote.firecloud-udp.client-secrets = ["{{TestSecrets.Clients}}"]
+            firecloud.security.secrets = ["{{TestSecrets.Members}}"]
+            firecloud.security.client-secrets = ["{{TestSecrets.Clients}}"]
             firecloud { http.listen = "127.0.0.1:0", resp.listen = "127.0.0.1:0" }
             firecloud.security.users = ["other {{Hash}} write", "clients {{Hash}} write app:"]
             """;

@@ -38,7 +38,7 @@ public sealed class MisplacedSecretTests
     public void Missing_secret_file_is_named_unless_its_path_is_a_secret(string path, bool isPrinted)
     {
         var error = Assert.Throws<ConfigurationException>(() => Secrets.DeriveClientSecret($"file:{path}"));
-        string[] outputs = [$"{error}", Print($"akka.remote.firecloud-udp.secrets = [\"file:{path}\"]")];
+        string[] outputs = [$"{error}", Print($"firecloud.security.secrets = [\"file:{path}\"]")];
         Assert.All(outputs, output => Assert.Equal(isPrinted, output.Contains(Marker, StringComparison.Ordinal)));
     }
 

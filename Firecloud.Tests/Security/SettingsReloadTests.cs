@@ -107,7 +107,7 @@ public sealed class SettingsReloadTests
     [InlineData("[]")]
     public async Task Unnamed_secret_has_no_rights_after_its_user_is_removed_and_after_a_restart(string remainingUsers)
     {
-        var secrets = $"{Hocon("clients - write app:")}\nakka.remote.firecloud-udp.client-secrets = [\"{TestSecrets.Clients}\"]";
+        var secrets = $"{Hocon("clients - write app:")}\nfirecloud.security.client-secrets = [\"{TestSecrets.Clients}\"]";
         var removed = $"{secrets}\nfirecloud.security.users = {remainingUsers}";
         await using var cluster = await InProcessCluster.StartAsync([1], secrets);
         await PutAsync();
@@ -134,7 +134,7 @@ public sealed class SettingsReloadTests
     [Fact]
     public async Task Reload_is_refused_when_it_would_restore_the_default_rights_of_unnamed_secrets()
     {
-        var settings = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]\n";
+        var settings = $"firecloud.security.secrets = [\"{TestSecrets.Members}\"]\n";
         await using var cluster = await InProcessCluster.StartAsync([1], settings + "firecloud.security.users = []");
         var error = Assert.Throws<ConfigurationException>(() => Reload(cluster, settings));
         Assert.Contains("unnamed client secrets", error.Message, StringComparison.Ordinal);
@@ -227,21 +227,11 @@ public sealed class SettingsReloadTests
         }
     }
 
-    [Theory]
-    [InlineData("resp.users = []", "security.users")]
-    [InlineData("resp.tls.client-ca = ca", "security.tls.client-ca")]
-    [InlineData("anonymous-access = none", "security.anonymous-access")]
-    public void Security_setting_in_another_section_is_refused_with_the_right_name(string setting, string name)
-    {
-        var error = Assert.Throws<ConfigurationException>(() => NodeSettings.From($"{Member}firecloud.{setting}"));
-        Assert.Contains(name, error.Message, StringComparison.Ordinal);
-    }
-
     private static string Hocon(string user, params string[] secrets) =>
         $$"""
             firecloud { resp.listen = "127.0.0.1:0", http.listen = "127.0.0.1:0" }
-            akka.remote.firecloud-udp.secrets = ["{{TestSecrets.Members}}"]
-            akka.remote.firecloud-udp.client-secrets = [{{string.Join(
+            firecloud.security.secrets = ["{{TestSecrets.Members}}"]
+            firecloud.security.client-secrets = [{{string.Join(
                 ", ",
                 secrets.Select(s => $"{{ name = app, secret = \"{s}\" }}")
             )}}]

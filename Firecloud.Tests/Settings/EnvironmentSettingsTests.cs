@@ -19,7 +19,7 @@ public sealed class EnvironmentSettingsTests
         ["FIRECLOUD__NODE"] = "1",
         ["FIRECLOUD__MEMBERS"] = "a:1, b:2,c:3",
         ["FIRECLOUD__VOTES"] = "[1, 1, 1]",
-        ["FIRECLOUD__STORAGE__WRITE_BUFFER"] = "8 MiB",
+        ["FIRECLOUD__ADVANCED__STORAGE__WRITE_BUFFER"] = "8 MiB",
         ["FIRECLOUD__SECURITY__PROTECTED_MODE"] = "off",
         ["FIRECLOUD__SECURITY__USERS"] = "[]",
         ["AKKA__LOGLEVEL"] = "DEBUG",
@@ -51,7 +51,7 @@ public sealed class EnvironmentSettingsTests
     }
 
     [Theory]
-    [InlineData("FIRECLOUD__STORAGE__WRITE_BUFER", "1", "Did you mean firecloud.storage.write-buffer?")]
+    [InlineData("FIRECLOUD__ADVANCED__STORAGE__WRITE_BUFER", "1", "Did you mean firecloud.advanced.storage.write-buffer?")]
     [InlineData("AKKA__LOGLEVL", "INFO", "Did you mean akka.loglevel?")]
     [InlineData("FIRECLOUD__MEMBERS", "[\"a:1\"", "Add the missing ']'")]
     [InlineData("FIRECLOUD__MEMBER", "a:1", "Did you mean firecloud.members?")]
@@ -74,17 +74,17 @@ public sealed class EnvironmentSettingsTests
             firecloud.node = 2
             firecloud.security.users = ["ann  {{LiteralSecret}} write a b"]
             akka.actor.serialization-bindings { "My.Type, My" = json }
-            akka.remote.firecloud-udp.secrets = ["{{LiteralSecret}}", "file:/etc/firecloud/secret"]
-            akka.remote.firecloud-udp.client-secrets = [{ name = "billing", secret = "{{LiteralSecret}}" }]
+            firecloud.security.secrets = ["{{LiteralSecret}}", "file:/etc/firecloud/secret"]
+            firecloud.security.client-secrets = [{ name = "billing", secret = "{{LiteralSecret}}" }]
             """
         );
         var lines = ConfigCommand.FormatSettings([.. EnvironmentSettings.Read(Variables), new("a.conf", file)]).ToList();
         Assert.DoesNotContain(lines, l => l.Contains(LiteralSecret, StringComparison.Ordinal));
         AssertPrinted("firecloud.node = 1", "FIRECLOUD__NODE");
         AssertPrinted("firecloud.members = [\"a:1\", \"b:2\", \"c:3\"]", "FIRECLOUD__MEMBERS");
-        AssertPrinted("akka.remote.firecloud-udp.secrets = [***, \"file:/etc/firecloud/secret\"]", "a.conf");
-        AssertPrinted("akka.remote.firecloud-udp.client-secrets = [***]", "a.conf");
-        AssertPrinted("firecloud.storage.scrub-rate = 4 MiB", "default");
+        AssertPrinted("firecloud.security.secrets = [***, \"file:/etc/firecloud/secret\"]", "a.conf");
+        AssertPrinted("firecloud.security.client-secrets = [***]", "a.conf");
+        AssertPrinted("firecloud.advanced.storage.scrub-rate = 4 MiB", "default");
         AssertPrinted("akka.actor.serialization-bindings.\"My.Type, My\" = json", "a.conf");
         // The output must be a valid configuration, except for the lines that contain redacted secrets.
         var text = string.Join('\n', lines.Where(l => !l.Contains("***", StringComparison.Ordinal)));

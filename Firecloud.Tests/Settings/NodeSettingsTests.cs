@@ -75,13 +75,13 @@ public class NodeSettingsTests
     [InlineData(
         "firecloud.gateway.quorumgrace = 1 s",
         "firecloud.gateway.quorumgrace is not a Firecloud setting",
-        "Did you mean firecloud.gateway.quorum-grace?"
+        "Did you mean firecloud.advanced.gateway.quorum-grace?"
     )]
     [InlineData("firecloud.vote = [2,1,1,1]", "firecloud.vote is not a Firecloud setting", "Did you mean firecloud.votes?")]
     [InlineData(
         "firecloud.gateway.max-pendin = 5",
         "firecloud.gateway.max-pendin is not a Firecloud setting",
-        "Did you mean firecloud.gateway.max-pending?"
+        "Did you mean firecloud.advanced.gateway.max-pending?"
     )]
     [InlineData("firecloud.limits = 5", "firecloud.limits = 5", "expected a section")]
     [InlineData(
@@ -135,29 +135,45 @@ public class NodeSettingsTests
     [InlineData(
         "akka.remote.firecloud-udp.secret = []",
         "akka.remote.firecloud-udp.secret is not a Firecloud setting",
-        "Did you mean akka.remote.firecloud-udp.secrets?"
+        "Did you mean firecloud.security.secrets?"
     )]
     [InlineData("firecloud.storage.data-dir = \"\"", "firecloud.storage.data-dir = ", "Specify a directory")]
     [InlineData("firecloud.storage.block-cache = 1 KiB", "firecloud.storage.block-cache = 1024 B", "1048576 B to")]
     [InlineData(
-        "firecloud.storage.reserve = 1 MiB",
-        "firecloud.storage.reserve = 1048576 B",
+        "firecloud.advanced.storage.reserve = 1 MiB",
+        "firecloud.advanced.storage.reserve = 1048576 B",
         "at least 3 times the write buffer size (100663296 B)"
     )]
-    [InlineData("firecloud.storage.scrub-rate = 1 KiB", "firecloud.storage.scrub-rate = 1024 B", "0, or at least 1048576 B")]
-    [InlineData("firecloud.storage.write-buffer = 1 KiB", "firecloud.storage.write-buffer = 1024 B", "1048576 B to")]
+    [InlineData(
+        "firecloud.advanced.storage.scrub-rate = 1 KiB",
+        "firecloud.advanced.storage.scrub-rate = 1024 B",
+        "0, or at least 1048576 B"
+    )]
+    [InlineData(
+        "firecloud.advanced.storage.write-buffer = 1 KiB",
+        "firecloud.advanced.storage.write-buffer = 1024 B",
+        "1048576 B to"
+    )]
     [InlineData("firecloud.limits.key = 0 B", "firecloud.limits.key = 0 B", "allowed range is 1 B to 65536 B")]
     [InlineData("firecloud.limits.value = 9 MiB", "firecloud.limits.value = 9437184 B", "allowed range is 1 B to 8388608 B")]
     [InlineData("firecloud.limits.value = big", "firecloud.limits.value = big", "Expected a number from 1 B to 8388608 B")]
     [InlineData("firecloud.request-timeout = 9 ms", "firecloud.request-timeout = 9 ms", "allowed range is 10 ms to 600000 ms")]
     [InlineData("firecloud.request-timeout = infinite", "firecloud.request-timeout = infinite", "Expected a number from 10 ms")]
-    [InlineData("firecloud.gateway.max-pending = 0", "firecloud.gateway.max-pending = 0", "allowed range is 1 to 1000000")]
     [InlineData(
-        "firecloud.coordinator.max-inflight-calls = 99999999999",
-        "firecloud.coordinator.max-inflight-calls = 99999999999",
+        "firecloud.advanced.gateway.max-pending = 0",
+        "firecloud.advanced.gateway.max-pending = 0",
+        "allowed range is 1 to 1000000"
+    )]
+    [InlineData(
+        "firecloud.advanced.coordinator.max-gateways = 99999999999",
+        "firecloud.advanced.coordinator.max-gateways = 99999999999",
         "allowed range is 16 to 10000000"
     )]
-    [InlineData("firecloud.frame-size = 2 MiB", "firecloud.frame-size = 2097152 B", "allowed range is 1024 B to 1048576 B")]
+    [InlineData(
+        "firecloud.advanced.frame-size = 2 MiB",
+        "firecloud.advanced.frame-size = 2097152 B",
+        "allowed range is 1024 B to 1048576 B"
+    )]
     [InlineData("firecloud.kv739 = perhaps", "firecloud.kv739 = perhaps", "Expected on or off")]
     public void NodeSettings_rejects_an_invalid_setting_with_an_actionable_error(
         string setting,
@@ -173,16 +189,6 @@ public class NodeSettingsTests
             Assert.ThrowsAny<ConfigurationException>(() => FirecloudNode.SystemConfig(Parse(setting))).Message
         );
     }
-
-    // The timeout must be longer than the heartbeat interval. Otherwise, healthy sessions would be reset between heartbeats.
-    [Theory]
-    [InlineData("20 ms", 2000)]
-    [InlineData("200 ms", 2000)]
-    [InlineData("60 s", 180_000)]
-    public void Unresponsive_timeout_is_three_heartbeat_intervals_but_at_least_two_seconds(
-        string interval,
-        int expectedTimeoutMs
-    ) => Assert.Equal(expectedTimeoutMs, Read($"firecloud.heartbeat-interval = {interval}").UnresponsiveTimeoutMs);
 
     [Fact]
     public void Settings_fingerprint_depends_only_on_cluster_wide_settings()
@@ -206,13 +212,13 @@ public class NodeSettingsTests
     [Fact]
     public void SystemConfig_merges_the_node_address_with_the_user_settings()
     {
-        var config = FirecloudNode.SystemConfig(Parse("akka.remote.firecloud-udp.max-peers = 17"));
+        var config = FirecloudNode.SystemConfig(Parse("akka.remote.firecloud-udp.advanced.max-peers = 17"));
         Assert.Equal(
             ("b", 2, 17),
             (
                 config.GetString("akka.remote.firecloud-udp.hostname"),
                 config.GetInt("akka.remote.firecloud-udp.port"),
-                config.GetInt("akka.remote.firecloud-udp.max-peers")
+                config.GetInt("akka.remote.firecloud-udp.advanced.max-peers")
             )
         );
         Assert.Equal(["a:1", "b:2", "c:3", "d:4"], config.GetStringList("akka.remote.firecloud-udp.members"));

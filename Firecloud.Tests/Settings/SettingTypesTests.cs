@@ -15,6 +15,7 @@ namespace Firecloud.Tests.Settings;
 public sealed partial class SettingTypesTests : IDisposable
 {
     private const string Udp = UdpSettings.Section;
+    private const string Security = Secrets.Section;
     private const string Marker = "zebra";
 
     private static readonly Config Minimal = ConfigurationFactory.ParseString(
@@ -27,7 +28,12 @@ public sealed partial class SettingTypesTests : IDisposable
         .. UnknownKeys.GetLeaves(UdpTransport.DefaultConfig(), Udp),
     ];
 
-    private static readonly string[] Sensitive = ["firecloud.security.users", $"{Udp}.secrets", $"{Udp}.client-secrets"];
+    private static readonly string[] Sensitive =
+    [
+        "firecloud.security.users",
+        $"{Security}.secrets",
+        $"{Security}.client-secrets",
+    ];
 
     private readonly string _file = Path.GetTempFileName();
 
@@ -43,10 +49,10 @@ public sealed partial class SettingTypesTests : IDisposable
 
     [Fact]
     public void UdpSettings_rejects_client_settings_of_the_wrong_type() =>
-        AssertAllRejected(HoconCases().Where(c => c.Path.StartsWith($"{Udp}.", StringComparison.Ordinal)), (path, value) =>
-            _ = new UdpSettings(
-                ConfigurationFactory.ParseString($"{path} = {value}\n").WithFallback(AkkaOverUdp.Config).GetConfig(Udp)
-            )
+        AssertAllRejected(
+            HoconCases().Where(c => c.Path.StartsWith($"{Udp}.", StringComparison.Ordinal) || Secrets.Defaults.HasPath(c.Path)),
+            (path, value) =>
+                _ = new UdpSettings(ConfigurationFactory.ParseString($"{path} = {value}\n").WithFallback(AkkaOverUdp.Config))
         );
 
     [Fact]
@@ -59,9 +65,9 @@ public sealed partial class SettingTypesTests : IDisposable
     [InlineData("firecloud.security.tls.key")]
     [InlineData("firecloud.security.tls.client-ca")]
     [InlineData("firecloud.security.tls.client-crl")]
-    [InlineData(Udp + ".secrets")]
-    [InlineData(Udp + ".client-secrets")]
-    [InlineData(Udp + ".client-paths")]
+    [InlineData(Security + ".secrets")]
+    [InlineData(Security + ".client-secrets")]
+    [InlineData(Udp + ".advanced.client-paths")]
     public void EnvironmentSettings_rejects_an_empty_variable_that_would_clear_a_security_setting(string path)
     {
         foreach (var value in new[] { "", " " })
@@ -89,20 +95,20 @@ public sealed partial class SettingTypesTests : IDisposable
     )]
     [InlineData("# JSON\n{ firecloud.node = 0 }\nfirecloud.security.users = []", "line 3: the text after the outermost")]
     [InlineData(
-        Udp
+        Security
             + ".secrets = [\""
             + TestSecrets.Members
             + "\"]\n"
-            + Udp
+            + Security
             + ".client-secrets = [\""
             + TestSecrets.Clients
             + "\"]\n"
             + Udp
-            + ".client-paths = []",
+            + ".advanced.client-paths = []",
         "client-paths = []"
     )]
     [InlineData(
-        Udp
+        Security
             + " { secrets = [\""
             + TestSecrets.Members
             + "\"], client-secrets = [\""
@@ -137,7 +143,7 @@ public sealed partial class SettingTypesTests : IDisposable
     [InlineData("FIRECLOUD_SECURITY_USERS", "FIRECLOUD__SECURITY__USERS")]
     [InlineData("Firecloud__Security__Users__0", "FIRECLOUD__SECURITY__USERS")]
     [InlineData("FIRECLOUD_SECURITY__TLS__CLIENT_CA", "FIRECLOUD__SECURITY__TLS__CLIENT_CA")]
-    [InlineData("AKKA_REMOTE_FIRECLOUD_UDP_SECRETS", "AKKA__REMOTE__FIRECLOUD_UDP__SECRETS")]
+    [InlineData("FIRECLOUD_SECURITY_SECRETS", "FIRECLOUD__SECURITY__SECRETS")]
     public void EnvironmentSettings_rejects_a_misspelled_security_variable_unless_the_correct_variable_is_set(
         string name,
         string correctName
@@ -163,8 +169,8 @@ public sealed partial class SettingTypesTests : IDisposable
     [InlineData("client-secrets = [\n  # { name = web, secret = \"file:/etc/firecloud/web\" }\n]")]
     public void UdpSettings_has_no_client_secret_unless_one_is_configured(string setting)
     {
-        var config = Start(ReadFile($"{Udp} {{\nsecrets = [\"{TestSecrets.Members}\"]\n{setting}\n}}"));
-        Assert.Empty(new UdpSettings(config.GetConfig(Udp)).Ring!.Clients);
+        var config = Start(ReadFile($"{Security} {{\nsecrets = [\"{TestSecrets.Members}\"]\n{setting}\n}}"));
+        Assert.Empty(new UdpSettings(config).Ring!.Clients);
     }
 
     [Fact]

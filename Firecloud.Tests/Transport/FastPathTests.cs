@@ -209,7 +209,7 @@ public sealed class FastPathTests
     public void FastPath_client_option_is_passed_to_the_transport_settings(bool fastPath)
     {
         var config = ClientSystem.BuildConfig(new FirecloudClientOptions { FastPath = fastPath });
-        Assert.Equal(fastPath, new UdpSettings(config.GetConfig(UdpSettings.Section)).FastPath);
+        Assert.Equal(fastPath, new UdpSettings(config).FastPath);
     }
 
     private static async Task AssertTransfersAsync(FirecloudClient writer, FirecloudClient reader, string prefix)

@@ -14,7 +14,7 @@ public class FaultTests(ITestOutputHelper output)
     [InlineData(16)]
     public async Task Transport_delivers_messages_once_and_in_order_despite_loss_duplication_and_reordering(int datagramsPerCall)
     {
-        var hocon = $"akka.remote.firecloud-udp.datagrams-per-call = {datagramsPerCall}";
+        var hocon = $"akka.remote.firecloud-udp.advanced.datagrams-per-call = {datagramsPerCall}";
         await using var a = UdpSystem.Start(hocon: hocon);
         await using var b = UdpSystem.Start(hocon: hocon);
         await a.AskUntilResponse(b);
@@ -123,8 +123,8 @@ public class FaultTests(ITestOutputHelper output)
     [Fact]
     public async Task Member_sends_fewer_keepalives_to_an_idle_client_and_still_detects_its_failure()
     {
-        const string Fast = "akka.remote.firecloud-udp.keepalive-interval = 20 ms" + UdpSystem.FailureDetection;
-        const string Silent = "akka.remote.firecloud-udp { keepalive-interval = 60 s, unreachable-after = 180 s }";
+        const string Fast = "akka.remote.firecloud-udp.advanced.keepalive-interval = 20 ms" + UdpSystem.FailureDetection;
+        const string Silent = "akka.remote.firecloud-udp.advanced { keepalive-interval = 60 s, unreachable-after = 180 s }";
         await using var member = UdpSystem.Start(hocon: Fast);
         await using var standalone = UdpSystem.Start(hocon: Fast);
         await using var client = UdpSystem.Start(hocon: Silent);

@@ -73,8 +73,8 @@ public sealed class SpiTests : IAsyncLifetime
     public async Task Association_preserves_message_boundaries_for_empty_to_maximum_size_messages(int datagramsPerCall)
     {
         var (a, b) = (
-            await Start($"datagrams-per-call = {datagramsPerCall}"),
-            await Start($"datagrams-per-call = {datagramsPerCall}")
+            await Start($"advanced.datagrams-per-call = {datagramsPerCall}"),
+            await Start($"advanced.datagrams-per-call = {datagramsPerCall}")
         );
         var (local, remote) = await Connect(a, b);
         var max = (int)a.Transport.MaximumPayloadBytes;
@@ -99,8 +99,8 @@ public sealed class SpiTests : IAsyncLifetime
     public async Task Association_delivers_the_messages_of_concurrent_writers_once_and_in_order(int datagramsPerCall)
     {
         var (a, b) = (
-            await Start($"datagrams-per-call = {datagramsPerCall}"),
-            await Start($"datagrams-per-call = {datagramsPerCall}")
+            await Start($"advanced.datagrams-per-call = {datagramsPerCall}"),
+            await Start($"advanced.datagrams-per-call = {datagramsPerCall}")
         );
         var (local, remote) = await Connect(a, b);
         const int Writers = 8,
@@ -170,7 +170,7 @@ public sealed class SpiTests : IAsyncLifetime
     [Fact]
     public async Task Shutdown_flushes_pending_messages_and_closes_the_associations_of_the_peer()
     {
-        var (a, b) = (await Start("shutdown-flush = 10 s"), await Start());
+        var (a, b) = (await Start("advanced.shutdown-flush = 10 s"), await Start());
         var (local, remote) = await Connect(a, b);
         for (var i = 0; i < 100; i++)
             local.Handle.Write(ByteString.CopyFrom(CreatePayload(10_000)));
@@ -236,7 +236,7 @@ public sealed class SpiTests : IAsyncLifetime
     [Fact]
     public async Task Transport_closes_an_association_that_has_no_listener()
     {
-        var (a, b) = (await Start("unclaimed-after = 100 ms"), await Start("unclaimed-after = 100 ms"));
+        var (a, b) = (await Start("advanced.unclaimed-after = 100 ms"), await Start("advanced.unclaimed-after = 100 ms"));
         b.RegistersListeners = false;
         await a.Transport.Associate(b.Address);
         await UdpSystem.Until(() => b.Accepted.Count == 1, "the association is open");
@@ -249,7 +249,7 @@ public sealed class SpiTests : IAsyncLifetime
     [Fact]
     public async Task Transport_closes_an_idle_session_and_reconnects_on_demand()
     {
-        var (a, b) = (await Start("idle-session-reap = 100 ms"), await Start());
+        var (a, b) = (await Start("advanced.idle-session-reap = 100 ms"), await Start());
         var (local, _) = await Connect(a, b);
         Close(local);
         await UdpSystem.Until(
@@ -266,7 +266,7 @@ public sealed class SpiTests : IAsyncLifetime
     [InlineData(16)]
     public async Task Transport_tolerates_invalid_datagrams_without_amplifying_traffic(int datagramsPerCall)
     {
-        var (a, b) = (await Start(), await Start($"datagrams-per-call = {datagramsPerCall}"));
+        var (a, b) = (await Start(), await Start($"advanced.datagrams-per-call = {datagramsPerCall}"));
         var (local, remote) = await Connect(a, b);
         using var attacker = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         var random = new Random(1);
@@ -338,17 +338,29 @@ public sealed class SpiTests : IAsyncLifetime
     }
 
     [Theory]
-    [InlineData("port = 70000", "port = 70000: must be 0 to 65535")]
-    [InlineData("connect-timeout = 5 s", "connect-timeout = 5 s: must be 10 ms to 1000 ms")]
-    [InlineData("max-datagram = 100 B", "max-datagram = 100 B: must be 1200 to 65507 bytes")]
-    [InlineData("members = [\"nonsense\"]", "members = nonsense: each entry must have the form host:port")]
-    [InlineData("members = [\"a:1\", \"A:1\"]", "members = a:1: each member must be listed only once")]
-    [InlineData("link-timeout = 50 ms", "link-timeout = 50 ms: must be 75 ms to 10000 ms")]
-    [InlineData("relay-rate = -1 B", "relay-rate = -1 B: must be 0 to")]
-    [InlineData("datagrams-per-call = 0", "datagrams-per-call = 0: must be 1 to 64")]
-    [InlineData("datagrams-per-call = 65", "datagrams-per-call = 65: must be 1 to 64")]
-    [InlineData("fast-path = auto", "fast-path = auto: must be on or off")]
-    [InlineData("ack-delay = often", "ack-delay = often: must be a duration")]
+    [InlineData("port = 70000", "port = 70000: out of range. The allowed range is 0 to 65535")]
+    [InlineData(
+        "advanced.hold-down = 61 s",
+        "advanced.hold-down = 61000 ms: out of range. The allowed range is 100 ms to 60000 ms"
+    )]
+    [InlineData(
+        "advanced.max-datagram = 100 B",
+        "advanced.max-datagram = 100 B: out of range. The allowed range is 1200 B to 65507 B"
+    )]
+    [InlineData("members = [\"nonsense\"]", "members = \"nonsense\": 'nonsense' is not a valid address")]
+    [InlineData("members = [\"a:1\", \"A:1\"]", "members = \"A:1\": Two members have the address a:1")]
+    [InlineData(
+        "advanced.link-timeout = 50 ms",
+        "advanced.link-timeout = 50 ms: out of range. The allowed range is 75 ms to 10000 ms"
+    )]
+    [InlineData("advanced.relay-rate = -1 B", "advanced.relay-rate = -1 B: out of range. The allowed range is 0 B to")]
+    [InlineData("advanced.datagrams-per-call = 0", "advanced.datagrams-per-call = 0: out of range. The allowed range is 1 to 64")]
+    [InlineData(
+        "advanced.datagrams-per-call = 65",
+        "advanced.datagrams-per-call = 65: out of range. The allowed range is 1 to 64"
+    )]
+    [InlineData("fast-path = auto", "fast-path = auto: cannot be parsed. Expected on or off")]
+    [InlineData("advanced.hold-down = often", "advanced.hold-down = often: cannot be parsed. Expected a number from 100 ms")]
     public void Transport_rejects_an_invalid_setting_with_an_error_that_states_the_allowed_values(string hocon, string expected)
     {
         var error = Assert.Throws<ConfigurationException>(() => NewTransport(hocon));
@@ -375,7 +387,7 @@ public sealed class SpiTests : IAsyncLifetime
         new(
             _system,
             ConfigurationFactory
-                .ParseString($"{Section} {{\nunreachable-after = 60 s\n{hocon}\n}}")
+                .ParseString($"{Section} {{\nadvanced.unreachable-after = 60 s\n{hocon}\n}}")
                 .WithFallback(UdpTransport.DefaultConfig())
                 .GetConfig(Section)
         );

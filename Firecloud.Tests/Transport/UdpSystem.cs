@@ -17,7 +17,7 @@ internal sealed class UdpSystem : IAsyncDisposable
     /// HOCON that restores the short default timeout for declaring a peer unreachable. Use it in tests that wait for a peer to
     /// become unreachable.
     /// </summary>
-    public const string FailureDetection = "\nakka.remote.firecloud-udp.unreachable-after = 350 ms\n";
+    public const string FailureDetection = "\nakka.remote.firecloud-udp.advanced.unreachable-after = 350 ms\n";
 
     private const string BaseHocon = """
         akka {
@@ -40,7 +40,7 @@ internal sealed class UdpSystem : IAsyncDisposable
             enabled-transports = ["akka.remote.firecloud-udp"]
             startup-timeout = 60 s
             # The transport drops messages to an unreachable peer, so a peer must not become unreachable because of CPU load.
-            firecloud-udp.unreachable-after = 60 s
+            firecloud-udp.advanced.unreachable-after = 60 s
             retry-gate-closed-for = 200 ms
             handshake-timeout = 5 s
             backoff-interval = 10 ms

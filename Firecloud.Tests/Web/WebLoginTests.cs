@@ -18,7 +18,7 @@ public sealed class WebLoginTests
     {
         await using var cluster = await InProcessCluster.StartAsync(
             [1],
-            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.security.anonymous-access = write\nakka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]"
+            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.security.anonymous-access = write\nfirecloud.security.secrets = [\"{TestSecrets.Members}\"]"
         );
         var server = await cluster.StartWebServerAsync(0);
         using var browser = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };

@@ -178,7 +178,7 @@ public sealed class WebOverloadTests(WebOverloadTests.Nodes nodes) : IClassFixtu
                 [1, 1],
                 $$"""
                 firecloud.http { listen = "127.0.0.1:0", memory = 64 MiB }
-                firecloud.gateway { window = {{WindowBytes}}, quorum-grace = 10 s }
+                firecloud.advanced.gateway { window = {{WindowBytes}}, quorum-grace = 10 s }
                 firecloud.request-timeout = 1 minute
                 firecloud.security.users = ["ann {{hash}} write", "bob {{hash}} write"]
                 """

@@ -28,7 +28,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         _cluster = await InProcessCluster.StartAsync(
             [1],
             $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.security.users = [\"ann {hash} admin\", \"bob {hash} read app:\"]"
-                + "\nfirecloud.http.peer-timeout = 2 s"
+                + "\nfirecloud.advanced.http.peer-timeout = 2 s"
         );
         _server = await _cluster.StartWebServerAsync(0);
         _browser.BaseAddress = new Uri($"http://{_server.Address}");

@@ -33,7 +33,7 @@ internal sealed class HandshakeDatagrams(
     /// <param name="nonce">The nonce of the attempt.</param>
     /// <param name="pair">The ephemeral key pair, or null if no secret is configured.</param>
     public Hello CreateHello(ulong nonce, KeyPair? pair) =>
-        new Hello(bootId, nonce, 0, 0, settings.ReceiveWindowBytes, address)
+        new Hello(bootId, nonce, 0, 0, settings.Session.ReceiveWindowBytes, address)
         {
             Versions = versions,
             Key = pair?.Public ?? default,
@@ -47,7 +47,11 @@ internal sealed class HandshakeDatagrams(
     {
         Bytes32 field = default;
         source.Write(field);
-        return new(bootId, 0, hello.Nonce, cookie, settings.ReceiveWindowBytes, address) { Versions = versions, Key = field };
+        return new(bootId, 0, hello.Nonce, cookie, settings.Session.ReceiveWindowBytes, address)
+        {
+            Versions = versions,
+            Key = field,
+        };
     }
 
     /// <summary>Returns the source address at which the sender of a Retry saw the Hello. The port is 0 if it is absent.</summary>

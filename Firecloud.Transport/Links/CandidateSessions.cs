@@ -9,6 +9,7 @@ using System.Net;
 using Akka.Actor;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Transport.Links;
 
@@ -113,7 +114,7 @@ internal sealed class CandidateSessions(UdpNode node, PeerLink link)
     {
         for (var i = _candidates.Count - 1; i >= 0; i--)
         {
-            if (nowUs - _candidates[i].CreatedAtUs > 2 * node.Settings.ConnectTimeoutUs)
+            if (nowUs - _candidates[i].CreatedAtUs > 2 * UdpSettings.ConnectTimeoutUs)
                 Discard(_candidates[i]);
         }
     }

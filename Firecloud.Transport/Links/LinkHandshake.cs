@@ -18,6 +18,7 @@ using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Handshakes;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Sessions;
+using Firecloud.Transport.Settings;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
@@ -58,7 +59,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     public void Start(long nowUs)
     {
         if (_attempt is { } attempt)
-            attempt.DeadlineUs = nowUs + node.Settings.ConnectTimeoutUs;
+            attempt.DeadlineUs = nowUs + UdpSettings.ConnectTimeoutUs;
         else
             StartAttempt(tokenToVerify: 0, nowUs);
     }
@@ -94,7 +95,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         if (sessions.Current?.Token == hello.Session)
         {
             EndAttempt(nowUs);
-            _nextVerifyAllowedUs = nowUs + node.Settings.MaxProbeUs;
+            _nextVerifyAllowedUs = nowUs + node.Settings.Session.MaxProbeUs;
         }
         else if (Candidates.Create(hello, attempt.LocalHello, attempt.KeyPair, secret, nowUs) is { } next)
         {
@@ -152,7 +153,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     {
         if (_attempt is not { } attempt)
             return false;
-        if (nowUs < _lastEarlyRetransmitUs + node.Settings.MinProbeUs)
+        if (nowUs < _lastEarlyRetransmitUs + SessionSettings.MinProbeUs)
             return true;
         _lastEarlyRetransmitUs = nowUs;
         Send(attempt);
@@ -167,7 +168,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
             return false;
         if (nowUs < attempt.DeadlineUs || (peer.IsPersistent && sessions.Current is null))
         {
-            attempt.NextSendAtUs = nowUs + (nowUs < attempt.DeadlineUs ? node.Settings.InitialProbeUs : node.Settings.MaxProbeUs);
+            attempt.NextSendAtUs =
+                nowUs + (nowUs < attempt.DeadlineUs ? SessionSettings.InitialProbeUs : node.Settings.Session.MaxProbeUs);
             TryNextSecret(attempt);
             Send(attempt, PathSelection.All); // Try every path, because the previous Hello received no response.
             return false;
@@ -213,9 +215,9 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
             : null;
         if (peer.Secret is null || !peer.HasSameOwner(secret))
             peer.Secret = secret;
-        _attempt = new HandshakeAttempt(node.Handshakes, tokenToVerify, secret, nowUs + node.Settings.ConnectTimeoutUs)
+        _attempt = new HandshakeAttempt(node.Handshakes, tokenToVerify, secret, nowUs + UdpSettings.ConnectTimeoutUs)
         {
-            NextSendAtUs = nowUs + node.Settings.InitialProbeUs,
+            NextSendAtUs = nowUs + SessionSettings.InitialProbeUs,
         };
         _attempt.LocalHello = peer.WithClaimedAddress(_attempt.LocalHello);
         Send(_attempt);

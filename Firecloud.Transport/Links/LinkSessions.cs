@@ -206,5 +206,6 @@ internal sealed class LinkSessions : ISessionOwner
 
     /// <inheritdoc/>
     public bool CanDeclareUnreachable(long silentUs) =>
-        !_node.HasPendingDatagrams || silentUs > 2 * _node.Settings.UnreachableAfterUs * _node.GetTimeoutMultiplier(_peer.Member);
+        !_node.HasPendingDatagrams
+        || silentUs > 2 * _node.Settings.Session.UnreachableAfterUs * _node.GetTimeoutMultiplier(_peer.Member);
 }

@@ -10,6 +10,8 @@ using Akka.Actor;
 using Firecloud.Transport.Common;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
+using Firecloud.Transport.Sessions;
+using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
 
@@ -29,7 +31,7 @@ internal sealed class PeerDiscovery(UdpNode node)
         _peers.TryGetValue(name, out var peer) && peer.Requested != name ? peer.Key.ToEndPoint() : null;
 
     /// <summary>Finds out which peer responds at an address, and makes that peer reachable under its own address.</summary>
-    /// <returns>The peer's own host:port name, or null if no usable peer responded within connect-timeout.</returns>
+    /// <returns>The peer's own host:port name, or null if no usable peer responded in time.</returns>
     public async Task<string?> DiscoverAsync(string host, int port)
     {
         var (requested, members) = ($"{host}:{port}", node.Settings.Members);
@@ -82,7 +84,7 @@ internal sealed class PeerDiscovery(UdpNode node)
     {
         var hello = node.Handshakes.CreateHello(RandomId.Next(), pair: null);
         var (response, secrets) = (query.Response.Task, node.Settings.Ring?.Members);
-        var deadlineUs = MonotonicClock.NowUs + node.Settings.ConnectTimeoutUs;
+        var deadlineUs = MonotonicClock.NowUs + UdpSettings.ConnectTimeoutUs;
         _queries[hello.Nonce] = query;
         for (var round = 0; !response.IsCompleted && !node.IsStopped && MonotonicClock.NowUs < deadlineUs; round++)
         {
@@ -90,7 +92,7 @@ internal sealed class PeerDiscovery(UdpNode node)
             var secret = secrets?[round % secrets.Count];
             foreach (var target in query.Targets)
                 node.Handshakes.Send(DatagramKind.Hello, hello, secret, target.ToEndPoint().Serialize(), target);
-            await Task.WhenAny(response, Task.Delay(TimeSpan.FromMicroseconds(node.Settings.InitialProbeUs)))
+            await Task.WhenAny(response, Task.Delay(TimeSpan.FromMicroseconds(SessionSettings.InitialProbeUs)))
                 .ConfigureAwait(false);
         }
         _queries.TryRemove(hello.Nonce, out _);

@@ -113,7 +113,7 @@ internal sealed class PeerLink
 
     /// <summary>Opens an association, and first performs a handshake if there is no session.</summary>
     /// <returns>
-    /// A task that completes with the association handle. The task faults if the association is not open within connect-timeout.
+    /// A task that completes with the association handle. The task faults if the association is not open in time.
     /// </returns>
     public Task<AssociationHandle> Associate(Address remote, long nowUs)
     {

@@ -3,6 +3,7 @@ using Akka.Actor;
 using Akka.Remote.Transport;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sessions;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Transport.Links;
 
@@ -47,11 +48,11 @@ internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, Associat
     /// <param name="session">The current session, or null if there is none.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>
-    /// A task that completes with the association handle. The task faults if the association is not open within connect-timeout.
+    /// A task that completes with the association handle. The task faults if the association is not open in time.
     /// </returns>
     public Task<AssociationHandle> Add(Address remote, Session? session, long nowUs)
     {
-        var pending = new PendingAssociation(remote, nowUs + node.Settings.ConnectTimeoutUs);
+        var pending = new PendingAssociation(remote, nowUs + UdpSettings.ConnectTimeoutUs);
         _pending.Add(pending);
         if (session is not null)
             Open(pending, session, nowUs);
@@ -92,7 +93,8 @@ internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, Associat
             // timeout.
             Fail(
                 pending,
-                $"no response within {node.Settings.ConnectTimeoutUs / 1_000} ms. Check that the peer is running, that its UDP port is reachable, "
+                $"no response within {UdpSettings.ConnectTimeoutUs / 1_000} ms. Check that the peer is running, "
+                    + "that its UDP port is reachable, "
                     + "and that it uses the same secret."
             );
             if (pending.Association is { } timedOut)
@@ -128,7 +130,7 @@ internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, Associat
             _pending.Remove(pending);
             Fail(
                 pending,
-                $"the peer has reached its limit of associations (max-associations = {node.Settings.MaxAssociations}). "
+                $"the peer has reached its limit of {node.Settings.Session.MaxAssociations} associations. "
                     + "For a client, client-max-associations and the memory budget also apply."
             );
             return;

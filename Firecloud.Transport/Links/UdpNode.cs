@@ -28,7 +28,7 @@ internal sealed class UdpNode
     private const long CleanupIntervalUs = 10_000_000;
 
     private readonly UdpSocket _socket;
-    private readonly LinkFaults _faults;
+    private readonly LinkFaults _faults = new();
     private readonly KernelBuffers _buffers;
     private readonly DatagramReceiver _receiver;
     private long _nextCleanupAtUs;
@@ -59,7 +59,6 @@ internal sealed class UdpNode
         Events = new PeerEventPublisher(system, log, settings);
         Links = new LinkTable(this);
         Discovery = new PeerDiscovery(this);
-        _faults = new LinkFaults(settings.FaultSeed);
         var sender = new DatagramSender(_socket, _faults, Alarm, settings.DatagramsPerCall);
         TextDatagrams = new TextDatagrams(settings, sender, Rejections, log);
         Network = new RoutedNetwork(sender);

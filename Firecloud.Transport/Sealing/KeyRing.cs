@@ -219,6 +219,6 @@ internal sealed class KeyRing
             !owner.IsClient ? "secrets"
             : owner.Name == DefaultClientName ? "client-secrets (or the client secrets derived from secrets)"
             : $"client-secrets, client {owner.Name},";
-        return $"{TransportConstants.Section}.{list}[{index}]";
+        return $"{TransportConstants.SecuritySection}.{list}[{index}]";
     }
 }

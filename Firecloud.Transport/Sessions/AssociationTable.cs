@@ -178,7 +178,7 @@ internal sealed class AssociationTable
         for (var i = _all.Count - 1; i >= 0; i--)
         {
             var association = _all[i];
-            if (association.State != AssociationState.Closing || nowUs < association.ClosedAtUs + _settings.LingerUs)
+            if (association.State != AssociationState.Closing || nowUs < association.ClosedAtUs + SessionSettings.LingerUs)
                 continue;
             association.Sender.Abandon();
             ControlFrames.Enqueue(new FrameRecord(FrameType.Close, association.Id, null, 0, 1));

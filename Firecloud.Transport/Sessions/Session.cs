@@ -72,12 +72,12 @@ internal sealed class Session
         );
         var loss = new LossDetection(
             _path.Rtt,
-            settings.AckDelayUs,
-            settings.InitialProbeUs,
-            settings.MinProbeUs,
+            SessionSettings.AckDelayUs,
+            SessionSettings.InitialProbeUs,
+            SessionSettings.MinProbeUs,
             settings.MaxProbeUs
         );
-        _received = new ReceivedPackets(settings.AckDelayUs);
+        _received = new ReceivedPackets(SessionSettings.AckDelayUs);
         _sent = new SentPackets(loss, _path, _associations, owner, Counters);
         _failureDetector = new FailureDetector(settings, owner, nowUs);
         _keepalive = new Keepalive(settings.KeepaliveUs, nowUs);

@@ -7,6 +7,18 @@ namespace Firecloud.Transport.Sessions;
 /// </summary>
 internal sealed record SessionSettings
 {
+    /// <summary>The maximum time that an acknowledgement waits for a response with which it can be sent.</summary>
+    public const long AckDelayUs = 2_000;
+
+    /// <summary>The loss probe timeout until the first round trip has been measured.</summary>
+    public const long InitialProbeUs = 50_000;
+
+    /// <summary>The lower bound of the loss probe timeout, which exceeds the scheduling delays of a busy machine.</summary>
+    public const long MinProbeUs = 10_000;
+
+    /// <summary>The maximum time that a closed association keeps sending its remaining data.</summary>
+    public const long LingerUs = 5_000_000;
+
     /// <summary>
     /// Gets the largest datagram size that path MTU discovery probes. A value of <see cref="Congestion.PathMtu.BaseSize"/> or
     /// less disables the discovery.
@@ -18,14 +30,10 @@ internal sealed record SessionSettings
     public required long QueueCapBytes { get; init; }
     public required int MaxMessageBytes { get; init; }
     public required int MaxAssociations { get; init; }
-    public required long AckDelayUs { get; init; }
-    public required long InitialProbeUs { get; init; }
-    public required long MinProbeUs { get; init; }
     public required long MaxProbeUs { get; init; }
     public required long KeepaliveUs { get; init; }
     public required long SuspectAfterUs { get; init; }
     public required long UnreachableAfterUs { get; init; }
-    public required long LingerUs { get; init; }
 
     /// <summary>Gets whether the session sends keep-alives even if it has no associations.</summary>
     public required bool IsPersistent { get; init; }

@@ -4,6 +4,7 @@ using System.Security.Cryptography;
 using System.Text.RegularExpressions;
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
+using Firecloud.Transport.Common;
 using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Settings;
@@ -15,11 +16,22 @@ internal static partial class Secrets
     internal const string WeakSecretRemedy =
         "Generate a secret with: firecloud new-secret. Then roll it out as described in docs/operations/runbook.md, Secrets.";
 
+    public const string Section = TransportConstants.SecuritySection;
+
     private const string FilePrefix = "file:";
     private const int MaxNameLength = 64;
 
     /// <summary>The minimum number of random bytes that a secret must encode.</summary>
     public const int MinBytes = 32;
+
+    /// <summary>Gets the default settings from secrets.conf.</summary>
+    public static Config Defaults { get; } = ConfigurationFactory.FromResource<UdpSettings>("Firecloud.Transport.secrets.conf");
+
+    /// <summary>Returns the entries of the <c>secrets</c> setting, without reading the files that they name.</summary>
+    public static List<string> GetEntries(Config config) => SettingTypes.GetStrings(config, $"{Section}.secrets");
+
+    /// <inheritdoc cref="UdpSettings.AllowInsecure"/>
+    public static bool AllowsInsecure(Config config) => CreateReader(config).ReadBoolean("allow-insecure");
 
     /// <summary>Generates a new secret of 32 random bytes, encoded as 43 base64url characters.</summary>
     public static string Generate() => Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(MinBytes));
@@ -52,24 +64,21 @@ internal static partial class Secrets
         return seen.Count < 12 ? "is too repetitive to be random" : null;
     }
 
-    /// <summary>
-    /// Reads the secrets from a configuration section, and returns null if there are none. The caller must have validated the
-    /// setting types.
-    /// </summary>
-    /// <param name="section">The transport's configuration section.</param>
-    /// <param name="acceptsDerived">True if clients may use the secrets that are derived from the members' secrets.</param>
-    /// <param name="members">The member secrets, or null to read them from the section.</param>
-    internal static KeyRing? Read(Config section, bool acceptsDerived, IReadOnlyList<string>? members)
+    /// <summary>Reads the secrets of an actor system, and returns null if there are none.</summary>
+    /// <param name="config">The configuration of the actor system.</param>
+    /// <param name="members">The member secrets, or null to read them from the configuration.</param>
+    internal static KeyRing? Read(Config config, IReadOnlyList<string>? members = null)
     {
-        members ??= ReadSecretList(section, "secrets");
-        var clients = ReadClientSecrets(section);
+        var acceptsDerived = CreateReader(config).ReadBoolean("derived-client-secret");
+        members ??= ReadMemberSecrets(config);
+        var clients = ReadClientSecrets(config);
         if (acceptsDerived && clients.Count > 0)
         {
             // A node must not accept both the secrets listed in the client-secrets setting and the shared client secret that is
             // derived from the cluster secret. Otherwise, removing a client from the list would not revoke its access, because
             // the client could still use the derived secret.
             throw new ConfigurationException(
-                $"{UdpSettings.Section}.derived-client-secret = on cannot be combined with client-secrets. Set it to off. "
+                $"{Section}.derived-client-secret = on cannot be combined with client-secrets. Set it to off. "
                     + "If clients still use the derived secret, add the output of firecloud client-secret to client-secrets."
             );
         }
@@ -80,14 +89,14 @@ internal static partial class Secrets
         return clients.Count == 0
             ? null
             : throw new ConfigurationException(
-                $"{UdpSettings.Section}.client-secrets is set, but secrets is empty. Configure a member secret in secrets first."
+                $"{Section}.client-secrets is set, but secrets is empty. Configure a member secret in secrets first."
             );
     }
 
     /// <summary>Returns the paths of the files from which a configuration takes client secrets.</summary>
     internal static IEnumerable<string> GetClientFiles(Config config) =>
         SettingTypes
-            .GetItems(SettingTypes.Find(config, $"{UdpSettings.Section}.client-secrets"))
+            .GetItems(SettingTypes.Find(config, $"{Section}.client-secrets"))
             .Select(entry => (entry.IsObject() ? entry.GetObject().GetKey("secret") : entry)?.GetString()?.Trim('"', ' ') ?? "")
             .Where(source => source.StartsWith(FilePrefix, StringComparison.Ordinal))
             .Select(source => source[FilePrefix.Length..]);
@@ -123,21 +132,26 @@ internal static partial class Secrets
         return decoded.Length;
     }
 
-    private static List<string> ReadSecretList(Config section, string key)
+    private static ConfigReader CreateReader(Config config)
     {
-        var entries = SettingTypes.GetStrings(section, key);
-        var secrets = entries.SelectMany((entry, i) => ResolveEntry($"{UdpSettings.Section}.{key}[{i}]", entry)).ToList();
-        return CheckCount(secrets, $"{UdpSettings.Section}.{key}", KeyRing.MaxSecrets);
+        SettingTypes.Check(config, Defaults);
+        return new ConfigReader(config.WithFallback(Defaults).GetConfig(Section), Section);
     }
 
-    private static List<(string Name, string Secret)> ReadClientSecrets(Config section)
+    private static List<string> ReadMemberSecrets(Config config)
+    {
+        var secrets = GetEntries(config).SelectMany((entry, i) => ResolveEntry($"{Section}.secrets[{i}]", entry)).ToList();
+        return CheckCount(secrets, $"{Section}.secrets", KeyRing.MaxSecrets);
+    }
+
+    private static List<(string Name, string Secret)> ReadClientSecrets(Config config)
     {
         const string Key = "client-secrets";
         var secrets = new List<(string, string)>();
-        var entries = SettingTypes.GetItems(SettingTypes.Find(section, Key));
+        var entries = SettingTypes.GetItems(SettingTypes.Find(config, $"{Section}.{Key}"));
         for (var i = 0; i < entries.Count; i++)
         {
-            var settingPath = $"{UdpSettings.Section}.{Key}[{i}]";
+            var settingPath = $"{Section}.{Key}[{i}]";
             var (name, source) = entries[i].IsObject()
                 ? ReadNamedClient(settingPath, entries[i].GetObject())
                 : (KeyRing.DefaultClientName, entries[i].GetString().Trim('"'));
@@ -146,9 +160,9 @@ internal static partial class Secrets
         foreach (var client in secrets.GroupBy(c => c.Item1))
         {
             var clientSuffix = client.Key == KeyRing.DefaultClientName ? "" : $", client {client.Key},";
-            CheckCount([.. client], $"{UdpSettings.Section}.{Key}{clientSuffix}", KeyRing.MaxSecrets);
+            CheckCount([.. client], $"{Section}.{Key}{clientSuffix}", KeyRing.MaxSecrets);
         }
-        return CheckCount(secrets, $"{UdpSettings.Section}.{Key}", KeyRing.MaxClientSecrets);
+        return CheckCount(secrets, $"{Section}.{Key}", KeyRing.MaxClientSecrets);
     }
 
     private static (string Name, string Source) ReadNamedClient(string settingPath, HoconObject entry)

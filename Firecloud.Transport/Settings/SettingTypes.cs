@@ -58,7 +58,7 @@ internal static class SettingTypes
         [.. GetItems(Find(config, path)).Select(v => v.GetString())];
 
     /// <summary>Creates the error for a value of the wrong type. The message never contains a secret.</summary>
-    public static ConfigurationException CreateMismatchError(string path, HoconValue value, string expected)
+    private static ConfigurationException CreateMismatchError(string path, HoconValue value, string expected)
     {
         var isSensitive = path[(path.LastIndexOf('.') + 1)..] is "secret" or "secrets" or "client-secrets" or "users";
         return new ConfigurationException($"{path} = {Secrets.Redact(Format(value, isSensitive))}: expected {expected}.");

@@ -1,5 +1,4 @@
 // The validated settings of the transport. Every validation error states the key, the value and the allowed range.
-using System.Globalization;
 using System.Net;
 using Akka.Actor;
 using Akka.Configuration;
@@ -17,89 +16,72 @@ namespace Firecloud.Transport.Settings;
 
 internal sealed class UdpSettings
 {
-    private IReadOnlyList<string> _members = [];
-
     public const string Section = TransportConstants.Section;
-    private static readonly Config Defaults = LoadDefaults().GetConfig(Section);
-    private readonly Config _config;
 
-    /// <summary>Reads and validates the transport's configuration section.</summary>
-    /// <param name="config">The transport's configuration section, as Akka passes it to the transport.</param>
-    /// <param name="memberSecrets">The member secrets, or null to read them from the section.</param>
-    /// <exception cref="ConfigurationException">A setting is missing, malformed or out of range.</exception>
-    public UdpSettings(Config config, IReadOnlyList<string>? memberSecrets = null)
+    /// <summary>The time allowed for opening an association, in microseconds.</summary>
+    public const long ConnectTimeoutUs = 1_000_000;
+
+    // The interval between link probes among members under load.
+    private const int LinkProbeIntervalMs = 25;
+
+    private readonly ConfigReader _advanced;
+
+    /// <summary>Reads and validates the settings of the transport.</summary>
+    /// <param name="config">The configuration of the actor system.</param>
+    /// <param name="section">The section that Akka has passed to the transport, or null to use <see cref="Section"/>.</param>
+    /// <exception cref="ConfigurationException">A setting is unknown, malformed or out of range.</exception>
+    public UdpSettings(Config config, Config? section = null)
     {
-        SettingTypes.Check(config, Defaults, Section);
-        _config = config;
-        Hostname = HostPort.Normalize(ReadString("hostname"));
+        section ??= config.GetConfig(Section);
+        var defaults = Reference.GetConfig(Section);
+        SettingTypes.Check(section, defaults, Section);
+        UnknownKeys.ThrowIfUnknown(UnknownKeys.GetPaths(section.Root, Section), Reference);
+        var reader = new ConfigReader(section.WithFallback(defaults), Section);
+        Hostname = HostPort.Normalize(reader.ReadString("hostname"));
         if (Hostname.Length is 0 or > 253)
-            throw InvalidSetting("hostname", Hostname, "must be an IP address or a host name");
-        Port = (int)ReadInteger("port", 0, 65_535);
-        MaximumFrameBytes = (int)ReadByteSize("maximum-frame-size", 32 * 1024, 64 << 20);
-        MaxDatagramBytes = (int)ReadByteSize("max-datagram", 1_200, DatagramHeader.MaxDatagramSize);
-        MaxDatagramLoopbackBytes = (int)ReadByteSize("max-datagram-loopback", 1_200, DatagramHeader.MaxDatagramSize);
-        SendWindowBytes = ReadByteSize("send-window", 16 * 1024, 1L << 30);
-        InitialWindowBytes = ReadByteSize("initial-window", 2_400, SendWindowBytes);
-        ReceiveWindowBytes = (int)ReadByteSize("receive-window", 64 * 1024, 64 << 20);
-        QueueCapBytes = ReadMemorySize(
-            "queue-cap",
-            MaximumFrameBytes,
-            4L << 30,
-            defaultBytes: Math.Max(MaximumFrameBytes, AvailableMemory.GetFraction(64 << 20, divisor: 16))
-        );
-        MaxAssociations = (int)ReadInteger("max-associations", 2, 10_000);
-        MaxPeers = (int)ReadInteger("max-peers", 1, 1_000_000);
-        AckDelayUs = ReadDurationUs("ack-delay", 0, 100);
-        MinProbeUs = ReadDurationUs("min-probe-timeout", 1, 10_000);
-        MaxProbeUs = ReadDurationUs("max-probe-timeout", MinProbeUs / 1_000, 10_000);
-        InitialProbeUs = ReadDurationUs("initial-probe-timeout", 1, 10_000);
-        KeepaliveUs = ReadDurationUs("keepalive-interval", 5, 60_000);
-        UnreachableAfterUs = ReadDurationUs("unreachable-after", 3 * KeepaliveUs / 1_000, 600_000);
-        SuspectAfterUs = ReadDurationUs("suspect-after", Math.Min(20, UnreachableAfterUs / 1_000), UnreachableAfterUs / 1_000);
-        ConnectTimeoutUs = ReadDurationUs("connect-timeout", 10, 1_000);
-        LingerUs = ReadDurationUs("linger", 0, 600_000);
-        UnclaimedAfterUs = ReadDurationUs("unclaimed-after", 100, 3_600_000);
-        IdleReapUs = ReadDurationUs("idle-session-reap", 100, 30L * 86_400_000);
-        ShutdownFlushUs = ReadDurationUs("shutdown-flush", 0, 10_000);
-        ReceiveBufferBytes = (int)ReadByteSize("receive-buffer", 64 * 1024, 1 << 30);
-        SendBufferBytes = (int)ReadByteSize("send-buffer", 64 * 1024, 1 << 30);
-        DatagramsPerCall = (int)ReadInteger("datagrams-per-call", 1, SendBatch.MaxDatagrams);
-        FastPath = ReadBoolean("fast-path");
-        FaultSeed = (int)ReadInteger("fault-seed", 0, int.MaxValue);
-        Members = [.. ReadStrings("members").Select(NormalizeMember)];
+            throw reader.InvalidSetting("hostname", Hostname, "must be an IP address or a host name.");
+        Port = reader.ReadInt("port", 0, 65_535);
+        FastPath = reader.ReadBoolean("fast-path");
+        Members = [.. reader.ReadMembers("members").Select(member => $"{member.Host}:{member.Port}")];
         if (Members.Count > ProbePayload.MaxMembers)
-        {
-            throw InvalidSetting("members", $"{Members.Count} entries", $"must have at most {ProbePayload.MaxMembers} entries");
-        }
-        foreach (var duplicate in Members.GroupBy(m => m).Where(g => g.Count() > 1))
-            throw InvalidSetting("members", duplicate.Key, "each member must be listed only once");
-        var intervalUs = ReadDurationUs("probe-interval", 10, 1_000);
+            throw reader.InvalidSetting("members", $"{Members.Count} entries", $"must have at most {ProbePayload.MaxMembers}.");
+
+        var advanced = _advanced = reader.GetSection("advanced");
+        MaximumFrameBytes = advanced.ReadBytes("maximum-frame-size", 32 * 1024, 64 << 20);
+        Session = ReadSession(advanced, MaximumFrameBytes);
+        MaxDatagramLoopbackBytes = advanced.ReadBytes("max-datagram-loopback", 1_200, DatagramHeader.MaxDatagramSize);
+        MaxPeers = advanced.ReadInt("max-peers", 1, 1_000_000);
+        UnclaimedAfterUs = advanced.ReadMicroseconds("unclaimed-after", 100, 3_600_000);
+        IdleReapUs = advanced.ReadMicroseconds("idle-session-reap", 100, 20 * 86_400_000);
+        ShutdownFlushUs = advanced.ReadMicroseconds("shutdown-flush", 0, 10_000);
+        ReceiveBufferBytes = advanced.ReadBytes("receive-buffer", 64 * 1024, 1 << 30);
+        SendBufferBytes = advanced.ReadBytes("send-buffer", 64 * 1024, 1 << 30);
+        DatagramsPerCall = advanced.ReadInt("datagrams-per-call", 1, SendBatch.MaxDatagrams);
         Routes = new RouteSettings(
-            intervalUs,
-            ReadDurationUs("link-timeout", 3 * intervalUs / 1_000, 10_000),
-            ReadDurationUs("hold-down", 100, 60_000)
+            LinkProbeIntervalMs * 1_000,
+            advanced.ReadMicroseconds("link-timeout", 3 * LinkProbeIntervalMs, 10_000),
+            advanced.ReadMicroseconds("hold-down", 100, 60_000)
         );
-        RelayBytesPerSecond = ReadByteSize("relay-rate", 0, 16L << 30);
-        AllowInsecure = ReadBoolean("allow-insecure");
-        Ring = Secrets.Read(config, ReadBoolean("derived-client-secret"), memberSecrets);
-        ClientBufferBytes = ReadMemorySize(
-            "client-buffers",
-            1 << 20,
-            1L << 40,
-            AvailableMemory.GetFraction(256 << 20, divisor: 4)
-        );
-        MaxClientAssociations = (int)ReadInteger("client-max-associations", 2, 10_000);
-        ClientPermissions = new MessagePermissions(ReadStrings("client-paths"), ReadIntegers("client-serializers"), []);
-        MemberPermissions = new MessagePermissions([], ReadIntegers("member-serializers"), ReadStrings("member-manifests"))
+        RelayBytesPerSecond = advanced.ReadLongBytes("relay-rate", 0, 16L << 30);
+        ClientBufferBytes = advanced.ReadMemoryLimit("client-buffers", 256 << 20, divisor: 4);
+        MaxClientAssociations = advanced.ReadInt("client-max-associations", 2, 10_000);
+        ClientPermissions = new(advanced.ReadStrings("client-paths"), advanced.ReadInts("client-serializers"), []);
+        MemberPermissions = new([], advanced.ReadInts("member-serializers"), advanced.ReadStrings("member-manifests"))
         {
-            AllowsSystemMessages = ReadBoolean("system-messages"),
-            AllowsForeignSenders = ReadBoolean("foreign-senders"),
+            AllowsSystemMessages = advanced.ReadBoolean("system-messages"),
+            AllowsForeignSenders = advanced.ReadBoolean("foreign-senders"),
         };
+
+        AllowInsecure = Secrets.AllowsInsecure(config);
+        Ring = Secrets.Read(config);
         if (Ring is { Clients.Count: > 0 })
             RequireClientRestrictions();
         if (IPAddress.TryParse(Hostname, out var bindAddress))
             RequireSecretUnlessLoopback(bindAddress);
     }
+
+    /// <summary>Gets the defaults of all settings that the transport reads, including the secrets.</summary>
+    public static Config Reference { get; } = LoadDefaults().WithFallback(Secrets.Defaults);
 
     /// <summary>Loads the default configuration, which defines all settings under <see cref="Section"/>.</summary>
     public static Config LoadDefaults() =>
@@ -117,7 +99,7 @@ internal sealed class UdpSettings
         throw new ConfigurationException(
             $"{Section}.hostname = {Hostname}: without a secret, the transport may only listen on a loopback address "
                 + "(127.0.0.1), because anyone who can reach the port could read and write all data. "
-                + $"Set {Section}.secrets = [\"file:PATH\"] "
+                + $"Set {Secrets.Section}.secrets = [\"file:PATH\"] "
                 + "with the same secret on all nodes (generate one with: firecloud new-secret), or set allow-insecure = on if the network "
                 + "is trusted. See docs/operations/deployment.md, Secrets."
         );
@@ -126,18 +108,14 @@ internal sealed class UdpSettings
     public string Hostname { get; }
     public int Port { get; }
     public int MaximumFrameBytes { get; }
-    public int MaxDatagramBytes { get; }
     public int MaxDatagramLoopbackBytes { get; }
-    public long SendWindowBytes { get; }
-    public long InitialWindowBytes { get; }
-    public int ReceiveWindowBytes { get; }
-    public long QueueCapBytes { get; }
-    public int MaxAssociations { get; }
     public int MaxPeers { get; }
     public int ReceiveBufferBytes { get; }
     public int SendBufferBytes { get; }
     public int DatagramsPerCall { get; }
-    public int FaultSeed { get; }
+
+    /// <summary>Gets the session settings that <see cref="ForPeer"/> adapts to each peer.</summary>
+    public SessionSettings Session { get; }
 
     /// <summary>Gets whether frames may bypass the mailboxes of Akka.Remote.</summary>
     public bool FastPath { get; }
@@ -146,8 +124,8 @@ internal sealed class UdpSettings
     /// <remarks>The list is replaced when the cluster membership changes.</remarks>
     public IReadOnlyList<string> Members
     {
-        get => Volatile.Read(ref _members);
-        set => Volatile.Write(ref _members, value);
+        get => Volatile.Read(ref field);
+        set => Volatile.Write(ref field, value);
     }
 
     /// <summary>Gets the timing parameters of link probing and routing.</summary>
@@ -165,11 +143,11 @@ internal sealed class UdpSettings
         foreach (var key in (string[])["client-paths", "client-serializers"])
         {
             // Reject an empty list, because it disables the restriction and would give clients the same access as members.
-            if (ReadStrings(key).Count == 0)
-                throw InvalidSetting(
+            if (_advanced.ReadStrings(key).Count == 0)
+                throw _advanced.InvalidSetting(
                     key,
                     "[]",
-                    "must not be empty when client secrets are accepted; list the values that clients may use"
+                    "must not be empty when client secrets are accepted; list the values that clients may use."
                 );
         }
     }
@@ -198,15 +176,6 @@ internal sealed class UdpSettings
     public int MaxClientAssociations { get; }
 
     // The following durations are in microseconds.
-    public long AckDelayUs { get; }
-    public long InitialProbeUs { get; }
-    public long MinProbeUs { get; }
-    public long MaxProbeUs { get; }
-    public long KeepaliveUs { get; }
-    public long UnreachableAfterUs { get; }
-    public long SuspectAfterUs { get; }
-    public long ConnectTimeoutUs { get; }
-    public long LingerUs { get; }
     public long UnclaimedAfterUs { get; }
     public long IdleReapUs { get; }
     public long ShutdownFlushUs { get; }
@@ -225,27 +194,14 @@ internal sealed class UdpSettings
     /// <param name="canDiscoverPathMtu">True if IP fragmentation is disabled, which path MTU discovery requires.</param>
     /// <param name="account">The memory account of the session, or null if the peer is not a client.</param>
     public SessionSettings ForPeer(IPAddress peer, bool isPersistent, bool canDiscoverPathMtu, IByteAccount? account = null) =>
-        new()
+        Session with
         {
             Account = account,
             MaxDatagramBytes =
                 IPAddress.IsLoopback(peer) ? MaxDatagramLoopbackBytes
-                : canDiscoverPathMtu ? MaxDatagramBytes
+                : canDiscoverPathMtu ? Session.MaxDatagramBytes
                 : PathMtu.BaseSize,
-            InitialWindowBytes = InitialWindowBytes,
-            SendWindowBytes = SendWindowBytes,
-            ReceiveWindowBytes = ReceiveWindowBytes,
-            QueueCapBytes = QueueCapBytes,
-            MaxMessageBytes = MaximumFrameBytes + FrameSlackBytes,
-            MaxAssociations = account is null ? MaxAssociations : MaxClientAssociations,
-            AckDelayUs = AckDelayUs,
-            InitialProbeUs = InitialProbeUs,
-            MinProbeUs = MinProbeUs,
-            MaxProbeUs = MaxProbeUs,
-            KeepaliveUs = KeepaliveUs,
-            UnreachableAfterUs = UnreachableAfterUs,
-            SuspectAfterUs = SuspectAfterUs,
-            LingerUs = LingerUs,
+            MaxAssociations = account is null ? Session.MaxAssociations : MaxClientAssociations,
             IsPersistent = isPersistent,
         };
 
@@ -274,87 +230,26 @@ internal sealed class UdpSettings
             && ((peer is not null && reserved.Contains($"{peer.Host}:{peer.Port}")) || reserved.Contains(remote.ToString()))
         );
 
-    private string NormalizeMember(string text) =>
-        HostPort.ParseOrGetError(text, out var host, out var port) is null
-            ? $"{host}:{port}"
-            : throw InvalidSetting("members", text, "each entry must have the form host:port");
-
-    private string ReadString(string key) =>
-        _config.GetString(key, null)
-        ?? throw InvalidSetting(
-            key,
-            "(missing)",
-            "must be set; use UdpTransport.DefaultConfig() as a fallback to get the defaults"
-        );
-
-    private List<string> ReadStrings(string key) => SettingTypes.GetStrings(_config, key);
-
-    private IEnumerable<int> ReadIntegers(string key) =>
-        ReadStrings(key)
-            .Select(text =>
-                int.TryParse(text, CultureInfo.InvariantCulture, out var value)
-                    ? value
-                    : throw InvalidSetting(key, text, "must be a list of integers")
-            );
-
-    private bool ReadBoolean(string key) =>
-        ReadString(key) switch
+    private static SessionSettings ReadSession(ConfigReader advanced, int maxFrameBytes)
+    {
+        var sendWindowBytes = advanced.ReadBytes("send-window", 16 * 1024, 1 << 30);
+        var keepaliveMs = advanced.ReadMilliseconds("keepalive-interval", 5, 60_000);
+        var unreachableAfterMs = advanced.ReadMilliseconds("unreachable-after", 3 * keepaliveMs, 600_000);
+        return new SessionSettings
         {
-            "on" or "true" => true,
-            "off" or "false" => false,
-            var text => throw InvalidSetting(key, text, "must be on or off"),
+            MaxDatagramBytes = advanced.ReadBytes("max-datagram", 1_200, DatagramHeader.MaxDatagramSize),
+            InitialWindowBytes = Math.Min(64 * 1024, sendWindowBytes),
+            SendWindowBytes = sendWindowBytes,
+            ReceiveWindowBytes = 2 << 20,
+            // This is only a safety limit, because Akka keeps refused messages in an unbounded buffer.
+            QueueCapBytes = Math.Max(maxFrameBytes, AvailableMemory.GetFraction(64 << 20, divisor: 16)),
+            MaxMessageBytes = maxFrameBytes + FrameSlackBytes,
+            MaxAssociations = 64, // Two nodes normally need two, and restarted associations temporarily need more.
+            MaxProbeUs = advanced.ReadMicroseconds("max-probe-timeout", SessionSettings.MinProbeUs / 1_000, 10_000),
+            KeepaliveUs = keepaliveMs * 1_000L,
+            UnreachableAfterUs = unreachableAfterMs * 1_000L,
+            SuspectAfterUs = advanced.ReadMicroseconds("suspect-after", Math.Min(20, unreachableAfterMs), unreachableAfterMs),
+            IsPersistent = false,
         };
-
-    private long ReadInteger(string key, long min, long max)
-    {
-        var text = ReadString(key);
-        if (!long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out var value))
-        {
-            throw InvalidSetting(key, text, "must be an integer");
-        }
-        return value >= min && value <= max ? value : throw InvalidSetting(key, text, $"must be {min} to {max}");
     }
-
-    private long ReadByteSize(string key, long min, long max)
-    {
-        var text = ReadString(key);
-        long? value;
-        try
-        {
-            value = _config.GetByteSize(key, null);
-        }
-        catch (Exception e) when (e is FormatException or OverflowException or ArgumentException)
-        {
-            value = null;
-        }
-        return value >= min && value <= max ? value.Value : throw InvalidSetting(key, text, $"must be {min} to {max} bytes");
-    }
-
-    private long ReadMemorySize(string key, long min, long max, long defaultBytes) =>
-        ReadByteSize(key, 0, max) switch
-        {
-            0 => defaultBytes,
-            var bytes when bytes >= min => bytes,
-            var bytes => throw InvalidSetting(key, $"{bytes}", $"must be 0, or {min} to {max} bytes"),
-        };
-
-    // Reads a duration, checks it against limits given in milliseconds, and returns it in microseconds.
-    private long ReadDurationUs(string key, long minMs, long maxMs)
-    {
-        var text = ReadString(key);
-        TimeSpan value;
-        try
-        {
-            value = _config.GetTimeSpan(key, null, allowInfinite: false);
-        }
-        catch (Exception e) when (e is FormatException or OverflowException or ArgumentException)
-        {
-            throw InvalidSetting(key, text, "must be a duration, for example 100 ms");
-        }
-        var inRange = value >= TimeSpan.FromMilliseconds(minMs) && value <= TimeSpan.FromMilliseconds(maxMs);
-        return inRange ? (long)value.TotalMicroseconds : throw InvalidSetting(key, text, $"must be {minMs} ms to {maxMs} ms");
-    }
-
-    private static ConfigurationException InvalidSetting(string key, string value, string requirement) =>
-        new($"{Section}.{key} = {value}: {requirement}.");
 }

@@ -5,14 +5,14 @@ using Firecloud.Transport.Management;
 
 namespace Firecloud.Transport.Sockets;
 
-internal sealed class LinkFaults(int seed)
+internal sealed class LinkFaults
 {
     private readonly record struct DelayedDatagram(byte[] Bytes, SocketAddress To);
 
     private readonly Lock _gate = new();
     private readonly Dictionary<PeerKey, LinkFault> _faults = [];
     private readonly PriorityQueue<DelayedDatagram, long> _delayed = new();
-    private Random _random = new(seed);
+    private Random _random = new(Seed: 1);
     private volatile bool _isActive;
 
     public bool IsActive => _isActive;
@@ -40,7 +40,7 @@ internal sealed class LinkFaults(int seed)
             else
                 _faults[peer] = fault;
             if (fault?.Seed is { } seed)
-                _random = new Random(seed);
+                _random = new Random(Seed: 1);
             _isActive = _faults.Count > 0 || _delayed.Count > 0;
         }
     }

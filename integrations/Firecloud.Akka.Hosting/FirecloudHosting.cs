@@ -49,9 +49,9 @@ public static class FirecloudHosting
         lease?.Apply(builder);
         if (options is not null)
             builder.AddSetup(new SystemClient.OptionsSetup(options));
-        var secret = options?.Secret is { } text ? $"secret = {ClientSystem.Quote(text)}\n" : "";
+        var secret = options?.Secret is { } text ? $"secret = {Hocon.Quote(text)}\n" : "";
         return builder.AddHocon(
-            $"{SystemClient.Section} {{\nnodes = [{string.Join(", ", addresses.Select(ClientSystem.Quote))}]\n{secret}"
+            $"{SystemClient.Section} {{\nnodes = {Hocon.List(addresses)}\n{secret}"
                 + (options?.FastPath == false ? "fast-path = off\n" : "")
                 + $"allow-insecure = {(options?.AllowInsecure == true ? "on" : "off")}\n}}",
             HoconAddMode.Prepend
@@ -98,7 +98,7 @@ public static class FirecloudHosting
             .AddHocon(systemConfig, HoconAddMode.Prepend)
             .AddHocon(FirecloudLeaseOption.Default, HoconAddMode.Append)
             .AddSetup(new SystemClient.NodeSetup())
-            .AddStartup((system, _) => StartNode(system));
+            .AddStartup((system, _) => FirecloudNode.Start(system));
     }
 
     /// <summary>
@@ -133,13 +133,6 @@ public static class FirecloudHosting
         return SystemClient.Get(system).Client;
     }
 
-    /// <summary>Starts the node that <see cref="WithFirecloudNode"/> has configured, unless it is already running.</summary>
-    internal static void StartNode(ActorSystem system)
-    {
-        RejectHiddenSecrets(system.Settings.Config);
-        FirecloudNode.Start(system);
-    }
-
     // Akka.Hosting creates the actor system, and would report the conflict inside several AggregateExceptions.
     private static void RejectPortInUse(Config transport)
     {
@@ -159,24 +152,6 @@ public static class FirecloudHosting
         catch (SocketException)
         {
             // The transport reports other failures when it starts.
-        }
-    }
-
-    // Throws if secrets are configured outside WithFirecloudNode. The node's settings override the application's other HOCON, so
-    // those secrets would be ignored and the node would silently start without any.
-    private static void RejectHiddenSecrets(Config config)
-    {
-        const string Path = $"{UdpSettings.Section}.secrets";
-        if (SettingTypes.GetStrings(config, Path).Count > 0)
-            return;
-        for (var layer = config.Fallback; layer is not null; layer = layer.Fallback)
-        {
-            if (SettingTypes.Find(layer, Path) is { } value && (value.IsString() || SettingTypes.GetItems(value).Count > 0))
-            {
-                throw new ConfigurationException(
-                    $"{Path} is set outside {nameof(WithFirecloudNode)} and would be ignored. Move it into the node's settings."
-                );
-            }
         }
     }
 }

@@ -2,6 +2,7 @@ using Akka.Actor;
 using Akka.Actor.Setup;
 using Akka.Configuration;
 using Akka.DependencyInjection;
+using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Transport.Settings;
@@ -24,27 +25,27 @@ public sealed class SystemClient : IExtension
     private SystemClient(ActorSystem system)
     {
         SettingTypes.Check(system.Settings.Config, Defaults);
-        var config = system.Settings.Config.WithFallback(Defaults).GetConfig(Section);
-        var nodes = SettingTypes.GetStrings(config, "nodes");
+        var reader = new ConfigReader(system.Settings.Config.WithFallback(Defaults).GetConfig(Section), Section);
+        var nodes = reader.ReadStrings("nodes");
         var setup = system.Settings.Setup;
         // Dependency injection can request the client before Akka.Hosting has run the startup task that starts the node.
         if (nodes.Count == 0 && setup.Get<NodeSetup>().HasValue)
-            FirecloudHosting.StartNode(system);
+            FirecloudNode.Start(system);
         if (nodes.Count == 0 && LocalNode.Find(system) is null)
         {
             throw new ConfigurationException(
                 $"The actor system {system.Name} does not know where Firecloud is running. Pass the node addresses to WithFirecloud, or run a node with WithFirecloudNode."
             );
         }
-        var secret = config.GetString("secret", "");
+        var secret = reader.ReadString("secret");
         var options = setup.Get<OptionsSetup>().GetOrElse(null!)?.Options ?? new FirecloudClientOptions();
         var services = setup.Get<DependencyResolverSetup>().GetOrElse(null!)?.DependencyResolver;
         options = options with
         {
             LoggerFactory = options.LoggerFactory ?? services?.GetService<ILoggerFactory>(),
             Secret = secret.Length == 0 ? null : secret,
-            AllowInsecure = ReadBoolean(config, "allow-insecure"),
-            FastPath = ReadBoolean(config, "fast-path"),
+            AllowInsecure = reader.ReadBoolean("allow-insecure"),
+            FastPath = reader.ReadBoolean("fast-path"),
         };
         Client = FirecloudClient.For(system, options, [.. nodes]);
     }
@@ -53,14 +54,6 @@ public sealed class SystemClient : IExtension
     public FirecloudClient Client { get; }
 
     internal static SystemClient Get(ActorSystem system) => system.WithExtension<SystemClient, Provider>();
-
-    private static bool ReadBoolean(Config config, string key) =>
-        config.GetString(key) switch
-        {
-            "on" or "true" or "yes" => true,
-            "off" or "false" or "no" => false,
-            _ => throw SettingTypes.CreateMismatchError($"{Section}.{key}", config.GetValue(key), "on or off"),
-        };
 
     /// <summary>Carries the client options, most of which have no HOCON setting, to the actor system.</summary>
     internal sealed class OptionsSetup(FirecloudClientOptions options) : Setup

@@ -31,7 +31,7 @@ internal static class CommandCommand
         var (names, maxNames) = (call.Arguments[2..], call.Server.Settings.MaxPipeline);
         // Limit the number of command names per call, because a small request could otherwise produce a very large response.
         if (names.Length > maxNames)
-            return Fail($"ERR COMMAND accepts at most {maxNames} command names per call (firecloud.resp.max-pipeline).");
+            return Fail($"ERR COMMAND accepts at most {maxNames} command names per call (firecloud.advanced.resp.max-pipeline).");
         switch (Encoding.UTF8.GetString(call[1]).ToUpperInvariant())
         {
             case "COUNT" when call.Count == 2:

@@ -317,7 +317,9 @@ internal static class HashCommands
         var maxBytes = call.Server.Settings.MaxOutputBytes;
         if (bytes > maxBytes)
         {
-            writer.Error($"ERR HMGET would return {bytes} bytes, but the limit is {maxBytes} (firecloud.resp.max-output).");
+            writer.Error(
+                $"ERR HMGET would return {bytes} bytes, but the limit is {maxBytes} (firecloud.advanced.resp.max-output)."
+            );
             return;
         }
         // Only the size of the hash is reserved, and repeated fields can make the response much larger.

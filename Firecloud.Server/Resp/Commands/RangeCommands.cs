@@ -263,7 +263,7 @@ internal static class RangeCommands
     {
         var maxBytes = call.Server.Settings.MaxOutputBytes;
         if (bytes > maxBytes)
-            return $"ERR {call.Spec.Name} matched more than {maxBytes} bytes of {content} (firecloud.resp.max-output). {remedy}";
+            return $"ERR {call.Spec.Name} matched more than {maxBytes} bytes of {content} (firecloud.advanced.resp.max-output). {remedy}";
         return call.Connection.ChargeRetainedBytes(bytes) ? null : RespErrors.Evicted;
     }
 

@@ -64,7 +64,7 @@ internal sealed class QueuedCommands
         return _calls.Count >= CommandRules.MaxArguments
                 ? $"ERR A transaction can contain at most {CommandRules.MaxArguments} commands. Split it into smaller ones."
             : Bytes > settings.MaxQueryBytes
-                ? $"ERR A transaction can contain at most {settings.MaxQueryBytes} bytes (firecloud.resp.max-query-buffer)."
+                ? $"ERR A transaction can contain at most {settings.MaxQueryBytes} bytes (firecloud.advanced.resp.max-query-buffer)."
             : null;
     }
 

@@ -99,7 +99,7 @@ internal sealed class ClientOutput(
                 if (ackedNow - ackedBefore < MinProgressBytes)
                 {
                     throw new ConnectionAbortedException(
-                        $"The client stopped reading responses for {timeoutMs} ms (firecloud.resp.output-timeout)."
+                        $"The client stopped reading responses for {timeoutMs} ms (firecloud.advanced.resp.output-timeout)."
                     );
                 }
                 ackedBefore = ackedNow;

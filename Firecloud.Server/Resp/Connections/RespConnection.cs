@@ -438,7 +438,7 @@ internal sealed class RespConnection
             _closing = true;
             throw new ConnectionAbortedException(
                 $"The responses contain {Batch.Bytes} bytes of values, but the limit per client is {Server.Settings.MaxOutputBytes} "
-                    + "(firecloud.resp.max-output). Request fewer keys at a time."
+                    + "(firecloud.advanced.resp.max-output). Request fewer keys at a time."
             );
         }
         return PendingResponses.WriteAllAsync(Batch.Bytes + _retainedBytes);

@@ -272,7 +272,10 @@ internal sealed class RespServer : IAsyncDisposable
     public void LogOut(ConnectionSlot slot)
     {
         Limiter.LogOut(slot, Time.MonotonicMs(), out var evicted);
-        CloseUnauthenticated(evicted, "too many clients are waiting to log in (firecloud.resp.max-unauthenticated-connections)");
+        CloseUnauthenticated(
+            evicted,
+            "too many clients are waiting to log in (firecloud.advanced.resp.max-unauthenticated-connections)"
+        );
     }
 
     /// <summary>Logs a rate-limited warning that a client sent an HTTP request to the Redis port.</summary>
@@ -299,7 +302,10 @@ internal sealed class RespServer : IAsyncDisposable
     {
         TcpProgress.EnableKeepAlive(context.Features.Get<IConnectionSocketFeature>()?.Socket, Settings.KeepAliveMs);
         var slot = Limiter.Acquire(context, Time.MonotonicMs(), out var evicted);
-        CloseUnauthenticated(evicted, "too many clients are waiting to log in (firecloud.resp.max-unauthenticated-connections)");
+        CloseUnauthenticated(
+            evicted,
+            "too many clients are waiting to log in (firecloud.advanced.resp.max-unauthenticated-connections)"
+        );
         context.Features.Set(slot);
         try
         {
@@ -425,7 +431,7 @@ internal sealed class RespServer : IAsyncDisposable
         foreach (var slot in Limiter.GetUnauthenticatedBefore(now - Settings.LoginTimeoutMs))
             CloseUnauthenticated(
                 slot,
-                $"the client did not log in within {Settings.LoginTimeoutMs} ms (firecloud.resp.login-timeout)"
+                $"the client did not log in within {Settings.LoginTimeoutMs} ms (firecloud.advanced.resp.login-timeout)"
             );
         if (Settings.IdleTimeoutMs == 0)
             return;

@@ -264,7 +264,7 @@ internal sealed class RespParser(int maxBytes, SizeRule? sizeRule = null)
             if (IsUnauthenticated && length > MaxUnauthenticatedBulkLength)
                 return Fail("unauthenticated bulk length");
             if (_currentBytes + length + ArgumentOverheadBytes > maxBytes)
-                return Fail($"the command is larger than {maxBytes} bytes (firecloud.resp.max-query-buffer)");
+                return Fail($"the command is larger than {maxBytes} bytes (firecloud.advanced.resp.max-query-buffer)");
             _currentBytes += length + ArgumentOverheadBytes;
             _bulkLength = (int)length;
             if (

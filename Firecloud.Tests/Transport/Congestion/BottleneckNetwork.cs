@@ -163,14 +163,10 @@ internal sealed class BottleneckNetwork
                 QueueCapBytes = 64 << 20,
                 MaxMessageBytes = 100_000,
                 MaxAssociations = 8,
-                AckDelayUs = 2_000,
-                InitialProbeUs = 50_000,
-                MinProbeUs = 10_000,
                 MaxProbeUs = 100_000,
                 KeepaliveUs = 100_000,
                 SuspectAfterUs = 150_000,
                 UnreachableAfterUs = 350_000,
-                LingerUs = 5_000_000,
                 IsPersistent = false,
             };
             Session = new Session(settings, 99, opensEvenIds, settings.ReceiveWindowBytes, ChecksumSeal.Instance, this, mesh.Now);

@@ -221,7 +221,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
 
     private void StartNodes(string hocon = "")
     {
-        (_ports, _hocon) = (FreePorts.Udp(4), hocon + "akka.remote.firecloud-udp.hold-down = 100 ms\n");
+        (_ports, _hocon) = (FreePorts.Udp(4), hocon + "akka.remote.firecloud-udp.advanced.hold-down = 100 ms\n");
         _nodes = [.. _ports.Select(Start)];
     }
 

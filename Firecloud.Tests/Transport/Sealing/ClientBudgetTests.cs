@@ -128,7 +128,7 @@ public class ClientBudgetTests
         await using var node = UdpSystem.Start(
             hocon: log.Config
                 + ClientSecretTests.NodeHocon(("one", TestSecrets.Old), ("two", TestSecrets.New))
-                + "akka.remote.firecloud-udp { client-buffers = 4 MiB\nunreachable-after = 30 s\nsuspect-after = 20 s }\n"
+                + "akka.remote.firecloud-udp.advanced { client-buffers = 4 MiB\nunreachable-after = 30 s\nsuspect-after = 20 s }\n"
         );
         await using var greedy = UdpSystem.Start(hocon: ClientSecretTests.ClientHocon(TestSecrets.Old));
         await using var neighbour = UdpSystem.Start(hocon: ClientSecretTests.ClientHocon(TestSecrets.Old, "127.0.0.2"));
@@ -164,7 +164,7 @@ public class ClientBudgetTests
     {
         await using var node = UdpSystem.Start(
             hocon: ClientSecretTests.NodeHocon(("one", TestSecrets.Old), ("two", TestSecrets.New))
-                + "akka.remote.firecloud-udp.max-peers = 4\n"
+                + "akka.remote.firecloud-udp.advanced.max-peers = 4\n"
         );
         await using var modest = UdpSystem.Start(hocon: ClientSecretTests.ClientHocon(TestSecrets.Old, "127.0.0.2"));
         await ClientSecretTests.AssertServed(modest, node);
@@ -198,7 +198,7 @@ public class ClientBudgetTests
     public async Task Link_evicted_during_a_handshake_cannot_establish_a_session()
     {
         await using var node = UdpSystem.Start(
-            hocon: ClientSecretTests.NodeHocon(("one", TestSecrets.Old)) + "akka.remote.firecloud-udp.max-peers = 1\n"
+            hocon: ClientSecretTests.NodeHocon(("one", TestSecrets.Old)) + "akka.remote.firecloud-udp.advanced.max-peers = 1\n"
         );
         var (ring, timeout) = (SealTests.CreateKeyRing(TestSecrets.Old), UdpSystem.Timeout);
         var seal = new HandshakeSeal(ring);
@@ -235,7 +235,7 @@ public class ClientBudgetTests
     {
         await using var node = UdpSystem.Start(
             hocon: ClientSecretTests.NodeHocon(("one", TestSecrets.Old))
-                + "akka.remote.firecloud-udp.client-max-associations = 2\n"
+                + "akka.remote.firecloud-udp.advanced.client-max-associations = 2\n"
         );
         await using var client = UdpSystem.Start(hocon: ClientSecretTests.ClientHocon(TestSecrets.Old));
         await ClientSecretTests.AssertServed(client, node);

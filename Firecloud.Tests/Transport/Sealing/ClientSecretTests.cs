@@ -228,8 +228,10 @@ public class ClientSecretTests(ITestOutputHelper output)
         FrameSerializerHocon
         + SealedSystemTests.SecretsHocon(TestSecrets.Members)
         + $$"""
-            akka.remote.firecloud-udp {
-              client-secrets = [{{string.Join(", ", clients.Select(c => $"{{ name = \"{c.Name}\", secret = \"{c.Secret}\" }}"))}}]
+            firecloud.security.client-secrets = [
+              {{string.Join(", ", clients.Select(c => $"{{ name = \"{c.Name}\", secret = \"{c.Secret}\" }}"))}}
+            ]
+            akka.remote.firecloud-udp.advanced {
               client-paths = ["/user/echo", "/user/recorder"]
               client-serializers = [739]
             }

@@ -119,7 +119,9 @@ public class SealedSystemTests
         {
             Assert.Contains(part, $"{e}", StringComparison.Ordinal);
         }
-        await using var allowed = UdpSystem.Start(hocon: "akka.remote.firecloud-udp { hostname = 0.0.0.0\nallow-insecure = on }");
+        await using var allowed = UdpSystem.Start(
+            hocon: "akka.remote.firecloud-udp.hostname = 0.0.0.0\nfirecloud.security.allow-insecure = on"
+        );
         await using var secret = UdpSystem.Start(
             hocon: "akka.remote.firecloud-udp.hostname = 0.0.0.0\n" + SecretsHocon(OldSecret)
         );
@@ -167,13 +169,13 @@ public class SealedSystemTests
         "secrets = [\"" + OldSecret + "\"]\n client-secrets = [{ name = b, secret = \"" + NewSecret + "\", sercet = x }]",
         "client-secrets[0].sercet is not a known setting"
     )]
-    [InlineData("allow-insecure = perhaps", "allow-insecure = perhaps: must be on or off")]
+    [InlineData("allow-insecure = perhaps", "allow-insecure = perhaps: cannot be parsed. Expected on or off")]
     public void UdpSettings_rejects_invalid_secrets_without_revealing_them_in_the_error(string setting, string message)
     {
         var config = ConfigurationFactory
-            .ParseString($"akka.remote.firecloud-udp {{ {setting} }}")
+            .ParseString($"firecloud.security {{ {setting} }}")
             .WithFallback(UdpTransport.DefaultConfig());
-        var e = Assert.Throws<ConfigurationException>(() => new UdpSettings(config.GetConfig("akka.remote.firecloud-udp")));
+        var e = Assert.Throws<ConfigurationException>(() => new UdpSettings(config));
         Assert.Contains(message, e.Message, StringComparison.Ordinal);
         foreach (var secret in (string[])["too short", "fine long", "shorty", "11111111", "00112233", OldSecret, NewSecret])
             Assert.DoesNotContain(secret, $"{e}", StringComparison.Ordinal);
@@ -187,13 +189,13 @@ public class SealedSystemTests
         {
             File.WriteAllText(file, $"\n{NewSecret}\n\n  {OldSecret}  \n");
             var config = ConfigurationFactory
-                .ParseString($"akka.remote.firecloud-udp.secrets = [\"file:{file}\"]")
+                .ParseString($"firecloud.security.secrets = [\"file:{file}\"]")
                 .WithFallback(UdpTransport.DefaultConfig());
-            var ring = new UdpSettings(config.GetConfig("akka.remote.firecloud-udp")).Ring!;
+            var ring = new UdpSettings(config).Ring!;
             Assert.Equal(SealTests.CreateKeyRing(NewSecret, OldSecret).Members.Select(k => k.Id), ring.Members.Select(k => k.Id));
             Assert.Equal(KeyRing.DeriveClientSecret(NewSecret), Secrets.DeriveClientSecret($"file:{file}"));
             File.WriteAllText(file, string.Join('\n', Enumerable.Range(0, 9).Select(_ => Secrets.Generate())));
-            var e = Assert.Throws<ConfigurationException>(() => new UdpSettings(config.GetConfig("akka.remote.firecloud-udp")));
+            var e = Assert.Throws<ConfigurationException>(() => new UdpSettings(config));
             Assert.Contains("has 9 secrets, but at most 8 are allowed", e.Message, StringComparison.Ordinal);
         }
         finally
@@ -203,5 +205,5 @@ public class SealedSystemTests
     }
 
     internal static string SecretsHocon(params string[] secrets) =>
-        $"\nakka.remote.firecloud-udp.secrets = [{string.Join(", ", secrets.Where(s => s.Length > 0).Select(s => $"\"{s}\""))}]\n";
+        $"\nfirecloud.security.secrets = [{string.Join(", ", secrets.Where(s => s.Length > 0).Select(s => $"\"{s}\""))}]\n";
 }

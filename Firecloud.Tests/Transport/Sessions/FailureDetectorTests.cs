@@ -25,14 +25,10 @@ public class FailureDetectorTests
             QueueCapBytes = 1,
             MaxMessageBytes = 1,
             MaxAssociations = 1,
-            AckDelayUs = 1,
-            InitialProbeUs = 1,
-            MinProbeUs = 1,
             MaxProbeUs = 1,
             KeepaliveUs = 100_000,
             SuspectAfterUs = 50_000,
             UnreachableAfterUs = 350_000,
-            LingerUs = 1,
             IsPersistent = true,
         };
 

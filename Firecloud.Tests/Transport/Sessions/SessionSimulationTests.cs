@@ -21,14 +21,10 @@ public class SessionSimulationTests
             QueueCapBytes = 1 << 20,
             MaxMessageBytes = 100_000,
             MaxAssociations = 8,
-            AckDelayUs = 2_000,
-            InitialProbeUs = 50_000,
-            MinProbeUs = 10_000,
             MaxProbeUs = 100_000,
             KeepaliveUs = 100_000,
             SuspectAfterUs = 150_000,
             UnreachableAfterUs = 350_000,
-            LingerUs = 5_000_000,
             IsPersistent = false,
         };
 

@@ -32,10 +32,10 @@ internal sealed class InProcessServers : IAsyncDisposable
     public static async Task<InProcessServers> StartAsync(int clients, string? directory = null)
     {
         // The test harness shrinks the block cache and the write buffer. Restore the production defaults for the benchmark.
-        var defaults = NodeSettings.Reference.GetConfig("firecloud.storage");
+        var defaults = NodeSettings.Reference.GetConfig("firecloud");
         var settings = $"""
-            firecloud.storage.block-cache = {defaults.GetString("block-cache")}
-            firecloud.storage.write-buffer = {defaults.GetString("write-buffer")}
+            firecloud.storage.block-cache = {defaults.GetString("storage.block-cache")}
+            firecloud.advanced.storage.write-buffer = {defaults.GetString("advanced.storage.write-buffer")}
             akka.loglevel = OFF
             akka.stdout-loglevel = OFF
             """;

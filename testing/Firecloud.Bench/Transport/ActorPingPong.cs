@@ -64,8 +64,8 @@ internal sealed class ActorPingPong : IPingPong
               coordinated-shutdown.run-by-clr-shutdown-hook = off
               remote {
                 enabled-transports = ["{{enabled}}"]
-                firecloud-udp.max-datagram-loopback = {{load.MaxDatagramBytes}}
-                {{(transport == UdpUnbatched ? "firecloud-udp.datagrams-per-call = 1" : "")}}
+                firecloud-udp.advanced.max-datagram-loopback = {{load.MaxDatagramBytes}}
+                {{(transport == UdpUnbatched ? "firecloud-udp.advanced.datagrams-per-call = 1" : "")}}
                 dot-netty.tcp {
                   hostname = "127.0.0.1"
                   port = 0

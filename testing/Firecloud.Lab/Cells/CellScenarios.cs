@@ -34,9 +34,10 @@ internal static class CellScenarios
     private const string Growth = "growth";
 
     // These settings shorten only the pauses between the steps. The timeouts that decide availability keep their defaults.
-    private const string FastMoves = "firecloud.coordinator.tombstone-purge-delay = 500 ms";
-    private const string FastBalancer = FastMoves + "\nfirecloud.control { move-interval = 1 s, replace-after = 10 s }";
-    private const string NoBalancer = FastMoves + "\nfirecloud.control.enabled = off";
+    private const string FastMoves = "firecloud.advanced.coordinator.tombstone-purge-delay = 500 ms";
+    private const string FastBalancer =
+        FastMoves + "\nfirecloud { advanced.control.move-interval = 1 s, control.replace-after = 10 s }";
+    private const string NoBalancer = FastMoves + "\nfirecloud.advanced.control.enabled = off";
 
     // An outage of a cell lasts longer than the three seconds after which a gateway gives up on the cell.
     private static readonly TimeSpan OutageDuration = TimeSpan.FromSeconds(3.5);

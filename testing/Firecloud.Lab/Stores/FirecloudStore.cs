@@ -61,7 +61,7 @@ internal sealed class FirecloudStore : LabStore
             RespPorts = [.. Enumerable.Repeat(RespPort, nodes)],
             ClientSecret = Secret,
             Settings = $"""
-                akka.remote.firecloud-udp.secrets = ["{Secret}"]
+                firecloud.security.secrets = ["{Secret}"]
                 firecloud.security.anonymous-access = admin
                 firecloud.security.protected-mode = off
                 {(settings is null ? "" : $"include \"{settings}\"")}

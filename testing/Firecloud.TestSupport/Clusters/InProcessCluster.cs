@@ -38,12 +38,12 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
             firecloud {
               members = [{{string.Join(", ", Ports.Take(Count).Select(p => $"\"{host}:{p}\""))}}]
               votes = [{{string.Join(", ", votes)}}]
-              control.enabled = off
+              advanced.control.enabled = off
+              advanced.storage.write-buffer = 4 MiB
               storage {
                 kind = {{(onDisk ? "disk" : "memory")}}
                 data-dir = "{{_directory}}/node-{node}/store"
                 block-cache = 4 MiB
-                write-buffer = 4 MiB
               }
             }
             akka.loglevel = ERROR

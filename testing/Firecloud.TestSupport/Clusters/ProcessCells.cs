@@ -31,7 +31,7 @@ internal sealed class ProcessCells : IAsyncDisposable
 
     /// <summary>Writes the configuration files, but does not start the nodes.</summary>
     /// <param name="options">The options of the nodes, which must list their addresses.</param>
-    /// <param name="cells">The number of cells whose members are configured with <c>firecloud.cell</c>.</param>
+    /// <param name="cells">The number of cells whose members are configured with <c>firecloud.advanced.cell</c>.</param>
     public ProcessCells(ProcessClusterOptions options, int cells)
     {
         var addresses = options.Addresses!;
@@ -42,7 +42,7 @@ internal sealed class ProcessCells : IAsyncDisposable
 
         string GetMembership(int node) =>
             node / CellSize is var cell && cell < cells
-                ? $"cell = {cell}\n  "
+                ? $"advanced.cell = {cell}\n  "
                     + ProcessCluster.FormatMembership(
                         node % CellSize,
                         TestCells.GetNodes(cell).Select(member => addresses[member]),

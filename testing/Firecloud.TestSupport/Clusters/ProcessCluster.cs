@@ -11,7 +11,7 @@ namespace Firecloud.TestSupport.Clusters;
 internal sealed partial class ProcessCluster : IAsyncDisposable
 {
     // A small write buffer makes the store flush and compact even in a short test.
-    private const string SmallWriteBuffer = "firecloud.storage.write-buffer = 1 MiB";
+    private const string SmallWriteBuffer = "firecloud.advanced.storage.write-buffer = 1 MiB";
 
     private static readonly TimeSpan DefaultTimeout = TimeSpan.FromMinutes(2);
 

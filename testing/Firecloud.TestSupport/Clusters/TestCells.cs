@@ -12,7 +12,7 @@ namespace Firecloud.TestSupport.Clusters;
 internal static class TestCells
 {
     /// <summary>The settings with which a move ends as soon as its records are copied.</summary>
-    public const string FastMoves = "firecloud.coordinator.tombstone-purge-delay = 300 ms";
+    public const string FastMoves = "firecloud.advanced.coordinator.tombstone-purge-delay = 300 ms";
 
     private const int CellSize = 4;
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
@@ -42,7 +42,8 @@ internal static class TestCells
         var directory = cluster.IsOnDisk ? $"firecloud.storage.data-dir = \"{cluster.GetDataDirectory(node)}\"" : "";
         cluster.StartNode(
             node,
-            $"firecloud {{ cell = {cell}, node = {node % CellSize}, members = [{members}], votes = [2, 1, 1, 1] }}\n{directory}"
+            $"firecloud {{ advanced.cell = {cell}, node = {node % CellSize}, members = [{members}], votes = [2, 1, 1, 1] }}\n"
+                + directory
         );
     }
 

@@ -14,7 +14,8 @@ internal sealed class TestSpares(InProcessCluster cluster) : IAsyncDisposable
 {
     /// <summary>The settings that enable the control plane and make it react within seconds.</summary>
     public const string Settings = $$"""
-        firecloud.control { enabled = on, interval = 100 ms, replace-after = 1 s, move-interval = 0 s }
+        firecloud.control.replace-after = 1 s
+        firecloud.advanced.control { enabled = on, interval = 100 ms, move-interval = 0 s }
         {{TestCells.FastMoves}}
         """;
 
@@ -46,7 +47,8 @@ internal sealed class TestSpares(InProcessCluster cluster) : IAsyncDisposable
             $$"""
             {{Settings}}
             firecloud.join { address = "{{cluster.GetEndpoint(node)}}", seeds = ["{{cluster.GetEndpoint(1)}}"] }
-            firecloud.storage { {{storage}}, block-cache = 4 MiB, write-buffer = 4 MiB }
+            firecloud.storage { {{storage}}, block-cache = 4 MiB }
+            firecloud.advanced.storage.write-buffer = 4 MiB
             akka.loglevel = ERROR
             akka.coordinated-shutdown.run-by-clr-shutdown-hook = off
             {{overrides}}

@@ -86,7 +86,7 @@ internal sealed class DelayedFirecloud : DelayedStore
                 ClientSecret = TestSecrets.Members,
                 // A node needs these settings to listen on an address other than the loopback address.
                 Settings = $"""
-                akka.remote.firecloud-udp.secrets = ["{TestSecrets.Members}"]
+                firecloud.security.secrets = ["{TestSecrets.Members}"]
                 firecloud.security.anonymous-access = admin
                 firecloud.security.protected-mode = off
                 """,

@@ -1,9 +1,8 @@
 using System.Globalization;
 using Akka.Configuration;
 using Firecloud.Transport.Common;
-using Firecloud.Transport.Settings;
 
-namespace Firecloud.Actors.Settings;
+namespace Firecloud.Transport.Settings;
 
 /// <summary>
 /// Reads and validates HOCON settings. Each error message names the setting, its value, the allowed range and the remedy.
@@ -21,18 +20,31 @@ internal sealed class ConfigReader(Config config, string path)
 
     public int ReadInt(string key, long min, long max) => (int)ReadInRange(key, () => config.GetLong(key), min, max, "");
 
-    /// <summary>Reads a listen address, or returns null if the setting is an empty string.</summary>
-    public ListenAddress? ReadListenAddress(string key)
+    /// <summary>Reads the lowercase name of an enum value.</summary>
+    /// <param name="key">The name of the setting, relative to the section.</param>
+    /// <param name="choices">The allowed values, for the error message.</param>
+    public T ReadChoice<T>(string key, string choices)
+        where T : struct, Enum
     {
         var text = ReadString(key);
-        if (text.Length == 0)
-            return null;
-        return ListenAddress.ParseOrNull(GetFullName(key), text)
-            ?? throw InvalidSetting(
-                key,
-                text,
-                "not a valid address. Use host:port with a port from 0 to 65535 (0 selects any free port), for example 127.0.0.1:7379."
-            );
+        return text.All(char.IsAsciiLetterLower) && Enum.TryParse<T>(text, ignoreCase: true, out var choice)
+            ? choice
+            : throw InvalidSetting(key, text, $"must be {choices}.");
+    }
+
+    /// <summary>Reads a list of distinct host:port addresses.</summary>
+    public List<(string Host, int Port)> ReadMembers(string key)
+    {
+        List<(string, int)> members = [];
+        foreach (var text in ReadStrings(key))
+        {
+            if (HostPort.ParseOrGetError(text, out var host, out var port) is { } error)
+                throw InvalidSetting(key, $"\"{text}\"", error);
+            if (members.Contains((host, port)))
+                throw InvalidSetting(key, $"\"{text}\"", $"Two members have the address {host}:{port}. List each one once.");
+            members.Add((host, port));
+        }
+        return members;
     }
 
     /// <summary>Reads the path of a PEM file. The content of such a file is rejected without being printed.</summary>
@@ -44,23 +56,26 @@ internal sealed class ConfigReader(Config config, string path)
     public int ReadMilliseconds(string key, long min, long max) =>
         (int)ReadInRange(key, () => (long)config.GetTimeSpan(key, null, allowInfinite: false).TotalMilliseconds, min, max, " ms");
 
-    public int ReadBytes(string key, long min, long max) =>
-        (int)ReadInRange(key, () => config.GetByteSize(key) ?? throw new FormatException("no size"), min, max, " B");
+    /// <summary>Reads a duration of whole milliseconds, and returns it in microseconds.</summary>
+    public long ReadMicroseconds(string key, long minMs, int maxMs) => 1000L * ReadMilliseconds(key, minMs, maxMs);
+
+    public int ReadBytes(string key, long min, long max) => (int)ReadLongBytes(key, min, max);
 
     /// <summary>Reads a size in bytes that may exceed 2 GiB.</summary>
     public long ReadLongBytes(string key, long min, long max) =>
         ReadInRange(key, () => config.GetByteSize(key) ?? throw new FormatException("no size"), min, max, " B");
 
     /// <summary>
-    /// Reads a memory limit in bytes. The value must be at least 1 MiB, or 0 to use one eighth of the memory that is available to
+    /// Reads a memory limit in bytes. The value must be at least 1 MiB, or 0 to use a fraction of the memory that is available to
     /// the runtime.
     /// </summary>
     /// <param name="key">The name of the setting, relative to the section.</param>
     /// <param name="max">The maximum default limit, in bytes. This maximum applies only when the setting is 0.</param>
-    public long ReadMemoryLimit(string key, long max) =>
+    /// <param name="divisor">The divisor of the available memory.</param>
+    public long ReadMemoryLimit(string key, long max, int divisor = 8) =>
         ReadLongBytes(key, 0, TiB) switch
         {
-            0 => AvailableMemory.GetFraction(max, divisor: 8),
+            0 => AvailableMemory.GetFraction(max, divisor),
             < MiB and var size => throw InvalidSetting(
                 key,
                 $"{size} B",
@@ -73,7 +88,7 @@ internal sealed class ConfigReader(Config config, string path)
 
     public string ReadString(string key) => Read(key, () => config.GetString(key), "a string");
 
-    public IList<string> ReadStrings(string key) => SettingTypes.GetStrings(config, key);
+    public List<string> ReadStrings(string key) => SettingTypes.GetStrings(config, key);
 
     public IReadOnlyList<int> ReadInts(string key) =>
         [

@@ -1,12 +1,11 @@
-using System.Text.Json;
-
-namespace Firecloud.Actors.Control;
+namespace Firecloud.Transport.Settings;
 
 /// <summary>Formats values for generated configurations.</summary>
 internal static class Hocon
 {
-    /// <summary>Returns a quoted string in which all special characters are escaped.</summary>
-    public static string Quote(string text) => $"\"{JsonEncodedText.Encode(text)}\"";
+    /// <summary>Escapes and quotes a string for use in HOCON.</summary>
+    public static string Quote(string text) =>
+        $"\"{text.Replace("\\", "\\\\", StringComparison.Ordinal).Replace("\"", "\\\"", StringComparison.Ordinal)}\"";
 
     /// <summary>Returns a list of quoted strings.</summary>
     public static string List<T>(IEnumerable<T> items) => $"[{string.Join(", ", items.Select(item => Quote($"{item}")))}]";

@@ -1,0 +1,111 @@
+using Firecloud.TestSupport.Processes;
+using Firecloud.Transport.Settings;
+
+namespace Firecloud.Tests.Docs;
+
+/// <summary>Generates docs/reference/configuration.md from the comments in the configuration files.</summary>
+internal static class ConfigurationPage
+{
+    public const string RewriteCommand = "FIRECLOUD_REWRITE=1 dotnet test Firecloud.Tests --filter ConfigurationReferenceTests";
+
+    private static readonly string[] Files =
+    [
+        "Firecloud.Transport/secrets.conf",
+        "Firecloud.Actors/reference.conf",
+        "Firecloud.Transport/udp-transport.conf",
+    ];
+
+    public static string Generate() =>
+        $$"""
+            # Configuration
+
+            This page is generated from `reference.conf`, `secrets.conf` and `udp-transport.conf`. Do not edit it.
+
+            <!-- Regenerate with: {{RewriteCommand}} -->
+
+            ## Configuration sources
+
+            The command line overrides environment variables, which override the HOCON file that `--config` specifies.
+            [`firecloud config`](cli.md) prints the effective value and the source of each setting.
+
+            ```text
+            firecloud {
+              members = ["10.0.0.1:8808", "10.0.0.2:8808", "10.0.0.3:8808", "10.0.0.4:8808"]
+              node = 0
+              storage.data-dir = "/var/lib/firecloud/node-{node}"
+              security.secrets = ["file:/etc/firecloud/secret"]
+            }
+            akka.loglevel = INFO  # ERROR, WARNING, INFO or DEBUG
+            ```
+
+            ### Environment variables
+
+            Write the path of a setting in upper case, and replace each dot with two underscores and each hyphen with one:
+            `FIRECLOUD__STORAGE__BLOCK_CACHE=1GiB`. Separate the items of a list with commas, and write `[]` for an empty list.
+
+            ### Validation
+
+            A node does not start if a setting is unknown, has the wrong type or is out of range. It also refuses an empty
+            variable for a list or a TLS setting, and a security variable with the wrong case or with single underscores.
+            Nodes that differ in `members`, `votes` or `shards` do not join each other.
+
+            ## Supported settings
+
+            {{FormatTable("firecloud", "security", "advanced")}}
+
+            ### Security
+
+            See [Authorization](authorization.md) for details. The first four settings apply to every actor system that uses the
+            UDP transport, including that of a client.
+
+            {{FormatTable(Secrets.Section)}}
+
+            ### Transport
+
+            A node derives `hostname`, `port` and `members` from `firecloud.members`.
+
+            {{FormatTable(UdpSettings.Section, "advanced", "transport-class", "applied-adapters")}}
+
+            ## Advanced settings
+
+            These settings are for tests and unusual deployments. Any release may change or remove them.
+
+            {{FormatTable("firecloud.advanced")}}
+
+            ### Advanced transport settings
+
+            {{FormatTable($"{UdpSettings.Section}.advanced")}}
+
+            """;
+
+    /// <summary>Reads the files line by line, because the HOCON parser discards comments.</summary>
+    public static IEnumerable<(string Path, string Default, string Description)> ReadSettings()
+    {
+        var (sections, comment) = (new List<string>(), new List<string>());
+        foreach (var line in Files.SelectMany(file => File.ReadLines(Path.Combine(Command.Root, file))).Select(l => l.Trim()))
+        {
+            if (line.StartsWith('#'))
+            {
+                comment.Add(line[1..].Trim());
+                continue;
+            }
+            if (line.Split(" = ", 2) is [var key, var value])
+                yield return (string.Join('.', sections.Append(key)), value, string.Join(' ', comment));
+            else if (line.Split(' ') is [var section, "{"])
+                sections.Add(section);
+            else if (line == "}")
+                sections.RemoveAt(sections.Count - 1);
+            comment.Clear();
+        }
+    }
+
+    private static string FormatTable(string section, params string[] omitted)
+    {
+        var rows = ReadSettings()
+            .Where(s => s.Path.StartsWith($"{section}.", StringComparison.Ordinal))
+            .Select(s => s with { Path = s.Path[(section.Length + 1)..] })
+            .Where(s => !omitted.Contains(s.Path.Split('.')[0]))
+            .Select(s => $"| `{s.Path}` | `{s.Default}` | {s.Description.Replace("|", "\\|", StringComparison.Ordinal)} |");
+        return $"| Setting in `{section}` | Default | Description |\n| --- | --- | --- |\n{string.Join('\n', rows)}";
+    }
+}
