@@ -10,10 +10,12 @@ usage: scripts/sim.sh --seed N [--log]            replay one run (--log prints e
        scripts/sim.sh --runs N [--first SEED]     simulate N runs with consecutive seeds starting at SEED (default: a new seed)
        scripts/sim.sh --minutes M [--first SEED]  simulate new runs for M minutes
        scripts/sim.sh --measure N                 measure how many of N schedules it takes to detect each mutant
+       scripts/sim.sh --update                    update the seeds that detect the mutants, and the generated reference page
+       scripts/sim.sh --traces N                  print a hash of the events of the first N seeds of every swarm
        scripts/sim.sh --scale CELLS               grow a cluster to CELLS cells, and print its balance and messages per operation
        scripts/sim.sh --model-check [SCOPE …]         model-check all schedules of small scopes (see --model-check --help)
-All forms except --scale accept --mutant NAME, which runs a mutant that disables one protocol rule.
-All forms except --measure and --scale accept --swarm NAME, which selects one kind of run configuration.
+All forms except --update, --traces and --scale accept --mutant NAME, which runs a mutant that disables one protocol rule.
+--seed, --runs and --minutes accept --swarm NAME, which selects one kind of run configuration.
 TEXT
 }
 
@@ -26,20 +28,22 @@ usage_error() {
 mode="" log=0 arguments=()
 # The model checker validates its own arguments.
 if [ "${1:-}" = --model-check ]; then mode=--model-check arguments=("$@"); set --; fi
+if [ "$*" = --update ]; then mode=--update arguments=("$@"); set --; fi
 while [ $# -gt 0 ]; do
     case "$1" in
         -h|--help) usage; exit 0 ;;
+        --update) usage_error "--update cannot be combined with other arguments." ;;
         --log) log=1; arguments+=("$1"); shift ;;
-        --seed|--runs|--minutes|--measure|--scale|--first|--mutant|--swarm)
+        --seed|--runs|--minutes|--measure|--traces|--scale|--first|--mutant|--swarm)
             [ $# -ge 2 ] || usage_error "$1 requires a value."
             case "$1" in
                 --minutes) [[ "$2" =~ ^[0-9]{1,6}(\.[0-9]+)?$ ]] || usage_error "--minutes must be a number such as 10 or 0.5, not '$2'." ;;
-                --mutant) [[ "$2" =~ ^[A-Za-z]+$ ]] || usage_error "--mutant must be the name of a mutant in docs/internals/testing.md, not '$2'." ;;
-                --swarm) [[ "$2" =~ ^[a-z-]+$ ]] || usage_error "--swarm must be the name of a swarm in docs/internals/testing.md, not '$2'." ;;
+                --mutant) [[ "$2" =~ ^[A-Za-z]+$ ]] || usage_error "--mutant must be the name of a mutant in docs/internals/simulator-reference.md, not '$2'." ;;
+                --swarm) [[ "$2" =~ ^[a-z-]+$ ]] || usage_error "--swarm must be the name of a swarm in docs/internals/simulator-reference.md, not '$2'." ;;
                 *) [[ "$2" =~ ^[0-9]{1,18}$ ]] || usage_error "$1 must be a non-negative integer, not '$2'." ;;
             esac
             case "$1" in
-                --seed|--runs|--minutes|--measure|--scale)
+                --seed|--runs|--minutes|--measure|--traces|--scale)
                     [ -z "$mode" ] || usage_error "$mode and $1 cannot be combined. Specify only one of them."
                     mode="$1" ;;
             esac
@@ -47,7 +51,7 @@ while [ $# -gt 0 ]; do
         *) usage_error "'$1' is not a valid argument of scripts/sim.sh." ;;
     esac
 done
-[ -n "$mode" ] || usage_error "Specify one of --seed, --runs, --minutes, --measure, --scale or --model-check."
+[ -n "$mode" ] || usage_error "Specify one of --seed, --runs, --minutes, --measure, --update, --traces, --scale or --model-check."
 [ "$log" = 0 ] || [ "$mode" = --seed ] || usage_error "--log requires --seed, because it prints the events of a single run."
 
 build=$(dotnet build testing/Firecloud.Simulator -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }

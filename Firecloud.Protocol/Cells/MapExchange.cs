@@ -134,7 +134,8 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         var own = record.Configuration.Placement;
         if (own.Status == PlacementStatus.Active)
             return own.Cell == 0 ? Apply(record, RemoveDrainedCell(own.Map)) : null;
-        var mayAdvance = !_rules.Suspension.AwaitsOperator(own) && own.OtherCells.Any() && own.OtherCells.All(HasExchanged);
+        // Only an operator may resume a cell that has lost state.
+        var mayAdvance = !own.HasLostState && own.OtherCells.Any() && own.OtherCells.All(HasExchanged);
         return mayAdvance ? CellResumption.Advance(record, _rules) : null;
 
         bool HasExchanged(Cell other) =>
@@ -150,10 +151,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         var drained = map.Cells.FirstOrDefault(cell =>
             cell.State == CellState.Draining
             && !map.HasData(cell.Id)
-            && (
-                !_rules.Moves.AwaitsDrainConfirmations
-                || map.LiveCells.All(other => other.Id == 0 || !map.HasData(other.Id) || HasConfirmed(other, cell))
-            )
+            && map.LiveCells.All(other => other.Id == 0 || !map.HasData(other.Id) || HasConfirmed(other, cell))
         );
         return drained is null ? null : map.With(drained with { State = CellState.Removed });
 

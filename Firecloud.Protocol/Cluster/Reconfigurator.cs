@@ -225,7 +225,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
                 }
                 : step.Record;
         var isOldEnough = _nowMs - _reReplicationStartedMs >= MinMoveDurationMs;
-        if (exporting is not null && isOldEnough && _rules.Moves.CanRelease(_reReplication!.IsDone))
+        if (exporting is not null && isOldEnough && _reReplication!.IsDone)
             next = MapChange.Apply(next ?? newest, exporting.Map.Release(exporting.Cell), _rules);
         if (next is null)
             return;

@@ -179,7 +179,7 @@ internal sealed class Scan(
     {
         _mergedCount++;
         var merge = new KeyMerge(_rules);
-        foreach (var member in _rules.Quorums.GetUsableResponders(_counted, Members))
+        foreach (var member in _counted)
         {
             if (_cursors[member]?.GetEntry(key) is { } entry)
                 merge.Add(member, entry, _counted.Contains(member));

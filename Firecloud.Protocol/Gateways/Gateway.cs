@@ -285,7 +285,7 @@ internal sealed class Gateway
         pending.Floor = pending.RetryOf?.Floor ?? RecordVersion.None;
         if (pending.Fences is { } write)
         {
-            (pending.Id, pending.Attempt, pending.Floor) = (_rules.AtMostOnce.GetFenceId(write), write.Attempt + 1, write.Floor);
+            (pending.Id, pending.Attempt, pending.Floor) = (write.Id, write.Attempt + 1, write.Floor);
             (pending.FirstAttemptBallot, pending.MayBeReordered) = (write.FirstAttemptBallot, true);
         }
         if (_pending.TryAdd(pending.Id, pending))
@@ -332,14 +332,7 @@ internal sealed class Gateway
     private void Send(PendingRequest pending)
     {
         if (Router.Select(pending) is var route && route != pending.Route)
-        {
             (pending.Route, pending.MembersWithoutQuorum, pending.Hops, pending.Mode) = (route, [], 0, RequestMode.Any);
-            if (!_rules.Moves.KeepsRequestId && _pending.Remove(pending.Id))
-            {
-                Start(pending);
-                return;
-            }
-        }
         Send(pending, route.ChooseCoordinator(pending));
     }
 

@@ -1,7 +1,6 @@
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
-using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -10,15 +9,9 @@ namespace Firecloud.Protocol.Owner;
 /// rely on that gateway's limits. Holding a request is safe, because it is equivalent to network delay.
 /// </summary>
 /// <param name="limits">The limits of the node's gateway, which apply separately to the remote clients.</param>
-/// <param name="rules">The protocol's safety rules.</param>
 /// <param name="start">Executes a request, for which <see cref="Release"/> must be called later.</param>
 /// <param name="refuse">Replies that the node is busy to a request that has not started.</param>
-internal sealed class ClientRequestQueue(
-    GatewayLimits limits,
-    Rules rules,
-    Action<RemoteRequest> start,
-    Action<RemoteRequest> refuse
-)
+internal sealed class ClientRequestQueue(GatewayLimits limits, Action<RemoteRequest> start, Action<RemoteRequest> refuse)
 {
     private readonly RequestScheduler<RemoteRequest> _scheduler = limits.CreateScheduler<RemoteRequest>();
     private long _waitingBytes;
@@ -75,8 +68,7 @@ internal sealed class ClientRequestQueue(
     private static long SizeOf(RemoteRequest request) => request.Operation.SizeInBytes + request.Key.Length;
 
     // The reply must arrive before the client's attempt times out, or the client would have to treat the write as possibly
-    // applied. A closed flow belongs to an evicted gateway.
+    // applied. A closed flow belongs to an evicted gateway, whose later attempts may already have executed.
     private bool MustNotStart(RemoteRequest request, long nowMs) =>
-        !rules.AtMostOnce.MayStartAfterWaiting(request.Gateway.Flow.IsClosed)
-        || nowMs - request.ArrivedMs >= limits.AttemptTimeoutMs / 3;
+        request.Gateway.Flow.IsClosed || nowMs - request.ArrivedMs >= limits.AttemptTimeoutMs / 3;
 }

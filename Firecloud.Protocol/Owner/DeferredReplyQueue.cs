@@ -20,7 +20,6 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
     /// </param>
     public void Add(KeyState state, PendingOperation pendingOperation, Reply reply, bool confirmed)
     {
-        confirmed |= !context.Rules.Reads.NeedsConfirm;
         var deferred = new DeferredReply(pendingOperation, state, state.Latest!, reply) { IsConfirmed = confirmed };
         state.DeferredReplies.Add(deferred);
         if (confirmed)
@@ -39,8 +38,7 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
     public ConfirmCall? SealConfirm()
     {
         var call = _unsentConfirm;
-        if (context.Rules.Reads.SealsConfirms)
-            _unsentConfirm = null;
+        _unsentConfirm = null;
         return call;
     }
 

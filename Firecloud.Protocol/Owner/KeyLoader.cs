@@ -46,7 +46,7 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
         }
         if (!rules.KeyCache.IsPrepareObsolete(state.Latest))
         {
-            var isDecided = !rules.Reads.PrepareNeedsAgreement || call.IsAcceptedByQuorum(votes, newest.Version, rules);
+            var isDecided = call.IsAcceptedByQuorum(votes, newest.Version, rules);
             Load(state, newest.Exists ? newest : rules.Purging.CreateAbsentRecord(call.PurgeWatermark(votes, rules)), isDecided);
         }
         owner.OnLoaded(state, call.Initiator);
@@ -94,8 +94,8 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
                 Refuse(state, status);
             return;
         }
-        var rules = context.Rules.Moves;
-        Load(state, rules.AdoptPulled(pulled, purgeWatermark), isDecided: !pulled.Exists || !rules.RewritesPulledRecord);
+        // The source cell may return another record to the next pull, so this one must be chosen here before it is used.
+        Load(state, context.Rules.Moves.AdoptPulled(pulled, purgeWatermark), isDecided: !pulled.Exists);
         owner.OnLoaded(state, prepare.Initiator);
     }
 

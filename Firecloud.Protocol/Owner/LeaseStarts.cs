@@ -25,7 +25,7 @@ internal sealed class LeaseStarts(ProposerContext context)
     /// <param name="isDecided">True if a quorum has accepted the record.</param>
     public long OnRecordRead(Record record, Ballot ballot, bool isDecided)
     {
-        if (!isDecided && record.LeaseMs > 0 && record.Version.Ballot != ballot && context.Rules.Expiration.TracksAdoptedLeases)
+        if (!isDecided && record.LeaseMs > 0 && record.Version.Ballot != ballot)
             _adoptedMs = context.NowMs;
         if (record.Modified.Ballot == ballot)
             return context.Leases.GetAssignedByMs(record.Modified.Sequence, context.NowMs);

@@ -19,11 +19,11 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
                 status == ReplyStatus.DiskFull ? context.Reachability.VotesWithDiskSpace : context.Reachability.Votes,
         };
 
-    /// <summary>Creates the reply for a get or a Peek.</summary>
+    /// <summary>Creates the reply for a get or a Peek. The read version must be assigned in the step that reads.</summary>
     public Reply ForRead(Request request, Record record) =>
         request.Operation.IsGet
             ? FromCurrentRecord(request, record, Outcome.Applied)
-            : WithReadVersion(request, record, context.Rules.Transactions.GetReadVersion(owner.NextVersion()), context.WallMs);
+            : WithReadVersion(request, record, owner.NextVersion(), context.WallMs);
 
     /// <summary>Creates the reply for a step of a transaction that returns only its outcome.</summary>
     public Reply WithoutValue(Request request, RecordVersion chosen, Outcome outcome = Outcome.Applied) =>

@@ -156,7 +156,7 @@ internal sealed class Proposer
     {
         if (response.Boot != Context.Boot || !Rules.Reconfiguration.IsSameEpoch(response.Epoch, Configuration.Epoch))
             return;
-        var from = Rules.Quorums.GetSender(response);
+        var from = response.From; // This is the authenticated sender and not the last relay, so no vote counts twice.
         var crashVector = _crashVectors.Intern(from, response.CrashVector);
         RecordLatency(from, response);
         foreach (var item in response.Items)
@@ -340,7 +340,7 @@ internal sealed class Proposer
     private void OnPullRead(RecordCall call)
     {
         var (votes, pull) = (Configuration.Votes, call.ReadOperation);
-        var newest = call.GetNewest(votes, Rules, Rules.Moves.GetPullSources(call.Tally.Responded));
+        var newest = call.GetNewest(votes, Rules);
         var value = CellCodec.EncodePulled(newest.Record, call.PurgeWatermark(votes, Rules));
         call.IsDone = true;
         Outbox.Reply(pull.Origin, call.CreateReply(Record.None) with { Value = value });
@@ -354,7 +354,7 @@ internal sealed class Proposer
         var owner = GetOwner(call.Shard);
         if (owner.IsOwner && Rules.Ballots.HasLostOwnership(newest.Version, owner.Ballot))
             owner.ObserveBallot(newest.Version.Ballot);
-        if (isKnown && (!Rules.Reads.ReadNeedsAgreement || call.IsAcceptedByQuorum(Configuration.Votes, newest.Version, Rules)))
+        if (isKnown && call.IsAcceptedByQuorum(Configuration.Votes, newest.Version, Rules))
         {
             // Only the shard owner decides the state of a key that is locked, may have expired or has not been imported yet.
             if (

@@ -155,14 +155,10 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     /// A response is ignored if its sender has since lost its state. If versions are equal, a response that includes the value is
     /// preferred.
     /// </summary>
-    public StoredRecord GetNewest(Votes votes, Rules rules) => GetNewest(votes, rules, MemberSet.All);
-
-    /// <summary>Returns the record with the highest version among the responses of the given members.</summary>
-    public StoredRecord GetNewest(Votes votes, Rules rules, MemberSet members)
+    public StoredRecord GetNewest(Votes votes, Rules rules)
     {
         var newest = StoredRecord.None;
-        var usableMembers = rules.Quorums.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
-        foreach (var i in usableMembers & members)
+        foreach (var i in Tally.GetCountedMembers(votes, rules))
         {
             var order = _responses[i].Stored.Record.Version.CompareTo(newest.Record.Version);
             if (order > 0 || (order == 0 && newest.IsValueOmitted))
@@ -178,8 +174,7 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     public RecordVersion PurgeWatermark(Votes votes, Rules rules)
     {
         var watermark = RecordVersion.None;
-        var usableMembers = rules.Quorums.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
-        foreach (var i in usableMembers)
+        foreach (var i in Tally.GetCountedMembers(votes, rules))
             watermark = RecordVersion.Max(watermark, _responses[i].PurgeWatermark);
         return watermark;
     }

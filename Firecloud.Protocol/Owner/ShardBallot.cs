@@ -50,12 +50,8 @@ internal sealed class ShardBallot(ProposerContext context, int shard)
             return false;
         var nextRound = Math.Max(HighestSeen.Round, _localBallot.Round) + 1;
         _blindWritesAllowedAtMs = HighestSeen.IsNone ? context.NowMs : context.NowMs + context.Limits.BlindWriteDelayMs;
-        _localBallot = new Ballot(
-            context.Configuration.Epoch,
-            nextRound,
-            context.Self,
-            context.Rules.Ballots.GetBallotBootId(context.Boot)
-        );
+        // Without the boot ID, a restarted node could assign the same version to two values.
+        _localBallot = new Ballot(context.Configuration.Epoch, nextRound, context.Self, context.Boot);
         (IsOwner, HighestSeen) = (true, _localBallot);
         return true;
     }

@@ -178,8 +178,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         // would do so again. If the key is no longer cached here, that replica will request a rewrite during anti-entropy.
         if (call.IsDone)
             context.Calls.Remove(call);
-        var isNewest = _keys.Contains(call.State) && call.State.Latest!.Version == call.Record.Version;
-        if (isNewest || !context.Rules.Purging.RewritesOnlyNewest)
+        // Rewriting a superseded record would undo the writes that followed it.
+        if (_keys.Contains(call.State) && call.State.Latest!.Version == call.Record.Version)
             Rewrite(call.State, call.Record);
     }
 
@@ -324,7 +324,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public bool TryReplyToRetry(KeyState state, PendingOperation pendingOperation, bool confirmed)
     {
         var (request, latest) = (pendingOperation.Request, state.Latest!);
-        if (request.Operation.IsRead || !context.Rules.Transactions.DetectsDuplicates(request.Operation))
+        if (request.Operation.IsRead)
             return false;
         if (!pendingOperation.IsFirstAttempt && state.FindInFlight(request.Id) is { } inFlight)
         {
@@ -362,7 +362,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         };
         // If a conditional write fails on its first attempt, reply without writing. A retry must store the failure in the record
         // instead, so that a partially replicated write from an earlier attempt can never take effect.
-        if (!decision.Writes && !context.Rules.AtMostOnce.RecordsFailedCondition(pendingOperation.IsFirstAttempt))
+        if (!decision.Writes && pendingOperation.IsFirstAttempt)
         {
             DeferredReplies.Add(
                 state,
@@ -388,8 +388,6 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         var latest = state.Latest!;
         if (!context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state)))
             return latest;
-        if (!context.Rules.Expiration.WritesExpiry)
-            return latest.AsExpired;
         Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
         return state.Latest!;
     }
@@ -399,7 +397,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         state.NeedsExpiryCheck = false;
         var (rules, latest) = (context.Rules, state.Latest!);
-        if (latest.Lock is { } held && rules.Transactions.SuspendsExpiration)
+        if (latest.Lock is { } held)
             context.LockWaits.Overdue.Add(new OverdueLock(state.Key, held, PrincipalTag: 0));
         else if (rules.Expiration.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))
             Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);

@@ -19,8 +19,8 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         var latest = owner.ExpireIfDue(state);
         var version = owner.NextVersion();
         var requested = pending.Request.Operation.Step!.Lock! with { Version = version, WallMs = context.WallMs };
-        var stored = context.Rules.Transactions.GetStoredLock(latest, requested);
-        owner.Accept(state, latest.Apply(version, pending.Request.Id, Unchanged, stored), pending, Unchanged);
+        // A key without a value stores the lock too, so that its record is not purged.
+        owner.Accept(state, latest.Apply(version, pending.Request.Id, Unchanged, requested), pending, Unchanged);
     }
 
     /// <summary>Reports whether a key has been written since a read version. The check does not wait for a lock.</summary>

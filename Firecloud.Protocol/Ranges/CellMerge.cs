@@ -1,6 +1,5 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Ranges;
 
@@ -11,14 +10,13 @@ internal static class CellMerge
     /// <param name="request">The client's request.</param>
     /// <param name="scope">The keys that the client may read.</param>
     /// <param name="responses">At least one response, none of which is a refusal.</param>
-    /// <param name="rules">The protocol rules.</param>
-    public static RangeResponse Merge(RangeRequest request, RangeScope scope, IReadOnlyList<RangeResponse> responses, Rules rules)
+    public static RangeResponse Merge(RangeRequest request, RangeScope scope, IReadOnlyList<RangeResponse> responses)
     {
         KeyInterval? remaining = null;
         foreach (var unread in responses.Select(response => response.Remaining).OfType<KeyInterval>())
         {
             // All unread parts extend to the end of the read, so the shortest response has the part that contains the others.
-            if (remaining is null || rules.Ranges.EndsMerge(unread.Intersect(remaining) != unread))
+            if (remaining is null || unread.Intersect(remaining) != unread)
                 remaining = unread;
         }
         var candidates = responses.SelectMany(r => r.Entries).Where(e => remaining?.Contains(e.Key.Span) != true).ToList();

@@ -208,7 +208,7 @@ internal sealed class CrossCellReader(
         );
         if (read.Gap is null)
         {
-            End(read, CellMerge.Merge(read.Origin.Request, read.Origin.Scope, responses.ConvertAll(r => r.Response), _rules));
+            End(read, CellMerge.Merge(read.Origin.Request, read.Origin.Scope, responses.ConvertAll(r => r.Response)));
             return;
         }
         EndAttempt(read);

@@ -292,8 +292,9 @@ internal sealed class RangeReader(
     private bool TryDivert(RangeRead read)
     {
         var isIncomplete = read.CellRequest is null && !_hasAllKeys;
+        // The roles that a cell's response reports must hold for all of its pages.
         var hasLeftEpoch = read.CellRequest is not null && read.Configuration?.Epoch != _configuration.Epoch;
-        if (read.HasProgress && (isIncomplete || (hasLeftEpoch && _rules.Ranges.EndsResponseWithEpoch)))
+        if (read.HasProgress && (isIncomplete || hasLeftEpoch))
             Respond(read, read.CreateResponse());
         else if (isIncomplete)
         {

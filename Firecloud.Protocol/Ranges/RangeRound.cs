@@ -52,7 +52,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     /// <returns>The keys in read order, and the last key that all pages cover, or null if no page is incomplete.</returns>
     public (List<ScannedKey> Keys, Key? Last) Merge()
     {
-        var members = rules.Quorums.GetUsableResponders(Counted, _tally.Responded);
+        var members = Counted;
         var (last, capacity) = (default(Key?), 0);
         foreach (var member in members)
         {
@@ -86,7 +86,8 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
         return new RangeStatistics(configuration.Epoch, configuration.Epoch, largest.Keys, largest.Expiring, isCurrent);
     }
 
-    private bool EndsEarlier(Key end, Key? last) => last is not { } other || rules.Ranges.EndsMerge(Precedes(end, other));
+    // The merge ends with the shortest page, because fewer members than a quorum have reported on the later keys.
+    private bool EndsEarlier(Key end, Key? last) => last is not { } other || Precedes(end, other);
 
     private Key? GetFirstKey(MemberSet members, int[] next)
     {

@@ -72,12 +72,10 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
             _ => false,
         };
 
-    private bool IsRecordSynced(in ReplicaItem item) =>
-        !Rules.Durability.WaitsForRecordSync || store.IsSynced(item.Shard, item.Key);
+    private bool IsRecordSynced(in ReplicaItem item) => store.IsSynced(item.Shard, item.Key);
 
     private bool IsPromiseSynced(in ReplicaItem item) =>
-        !Rules.Durability.WaitsForPromiseSync
-        || (item.Ballot == store.GetPromised(item.Shard) && store.IsPromiseSynced(item.Shard));
+        item.Ballot == store.GetPromised(item.Shard) && store.IsPromiseSynced(item.Shard);
 
     /// <summary>Executes a batch of replica operations.</summary>
     /// <param name="request">The batch of replica operations.</param>

@@ -254,8 +254,8 @@ internal sealed class AntiEntropy(
         var local = store.GetMetadata(shard, key);
         if (record.Version <= local.Version || !IsStored(shard) || !CanStoreUnaccepted(local, record.Version, key))
             return false;
-        if (_rules.Ballots.PromisesOnCopy)
-            store.RaisePromised(shard, record.Version.Ballot);
+        // Without the promise, the replica could acknowledge a write under a lower ballot without storing it.
+        store.RaisePromised(shard, record.Version.Ballot);
         store.Replace(shard, key, local, new StoredRecord(record, IsUnaccepted: true));
         CopiedRecords++;
         OnCopied?.Invoke(key, record, local);

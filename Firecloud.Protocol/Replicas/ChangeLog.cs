@@ -7,7 +7,6 @@
 // An entry does not imply that the write is chosen. Like every replica response, an entry is sent only after it has been synced.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -32,8 +31,7 @@ internal sealed record ChangeLogLimits(
 /// <param name="random">The random source for the log ID.</param>
 /// <param name="self">The replica's member index.</param>
 /// <param name="limits">The size limits of the log and of its responses.</param>
-/// <param name="rules">The protocol rules, which tests can override.</param>
-internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits, Rules rules)
+internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
 {
     /// <summary>
     /// The number of entries retained even when no node polls the log. A node that starts polling receives them, so that it
@@ -148,8 +146,7 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
 
     private ChangesResponse CreateResponse(ChangesRequest request, uint epoch)
     {
-        var lookBack = Math.Min(limits.LookBack, rules.Watches.GetLookBackEntries(LookBack));
-        var after = IsPositionRetained(request) ? request.After : Math.Max(_changes.First, _changes.Next - lookBack);
+        var after = IsPositionRetained(request) ? request.After : Math.Max(_changes.First, _changes.Next - limits.LookBack);
         var changes = new List<Change>();
         for (var (position, bytes) = (after, 0); position < _changes.Next && bytes < limits.MaxPageBytes; position++)
         {

@@ -264,7 +264,7 @@ internal sealed class Recovery
 
     private void RegisterNewIncarnation()
     {
-        Incarnation = _rules.Recovery.NextIncarnation(_knownCrashVector[_self], _configuration.Epoch);
+        Incarnation = CrashVector.NextIncarnation(_knownCrashVector[_self], _configuration.Epoch);
         SendRequests(_ => true);
     }
 
@@ -406,7 +406,7 @@ internal sealed class Recovery
         // An abandoned member may know a later incarnation from an interrupted recovery, which would invalidate every vote of
         // this replica. The epochs that a forced recovery skips provide a higher number that no other recovery uses.
         if (IsForced)
-            Incarnation = _rules.Recovery.NextIncarnation(Incarnation, _configuration.Epoch + Epochs.ForcedRecoveryJump - 1);
+            Incarnation = CrashVector.NextIncarnation(Incarnation, _configuration.Epoch + Epochs.ForcedRecoveryJump - 1);
         _store.CrashVector = _store.CrashVector.Merge(_knownCrashVector).WithIncarnation(_self, Incarnation);
         IsDone = true;
     }

@@ -75,7 +75,7 @@ internal sealed class Replica
         (_configuration, _self, _store) = (configuration, self, store);
         (_limits, _random, _rules) = (limits, random, rules ?? Rules.Protocol);
         _refreshScanner = new RefreshScanner(store, self, limits.KeysPerScan);
-        _changeLog = new ChangeLog(random, self, limits.ChangeLog, _rules);
+        _changeLog = new ChangeLog(random, self, limits.ChangeLog);
         StartEpoch(configuration);
         _member = address is null ? SlotOccupant : address with { JoinedInEpoch = SlotOccupant.JoinedInEpoch };
     }
@@ -231,8 +231,7 @@ internal sealed class Replica
             return;
         var page = ScanServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules);
         var mustWait =
-            _rules.Durability.WaitsForRecordSync
-            && (_store.IsDirty || _isSyncing)
+            (_store.IsDirty || _isSyncing)
             && page.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(_configuration.Shards), entry.Key));
         (mustWait ? _afterSync : _immediate).Add(ReplicaReceiver.RangeReader, request.From, page);
     }
@@ -334,7 +333,7 @@ internal sealed class Replica
         (_syncingConfiguration, _pendingConfiguration) = (_pendingConfiguration, null);
         if (_changeLog.HasDueResponses && CanVote)
             _changeLog.SendDueResponses(_afterSync, Epoch);
-        _afterSync.MoveTo(_rules.Durability.SyncsBeforeResponding ? _output.AfterSync : _output.Immediate);
+        _afterSync.MoveTo(_output.AfterSync);
         return _output;
     }
 
@@ -388,7 +387,7 @@ internal sealed class Replica
             MaxRemoteReadBytes = _limits.MaxRemoteReadBytes,
             Placement = configuration.Placement,
         };
-        _stateServer = new StateTransferServer(_store, configuration, _self, _limits.FrameSize, _rules);
+        _stateServer = new StateTransferServer(_store, configuration, _self, _limits.FrameSize);
         (_stateQueue, _pageQueue) = (new StateTransferQueue(), new RangePageQueue());
         _immediate = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
         _afterSync = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);

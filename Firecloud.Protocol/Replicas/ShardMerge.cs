@@ -103,7 +103,7 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
             transfer.Leaf = chunk.Records[^1].Key.Leaf;
         // Adopt the highest version at which the sender has purged a tombstone. The sender reads this version after the records,
         // so it also covers tombstones that were purged during the transfer.
-        store.RaisePurgeWatermark(Shard, rules.Recovery.GetPurgeWatermark(chunk));
+        store.RaisePurgeWatermark(Shard, chunk.PurgeWatermark);
     }
 
     /// <summary>Writes each Merkle tree leaf to the store once enough members have sent it.</summary>
@@ -159,8 +159,8 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
         var (local, version) = (_hasEarlyWrites[key.Leaf] ? store.GetMetadata(Shard, key) : default, stored.Record.Version);
         if (local.Version > version || (local.Version == version && (stored.IsUnaccepted || !local.IsUnaccepted)))
             return;
-        if (rules.Ballots.PromisesOnCopy)
-            store.RaisePromised(Shard, version.Ballot);
+        // Without the promise, the replica could acknowledge a write under a lower ballot without storing it.
+        store.RaisePromised(Shard, version.Ballot);
         store.Replace(Shard, key, local, stored);
         RecordsWritten++;
     }

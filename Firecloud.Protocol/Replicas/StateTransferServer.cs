@@ -6,7 +6,6 @@
 // their streams.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -15,14 +14,7 @@ namespace Firecloud.Protocol.Replicas;
 /// <param name="configuration">The cluster configuration.</param>
 /// <param name="self">The replica's member index.</param>
 /// <param name="chunkSize">The approximate size of one chunk, in bytes.</param>
-/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
-internal sealed class StateTransferServer(
-    IRecordStore store,
-    Configuration configuration,
-    int self,
-    int chunkSize,
-    Rules? rules = null
-)
+internal sealed class StateTransferServer(IRecordStore store, Configuration configuration, int self, int chunkSize)
 {
     // The keys to send in each running state transfer, indexed by the recovering member and then by shard.
     private readonly Dictionary<int, KeyList>[] _keyLists =
@@ -43,8 +35,8 @@ internal sealed class StateTransferServer(
         Invariant.That(registration.From < _keyLists.Length); // The sender must be a member of the current epoch.
         _keyLists[registration.From].Clear(); // Any existing key lists belong to an abandoned recovery.
         var crashVector = store.CrashVector.WithIncarnation(registration.From, registration.Incarnation);
-        if ((rules ?? Rules.Protocol).Recovery.RegistersIncarnations)
-            store.CrashVector = crashVector;
+        // From now on, the responses that the member sent before it lost its state no longer count towards quorums.
+        store.CrashVector = crashVector;
         var promised = new Ballot[configuration.Shards];
         for (var shard = 0; shard < promised.Length; shard++)
             promised[shard] = store.GetPromised(shard);

@@ -61,12 +61,6 @@ internal class AtMostOnceRules
         || (request.Floor.Ballot == request.FirstAttemptBallot && request.Floor.Sequence > trackedSinceSequence);
 
     /// <summary>
-    /// Returns true if an attempt that has waited for the window may start. The later attempts of an evicted gateway wait in a
-    /// new queue, so they may already have executed. Mutation tests cover this rule with the mutant StartAfterGatewayEviction.
-    /// </summary>
-    public virtual bool MayStartAfterWaiting(bool isGatewayEvicted) => !isGatewayEvicted;
-
-    /// <summary>
     /// Creates the record for a blind write, which does not read the previous record. The new record starts a new deduplication
     /// list, and marks the entries of all previous versions as possibly missing.
     /// </summary>
@@ -87,23 +81,10 @@ internal class AtMostOnceRules
         && !request.Operation.IsFence;
 
     /// <summary>
-    /// Returns the request ID of a fence, which must be that of the write. Mutation tests cover this rule with the mutant
-    /// FenceOtherRequest.
-    /// </summary>
-    public virtual RequestId GetFenceId(UnknownWrite write) => write.Id;
-
-    /// <summary>
     /// Returns true if no coordinator can execute an attempt of a write, so that the gateway may start the write again as a new
     /// request. This follows from <see cref="IsFirstAttempt"/>, because no coordinator holds the empty ballot.
     /// </summary>
     public virtual bool CannotExecute(int attempt, Ballot firstAttemptBallot) => attempt == 1 && firstAttemptBallot.IsNone;
-
-    /// <summary>
-    /// Returns true if the failure of a conditional write must be stored in the record. A retry must store its failure, to
-    /// supersede any partial write from an earlier attempt. Mutation tests cover this rule with the mutant
-    /// RetryDoesNotRecordFailedCondition.
-    /// </summary>
-    public virtual bool RecordsFailedCondition(bool isFirstAttempt) => !isFirstAttempt;
 
     /// <summary>
     /// Returns true if the gateway may report the failure of a conditional write to the caller. The failure is final if the owner

@@ -7,24 +7,11 @@ namespace Firecloud.Protocol.Safety;
 internal class BallotRules
 {
     /// <summary>
-    /// Returns the boot ID to include in a ballot. Without a new random ID at every start, a restarted node could assign the same
-    /// version to two values. Mutation tests cover this rule with the mutant BallotWithoutBootId.
-    /// </summary>
-    public virtual ulong GetBallotBootId(ulong boot) => boot;
-
-    /// <summary>
     /// Returns true if the replica must promise the operation's ballot, which is the case for every operation except Read.
     /// Without the promise, a previous owner could write between the current owner's Prepare and Accept. Mutation tests cover
     /// this rule with the mutant PrepareWithoutPromise.
     /// </summary>
     public virtual bool MakesPromise(ReplicaOperation operation) => operation != ReplicaOperation.Read;
-
-    /// <summary>
-    /// Gets a value indicating whether a replica promises a record's ballot when it copies the record from another member.
-    /// Without the promise, the replica could acknowledge a write under a lower ballot without storing it. Mutation tests cover
-    /// this rule with the mutant UnacceptedRecordAbovePromise.
-    /// </summary>
-    public virtual bool PromisesOnCopy => true;
 
     /// <summary>
     /// Returns true if a record was written under a higher ballot than this node's. The node has then lost the shard, even if a

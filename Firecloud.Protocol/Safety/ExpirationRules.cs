@@ -21,24 +21,10 @@ internal class ExpirationRules
         record.LeaseMs == 0 ? wallMs : record.ExpiresAt - record.LeaseMs + knownForMs;
 
     /// <summary>
-    /// Gets a value indicating whether a new shard owner times an inherited lease from the moment that it reads the lease, if the
-    /// lease may not have reached a quorum. Timing from the takeover could end the lease early, because the old owner may have
-    /// written it later. Mutation tests cover this rule with the mutant CountAdoptedLeaseFromTakeover.
-    /// </summary>
-    public virtual bool TracksAdoptedLeases => true;
-
-    /// <summary>
     /// Returns true if the owner agrees with a replica's report that a value has expired. The owner checks the value against its
     /// own clock. Mutation tests cover this rule with the mutant TrustReplicaExpirationReport.
     /// </summary>
     public virtual bool ConfirmsReportedExpiry(Record record, long wallMs) => IsExpired(record, wallMs);
-
-    /// <summary>
-    /// Gets a value indicating whether a tombstone must be chosen before a value is reported as expired. Otherwise, the value
-    /// could reappear under a later owner whose clock is behind. Mutation tests cover this rule with the mutant
-    /// ExpireWithoutTombstone.
-    /// </summary>
-    public virtual bool WritesExpiry => true;
 
     /// <summary>
     /// Returns a copy of an expired record without its value. A write to the expired key is evaluated against this copy. Mutation

@@ -31,26 +31,4 @@ internal class GroupRules
     /// Removes the writes of an aborted command from a key. Mutation tests cover this rule with the mutant KeepAbortedWrites.
     /// </summary>
     public virtual void Undo(KeyTransaction changes, KeyTransaction savepoint) => changes.Restore(savepoint);
-
-    /// <summary>
-    /// Returns the result of a command that wrote nothing in a group with an unknown outcome. The command may have read
-    /// writes that never take effect. Mutation tests cover this rule with the mutant ReturnUncommittedReads.
-    /// </summary>
-    public virtual OperationResult GetResultWithoutWrites() =>
-        OperationResult.Refused(
-            RefusalCode.TimedOut,
-            "The command was executed together with a write whose outcome is unknown. It had no effect, so it is safe to retry."
-        );
-
-    /// <summary>
-    /// Returns the write that a connection must fence before its next command, or null. Mutation tests cover this rule with the
-    /// mutant ContinueAfterUnknown.
-    /// </summary>
-    public virtual UnknownWrite? GetWriteToFence(in OperationResult result) => result.UnknownWrite;
-
-    /// <summary>
-    /// Gets a value indicating whether the commands of different cells use separate slots, so that the failure of a cell leaves
-    /// no unrelated key locked. Mutation tests cover this rule with the mutant OneSlotPerGroup.
-    /// </summary>
-    public virtual bool SeparatesCells => true;
 }

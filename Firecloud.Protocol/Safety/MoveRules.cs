@@ -21,36 +21,6 @@ internal class MoveRules
         && placement.Map.Shards[shard].Epoch == moveEpoch;
 
     /// <summary>
-    /// Returns the replicas whose records a pull compares. Only a quorum is certain to have the latest chosen record. Mutation
-    /// tests cover this rule with the mutant PullFromSingleReplica.
-    /// </summary>
-    public virtual MemberSet GetPullSources(MemberSet quorum) => quorum;
-
-    /// <summary>
-    /// Gets a value indicating whether a request keeps its identity when it is retried in another cell. Otherwise, it could be
-    /// applied in both cells. Mutation tests cover this rule with the mutant RetryWithFreshIdentity.
-    /// </summary>
-    public virtual bool KeepsRequestId => true;
-
-    /// <summary>
-    /// Returns true if the source cell may release its sealed shards, after which it erases them. Mutation tests cover this rule
-    /// with the mutant ReleaseBeforeCopy.
-    /// </summary>
-    public virtual bool CanRelease(bool isCopyComplete) => isCopyComplete;
-
-    /// <summary>
-    /// Gets a value indicating whether a draining cell is removed only after every cell with data has confirmed the drain. Such a
-    /// cell could otherwise still move a shard to it. Mutation tests cover this rule with the mutant RemoveWithoutConfirmation.
-    /// </summary>
-    public virtual bool AwaitsDrainConfirmations => true;
-
-    /// <summary>
-    /// Gets a value indicating whether a pulled record must be chosen in the target cell before a request uses it. The source
-    /// cell may return another record to the next pull. Mutation tests cover this rule with the mutant PullWithoutWriteBack.
-    /// </summary>
-    public virtual bool RewritesPulledRecord => true;
-
-    /// <summary>
     /// Returns the record that the target cell continues with. It keeps the deduplication list, or the purge watermark if the key
     /// is absent. Mutation tests cover this rule with the mutants PullDropsDedupList and PullDropsPurgeWatermark.
     /// </summary>

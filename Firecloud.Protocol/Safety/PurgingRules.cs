@@ -29,14 +29,6 @@ internal class PurgingRules
     public virtual bool CanPurge(Votes votes, MemberSet accepted) => accepted == votes.AllMembers;
 
     /// <summary>
-    /// Gets a value indicating whether the shard owner, after a replica has rejected a record as too old, writes the record again
-    /// under a new version only if it is still the key's latest.
-    /// Rewriting a superseded record would undo the writes that followed it. Mutation tests cover this rule with the mutant
-    /// RewriteRejectedRecord.
-    /// </summary>
-    public virtual bool RewritesOnlyNewest => true;
-
-    /// <summary>
     /// Creates the record that represents an absent key. The key may have had a tombstone whose list of applied requests was lost
     /// in a purge. The record therefore states that its list is incomplete up to the highest purged version. Mutation tests cover
     /// this rule with the mutant AbsentKeyOmitsDedupWatermark.

@@ -1,4 +1,3 @@
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Safety;
@@ -13,12 +12,6 @@ internal class QuorumRules
     public virtual bool IsQuorum(Votes votes, MemberSet members) => votes.IsQuorum(members);
 
     /// <summary>
-    /// Returns the member that a response is attributed to. This must be the authenticated sender rather than the last relay, or
-    /// one vote could count twice. Mutation tests cover this rule with the mutant TwoVotesFormQuorum.
-    /// </summary>
-    public virtual int GetSender(ReplicaResponse response) => response.From;
-
-    /// <summary>
     /// Returns true if a response was sent before its sender lost its state and started a new incarnation. Such a response must
     /// not count towards a quorum, because the sender no longer remembers its promise. Mutation tests cover this rule with the
     /// mutant CountStaleIncarnationVotes.
@@ -31,13 +24,6 @@ internal class QuorumRules
     /// mutant CountUnacceptedRecords.
     /// </summary>
     public virtual bool CountsAsAccepted(in StoredRecord stored) => !stored.IsUnaccepted;
-
-    /// <summary>
-    /// Returns the members whose responses may supply a record. A member that has lost its state since it responded is excluded,
-    /// because its record may have been deleted and purged in the meantime. Mutation tests cover this rule with the mutant
-    /// UseStaleIncarnationRecords.
-    /// </summary>
-    public virtual MemberSet GetUsableResponders(MemberSet counted, MemberSet responded) => counted;
 
     /// <summary>
     /// Returns true if a scan may return a record, which requires a quorum to have accepted it. A record that only a minority

@@ -6,14 +6,6 @@ namespace Firecloud.Protocol.Safety;
 internal class RangeRules
 {
     /// <summary>
-    /// Returns true if the merge of the members' pages ends where a given page ends. The merge must end with the shortest page,
-    /// because fewer members than a quorum have reported on the later keys. Mutation tests cover this rule with the mutant
-    /// RangeBeyondShortestPage.
-    /// </summary>
-    /// <param name="isShortest">True if the page ends before all pages that were considered so far.</param>
-    public virtual bool EndsMerge(bool isShortest) => isShortest;
-
-    /// <summary>
     /// Returns true if a key must be read with a get, because the pages do not prove that its newest version is chosen. Mutation
     /// tests cover this rule with the mutant RangeReturnsUndecidedKey.
     /// </summary>
@@ -35,10 +27,4 @@ internal class RangeRules
     /// <param name="exported">The epoch of the move in which a listing's cell was exporting the shard, or null.</param>
     public virtual bool CoversShard(bool isServed, uint? imported, uint? exported) =>
         isServed || (imported is not null && imported == exported);
-
-    /// <summary>
-    /// Gets a value indicating whether a cell's response ends when the cell's epoch changes. The roles that the response reports
-    /// must hold for all of its pages.
-    /// </summary>
-    public virtual bool EndsResponseWithEpoch => true;
 }

@@ -3,7 +3,8 @@
 // that leases follow the test's clock.
 //
 // The members are virtual for mutation testing. Each mutant disables one rule, and the simulator must detect the resulting
-// violation. The mutants are listed in docs/internals/testing.md and under "Mutants" in docs/internals/protocol.md.
+// violation. A rule must compute a decision, and must never be a switch that selects faulty code in its caller. Such mutants are
+// patches instead. See "Mutants" in docs/internals/testing.md.
 //
 // Any change to a rule changes the protocol and must be validated with the simulator.
 namespace Firecloud.Protocol.Safety;
@@ -21,15 +22,11 @@ internal sealed class Rules
 
     public BallotRules Ballots { get; init; } = new();
 
-    public DurabilityRules Durability { get; init; } = new();
-
     public ReadRules Reads { get; init; } = new();
 
     public KeyCacheRules KeyCache { get; init; } = new();
 
     public AtMostOnceRules AtMostOnce { get; init; } = new();
-
-    public RecoveryRules Recovery { get; init; } = new();
 
     public PurgingRules Purging { get; init; } = new();
 

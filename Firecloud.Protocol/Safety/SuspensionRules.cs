@@ -19,11 +19,6 @@ internal class SuspensionRules
         declaredClusterId != 0 || placement.OtherCells.Any();
 
     /// <summary>
-    /// Returns true if only an operator may resume the cell. Mutation tests cover this rule with the mutant ServeLostShards.
-    /// </summary>
-    public virtual bool AwaitsOperator(Placement placement) => placement.HasLostState;
-
-    /// <summary>
     /// Returns an epoch above all epochs in which a cell can have assigned versions, given the maps of all other cells. Mutation
     /// tests cover this rule with the mutant ResumeInNextEpoch.
     /// </summary>

@@ -301,7 +301,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                 _ => own,
             };
             if (command.HasWrites && own.Kind == ResultKind.Unknown)
-                pipeline.WriteToFence = context.Rules.Groups.GetWriteToFence(own);
+                pipeline.WriteToFence = own.UnknownWrite;
         }
     }
 
@@ -321,14 +321,11 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         return hasRefused;
     }
 
-    private OperationResult GetResultWithoutWrites(GroupCommand command)
-    {
-        var result = context.Rules.Groups.GetResultWithoutWrites();
-        return command.Part < 0
-            ? result
-            : result with
-            {
-                Message = $"{result.Message} The write was sent to cell {command.Part}.",
-            };
-    }
+    // The command may have read writes that never take effect, so its result must not be returned.
+    private static OperationResult GetResultWithoutWrites(GroupCommand command) =>
+        OperationResult.Refused(
+            RefusalCode.TimedOut,
+            "The command was executed together with a write whose outcome is unknown. It had no effect, so it is safe to retry."
+                + (command.Part < 0 ? "" : $" The write was sent to cell {command.Part}.")
+        );
 }

@@ -177,7 +177,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         var endMs = context.NowMs + availableMs;
         var fence = new SlotFence(part.Lock!.Id, part.Lock.SlotVersion, Rules, () => endMs - context.NowMs);
         part.ReusesSlot = false;
-        foreach (var phase in availableMs > 0 ? fence.Run(Rules.FencesUnknownCommit) : [])
+        foreach (var phase in availableMs > 0 ? fence.Run() : [])
             yield return phase;
         part.Outcome =
             !fence.IsDone || !Rules.ShowsOutcome(fence.Value) ? ResultKind.Unknown
@@ -198,8 +198,6 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             var lockedKeys = part.Keys.Where(key => key.MayBeLocked).Select(key => key.Key);
             requests.AddRange(CommitRecord.CreateFinish(part.Lock.Id, lockedKeys, commit, 0).Requests);
         }
-        if (!Rules.FinishesBeforeReuse && parts.Exists(part => part.Outcome == ResultKind.Done))
-            transaction.ReturnSlots();
         if (requests.Count == 0)
             yield break;
         var finish = new Phase(requests, timeoutMs) { IsUrgent = true };

@@ -60,7 +60,7 @@ internal sealed class LockResolver(Gateway gateway, TransactionCounters counters
         {
             MayAbandonLeader = Math.Abs(wallMs - held.WallMs) >= SlotFence.LeaderGraceMs,
         };
-        foreach (var phase in fence.Run(rules.Transactions.FencesOverdueLock))
+        foreach (var phase in fence.Run())
             yield return phase;
         _pending--;
         share.Fencing.Remove((held.Id, held.SlotVersion));

@@ -36,8 +36,7 @@ internal sealed class SlotFence(TransactionId id, RecordVersion version, Transac
 
     private bool IsPrepared => _record is { Leader: not null } && _record.Attempt == id.Attempt;
 
-    /// <param name="writes">False to only read the slot, which is a mutation for tests.</param>
-    public IEnumerable<Phase> Run(bool writes) => Replace(version, writes ? CommitRecord.Empty : null).Concat(FollowLeader());
+    public IEnumerable<Phase> Run() => Replace(version, CommitRecord.Empty).Concat(FollowLeader());
 
     private IEnumerable<Phase> FollowLeader()
     {
@@ -50,7 +49,7 @@ internal sealed class SlotFence(TransactionId id, RecordVersion version, Transac
             yield return phase;
         if (leader._result.Kind != ResultKind.Done && !MayAbandonLeader)
             yield break;
-        if (rules.CommitsPrepared(leader.Commit is not null))
+        if (leader.Commit is not null)
         {
             foreach (var phase in Replace(preparedVersion, (prepared with { Leader = null }).Encode()))
                 yield return phase;
@@ -63,17 +62,13 @@ internal sealed class SlotFence(TransactionId id, RecordVersion version, Transac
     }
 
     // Stores a value if the slot has the expected version, and determines what the slot holds afterwards.
-    private IEnumerable<Phase> Replace(RecordVersion expected, byte[]? value)
+    private IEnumerable<Phase> Replace(RecordVersion expected, byte[] value)
     {
-        _result = new OperationResult(ResultKind.Done);
-        if (value is not null)
-        {
-            var write = new Phase([(_key, Operation.CompareAndSet(expected, value))], getTimeoutMs()) { IsUrgent = true };
-            yield return write;
-            _result = write.Results[0];
-            if (_result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
-                _result = _result with { Value = value, ValueKnown = true };
-        }
+        var write = new Phase([(_key, Operation.CompareAndSet(expected, value))], getTimeoutMs()) { IsUrgent = true };
+        yield return write;
+        _result = write.Results[0];
+        if (_result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
+            _result = _result with { Value = value, ValueKnown = true };
         if (_result is { Kind: ResultKind.Done, ValueKnown: false })
         {
             var read = new Phase([(_key, Operation.Get)], getTimeoutMs()) { IsUrgent = true };

@@ -236,28 +236,25 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         }
         var holdsLock = _keys.Exists(key => key.MayBeLocked);
         var all = _keys.ToArray();
-        foreach (var group in Rules.GroupKeys(all))
+        var unread = Array.FindAll(all, key => !key.IsAcquired);
+        if (!HasFailed && unread.Length > 0)
         {
-            var unread = Array.FindAll(group, key => !key.IsAcquired);
-            if (!HasFailed && unread.Length > 0)
-            {
-                var locks = _parts.Exists(part => part.Lock is not null);
-                var read = CreateRead(unread, locks ? priority : TransactionStep.AlwaysWaits, holdsLock);
-                yield return read;
-                OnRead(unread, read);
-            }
-            if (HasFailed)
-                yield break;
-            var toCheck = Array.FindAll(Rules.GetKeysToCheck(group, unread), key =>
-                Rules.MustCheck(key.MayBeLocked, _isReadOnly)
-            );
-            var lists = GetBackupLists();
-            var check = CreateCheck(toCheck, lists.Select(list => list.Key));
-            if (check.Requests.Count == 0)
-                continue;
+            var locks = _parts.Exists(part => part.Lock is not null);
+            var read = CreateRead(unread, locks ? priority : TransactionStep.AlwaysWaits, holdsLock);
+            yield return read;
+            OnRead(unread, read);
+        }
+        if (HasFailed)
+            yield break;
+        // The transaction takes effect after its last acquisition, so only a later check proves anything. Locked keys are
+        // checked too, because a blind write can overwrite a lock.
+        var lists = GetBackupLists();
+        var check = CreateCheck(all, lists.Select(list => list.Key));
+        if (check.Requests.Count > 0)
+        {
             yield return check;
-            OnChecked(toCheck, check);
-            OnBackupListsRead(lists, check.Results.AsSpan(toCheck.Length));
+            OnChecked(all, check);
+            OnBackupListsRead(lists, check.Results.AsSpan(all.Length));
         }
         // A backup prefers this commit to the values that it scans. No key may therefore have been written before the
         // backup started, which the first check cannot show because it ran concurrently with the read of the backups.

@@ -61,8 +61,7 @@ internal sealed class TransactionContext(
     public ulong CreateJournalId() => (ulong)createRandom();
 
     /// <summary>Returns the list of running backups in the shard of a key. Call it only after a node has responded.</summary>
-    public Key GetBackupList(Key key) =>
-        TransactionKeys.ForBackupList(Rules.Transactions.GetBackupListShard(key.Shard(getMap()!.Shards.Count)));
+    public Key GetBackupList(Key key) => TransactionKeys.ForBackupList(key.Shard(getMap()!.Shards.Count));
 
     /// <summary>Returns an idle or a new slot that is available whenever all of the given keys are.</summary>
     public CommitSlot TakeSlot(IReadOnlyList<Key> keys)

@@ -21,7 +21,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer)
     private readonly List<(Entry Entry, OperationResult State, KeyTransaction Changes)> _guesses = [];
     private readonly List<(Entry Entry, KeyTransaction Changes)> _savepoint = [];
     private readonly SizeLimits _limits = context.Limits;
-    private readonly ClusterMap? _map = context.Rules.Groups.SeparatesCells ? context.MultiCellMap : null;
+    private readonly ClusterMap? _map = context.MultiCellMap;
     private int _lastKeylessPart = TransactionPart.Whole;
     private int _part;
     private long _wallMs;

@@ -54,10 +54,8 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// <returns>The pending key, or null if the logged version has already been reported.</returns>
     public PendingKey? OnLogEntry(in Change change, long receivedMs)
     {
-        if (
-            _published.TryGetValue(change.Key, out var published)
-            && rules.ReportedUpTo(published.Chosen, published.Abandoned) >= change.Version
-        )
+        // An abandoned version does not count as reported, because its write can still be chosen.
+        if (_published.TryGetValue(change.Key, out var published) && published.Chosen >= change.Version)
             return null;
         if (!_pending.TryGetValue(change.Key, out var pending))
             _pending[change.Key] = pending = new PendingKey(change.Key);
@@ -99,7 +97,7 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
             // another member logs it, and that entry triggers a new read.
             var isAbandoned = result.Chosen.IsNone && pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
             var isSettled = isAbandoned || rules.IsSettled(result.Chosen, pending.NewestVersion);
-            state = RecordState(key, rules.GetReportedState(result, pending.NewestVersion), isAbandoned);
+            state = RecordState(key, result, isAbandoned);
             if (isSettled)
             {
                 pending.IsSettled = true;

@@ -28,9 +28,10 @@ internal sealed class WatchCoverage
     /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
     public WatchCoverage(Key? key, ClusterMap? map, IReadOnlyList<CellToken> resumeAfter, Rules? rules = null)
     {
-        (_key, _map, _rules, _expected) = (key, map, rules ?? Rules.Protocol, WatchedShards.GetFingerprints(map, key, rules));
+        (_key, _map, _rules, _expected) = (key, map, rules ?? Rules.Protocol, WatchedShards.GetFingerprints(map, key));
         var resumed = resumeAfter.ToDictionary(part => part.Cell, part => part.Fingerprint);
-        HasUnreportedGap = resumed.Count == 0 || !_rules.Watches.CanResume(AreEqual(_expected, resumed));
+        // The log positions of a cell do not cover a shard that was elsewhere.
+        HasUnreportedGap = resumed.Count == 0 || !AreEqual(_expected, resumed);
         if (HasUnreportedGap)
             return;
         _read = (map, _expected);
@@ -69,8 +70,8 @@ internal sealed class WatchCoverage
     {
         if (ReferenceEquals(map, _map))
             return;
-        (_map, _expected) = (map, WatchedShards.GetFingerprints(map, _key, _rules));
-        HasUnreportedGap |= _rules.Watches.RevealsMove(HasMoved);
+        (_map, _expected) = (map, WatchedShards.GetFingerprints(map, _key));
+        HasUnreportedGap |= HasMoved;
         foreach (var cell in _reported.Keys.Except(Cells).ToArray())
             _reported.Remove(cell);
     }
@@ -86,7 +87,7 @@ internal sealed class WatchCoverage
         Func<Key, bool>? needsValue = null
     )
     {
-        var hasGap = reader.RequiresFullRead(response);
+        var hasGap = WatchReader.RequiresFullRead(response);
         var (changes, keysToRead) = reader.ProcessResponse(response, arrivedMs, needsValue);
         OnResponse(cell, response.Fingerprint, hasGap);
         // The listing may have to wait for another cell. The new channel must not report older states in the meantime.
@@ -108,7 +109,7 @@ internal sealed class WatchCoverage
             (_read.Fingerprints.TryGetValue(cell, out var read) && read == fingerprint)
             || (_reported.TryGetValue(cell, out var previous) && previous == fingerprint);
         _reported[cell] = fingerprint;
-        HasUnreportedGap |= hasGap || _rules.Watches.RevealsMove(!isKnown);
+        HasUnreportedGap |= hasGap || !isKnown;
     }
 
     /// <inheritdoc cref="WatchRules.MayReport"/>

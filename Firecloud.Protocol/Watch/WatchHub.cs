@@ -184,11 +184,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         var knownEntries = feed.Next - response.After;
         if (feed.LogId != response.LogId || knownEntries < 0)
         {
-            feed.CountsTowardsQuorum = _rules.Watches.CountsAfterMissingEntries(
-                !HasWatchers || CoversWatch(response, nowMs),
-                Votes,
-                WatchQuorumMembers
-            );
+            // The log counts only if no watcher needs its lost entries. The other logs may lose the same entries later.
+            feed.CountsTowardsQuorum = !HasWatchers || CoversWatch(response, nowMs);
             feed.Reset(response.LogId, response.After);
             knownEntries = 0;
             CheckWatchQuorum(nowMs);
@@ -285,9 +282,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         foreach (var feed in _feeds)
         {
-            foreach (
-                var (position, change) in feed.EntriesFrom(feed.Next - _rules.Watches.GetLookBackEntries(ChangeLog.LookBack))
-            )
+            foreach (var (position, change) in feed.EntriesFrom(feed.Next - ChangeLog.LookBack))
             {
                 if (channel.Covers(change.Key) && change.Version > _reader.GetAbandonedVersion(change.Key))
                     ProcessLogEntry(feed, position, change);
@@ -344,7 +339,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private ulong GetFingerprint(WatchChannel channel) =>
         _configuration.Placement is { HasOtherCells: true } placement
-            ? WatchedShards.GetFingerprint(placement.Map, placement.Cell, channel.ExactKey, _rules)
+            ? WatchedShards.GetFingerprint(placement.Map, placement.Cell, channel.ExactKey)
             : WatchedShards.Unmoved;
 
     private void RespondToWatchers(WatchChannel channel, long nowMs)
@@ -444,9 +439,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         for (var i = 0; i < _configuration.Members.Count; i++)
         {
             if (_feeds[i] is { CountsTowardsQuorum: true } feed)
-                positions.Add(
-                    new LogPosition(i, feed.LogId, _rules.Watches.GetTokenPosition(feed.FirstUnsettledPosition, feed.Next))
-                );
+                positions.Add(new LogPosition(i, feed.LogId, feed.FirstUnsettledPosition));
         }
         return new WatchToken(positions);
     }

@@ -4,7 +4,6 @@
 // so a state that the node publishes later may be older than the state that the watcher has already read.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Watch;
 
@@ -13,8 +12,7 @@ namespace Firecloud.Protocol.Watch;
 /// go back to an older state.
 /// </summary>
 /// <param name="initialRequest">The initial request, which specifies the watched keys and any resume token.</param>
-/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
-internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = null)
+internal sealed class WatchReader(WatchRequest initialRequest)
 {
     // How long a watcher can still receive an older state of a key after reading that key itself, in milliseconds. The value is
     // an upper bound on the duration of the reads from which the node produces its notifications.
@@ -30,9 +28,7 @@ internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = nu
     /// Returns true if all watched keys must be read again, because changes may have been missed and the response does not list
     /// the affected keys.
     /// </summary>
-    public bool RequiresFullRead(WatchResponse response) =>
-        response is { IsNewChannel: true, Missed: null }
-        && (rules ?? Rules.Protocol).Watches.ListsAfterStart(_listedMs is not null);
+    public static bool RequiresFullRead(WatchResponse response) => response is { IsNewChannel: true, Missed: null };
 
     /// <summary>Processes a watch response from the node.</summary>
     /// <param name="response">The watch response.</param>

@@ -1,7 +1,6 @@
 using System.IO.Hashing;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Watch;
 
@@ -18,33 +17,30 @@ internal static class WatchedShards
     /// <param name="map">The cluster map, or null if a client has not connected yet.</param>
     /// <param name="cell">The number of the cell.</param>
     /// <param name="key">The watched key, or null for a watch of a prefix, which covers all shards.</param>
-    /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
-    public static ulong GetFingerprint(ClusterMap? map, int cell, Key? key, Rules? rules = null)
+    public static ulong GetFingerprint(ClusterMap? map, int cell, Key? key)
     {
         // A loss of state changes keys without any log entry. A cluster with only one cell reveals it through new logs.
         var incarnation = map is { Cells.Count: > 1 } ? Math.Max(1, map.FindCell(cell)?.Incarnation ?? 0) : 1;
-        if (map is null || (cell == 0 && incarnation == 1 && GetShards(map, key).All(shard => GetEpoch(shard) == 0)))
+        if (map is null || (cell == 0 && incarnation == 1 && GetShards(map, key).All(shard => map.Shards[shard].Epoch == 0)))
             return Unmoved;
         var writer = new ByteWriter(Votes.MaxMembers, map.Shards.Count);
         writer.WriteVarint(incarnation);
         foreach (var shard in GetShards(map, key).Where(shard => map.Shards[shard].Cell == cell))
         {
             writer.WriteInt32(shard);
-            writer.WriteVarint(GetEpoch(shard));
+            writer.WriteVarint(map.Shards[shard].Epoch); // The epoch reveals a shard that has left and returned.
             // The end of an import counts as a change. Until then, a pull can complete a write that no change log reports.
             writer.WriteByte(map.Shards[shard].Source is null ? (byte)0 : (byte)1);
         }
         return XxHash3.HashToUInt64(writer.WrittenSpan, seed: cell) | 1;
-
-        uint GetEpoch(int shard) => (rules ?? Rules.Protocol).Watches.GetFingerprintEpoch(map!.Shards[shard]);
     }
 
     /// <summary>Returns the fingerprint of every cell that serves a watched shard, by the number of the cell.</summary>
     /// <inheritdoc cref="GetFingerprint"/>
-    public static Dictionary<int, ulong> GetFingerprints(ClusterMap? map, Key? key, Rules? rules = null) =>
+    public static Dictionary<int, ulong> GetFingerprints(ClusterMap? map, Key? key) =>
         (map is null ? [0] : GetShards(map, key).Select(shard => map.Shards[shard].Cell).Distinct()).ToDictionary(
             cell => cell,
-            cell => GetFingerprint(map, cell, key, rules)
+            cell => GetFingerprint(map, cell, key)
         );
 
     /// <summary>Returns the key that a request watches, or null if it watches a prefix.</summary>

@@ -147,7 +147,7 @@ public sealed class CellWatchTests
     [Fact]
     public void ChangeLog_omits_the_rewrites_of_a_move_but_not_the_writes_that_follow()
     {
-        var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits(), Rules.Protocol);
+        var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits());
         log.StartEpoch(new Placement(1, Sealed));
         RecordVersion InTarget(ulong sequence) => new(new Ballot(2, 1, 0, 1), sequence);
         log.Add(Moving, Make.BlindWriteRecord(Make.Version(1, 1), "value").WithVersion(InTarget(1)));
@@ -160,7 +160,7 @@ public sealed class CellWatchTests
     [Fact]
     public void ChangeLog_reports_a_tombstone_that_keeps_the_version_of_an_expired_moved_value()
     {
-        var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits(), Rules.Protocol);
+        var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits());
         log.StartEpoch(new Placement(1, Sealed));
         var tombstone = new Record { Version = Make.Version(1, 1) }.WithVersion(SampleMaps.CreateVersion(epoch: 2));
 

@@ -130,12 +130,9 @@ public sealed class CrossCellReaderTests
         Assert.Equal(isBroken, Keys.Except(GetKeys(Finish())).Any());
     }
 
-    [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public void Read_misses_keys_only_when_a_response_may_continue_after_the_import_has_ended(bool isBroken)
+    [Fact]
+    public void Read_misses_no_keys_when_the_import_ends_during_a_response()
     {
-        _rules.ContinuesInNextEpoch = isBroken;
         Arrange(2, 1);
         // Each prefix takes one round, so the target lists the first prefix before it has all keys.
         Start(All, new RangeScope([Make.Bytes("k0"), Make.Bytes("k1")]));
@@ -145,7 +142,7 @@ public sealed class CrossCellReaderTests
         Arrange(2, 2);
         RunFor(500);
 
-        Assert.Equal(isBroken, Keys.Except(GetKeys(Finish())).Any());
+        Assert.Empty(Keys.Except(GetKeys(Finish())));
     }
 
     [Theory]
@@ -400,10 +397,6 @@ public sealed class CrossCellReaderTests
     private sealed class BreakableRules : RangeRules
     {
         public bool AcceptsAnyRole { get; set; }
-
-        public bool ContinuesInNextEpoch { get; set; }
-
-        public override bool EndsResponseWithEpoch => !ContinuesInNextEpoch && base.EndsResponseWithEpoch;
 
         public override bool CoversShard(bool isServed, uint? imported, uint? exported) =>
             base.CoversShard(isServed, imported, exported) || (AcceptsAnyRole && (imported ?? exported) is not null);

@@ -3,7 +3,6 @@ using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
-using Firecloud.Protocol.Safety;
 using Firecloud.Tests.Protocol;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -196,7 +195,7 @@ public sealed class PullTests
         Submit(1, commit);
 
         // The log has no entry for the lock, as after a restart or many other writes.
-        var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits(), Rules.Protocol);
+        var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits());
         log.StartEpoch(_target.Replicas.Configuration.Placement);
         log.Add(MovedKey, _target.Replicas.Stores[0].Get(MovedShard, MovedKey).Record, before);
         Assert.Equal([new Change(MovedKey, _target.ReplyTo(1)!.Chosen)], CellWatchTests.ReadChanges(log));

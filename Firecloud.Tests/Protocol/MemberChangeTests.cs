@@ -1,7 +1,6 @@
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Safety;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -205,14 +204,13 @@ public class MemberChangeTests
     [Fact]
     public void New_incarnation_exceeds_all_incarnations_of_earlier_epochs()
     {
-        var rules = Rules.Protocol;
-        var first = rules.Recovery.NextIncarnation(0, 1);
+        var first = CrashVector.NextIncarnation(0, 1);
         Assert.Equal(1, first);
         for (var count = 0; count < 1000; count++)
-            first = rules.Recovery.NextIncarnation(first, 1);
-        Assert.True(rules.Recovery.NextIncarnation(0, 2) > first);
-        Assert.True(rules.Recovery.NextIncarnation(first, 1) > first);
-        Assert.True(rules.Recovery.NextIncarnation(CrashVector.MaxIncarnation - 1, uint.MaxValue) <= CrashVector.MaxIncarnation);
+            first = CrashVector.NextIncarnation(first, 1);
+        Assert.True(CrashVector.NextIncarnation(0, 2) > first);
+        Assert.True(CrashVector.NextIncarnation(first, 1) > first);
+        Assert.True(CrashVector.NextIncarnation(CrashVector.MaxIncarnation - 1, uint.MaxValue) <= CrashVector.MaxIncarnation);
     }
 
     private static MemberSet GetJoiningMembers(Configuration configuration)

@@ -144,21 +144,15 @@ public sealed class WatchHubTests
     [Fact]
     public void ChangeLog_returns_recently_accepted_writes_to_a_new_watch()
     {
-        Assert.Single(PollChanges(Rules.Protocol).Changes);
-        Assert.Empty(PollChanges(new Rules { Watches = new MutantRules.WatchWithoutLookBack() }).Changes);
-
-        static ChangesResponse PollChanges(Rules rules)
-        {
-            var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits(), rules);
-            log.OnTick(0);
-            log.Add(Key, Make.BlindWriteRecord(Version(1), "v"));
-            log.OnRequest(new ChangesRequest(1, 1, 0, 0, 1, false));
-            var outbox = new ReplicaOutbox(4, 0, 1000);
-            log.SendDueResponses(outbox, 1);
-            var output = new List<ReplicaMessage>();
-            outbox.MoveTo(output);
-            return (ChangesResponse)Assert.Single(output).Message;
-        }
+        var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits());
+        log.OnTick(0);
+        log.Add(Key, Make.BlindWriteRecord(Version(1), "v"));
+        log.OnRequest(new ChangesRequest(1, 1, 0, 0, 1, false));
+        var outbox = new ReplicaOutbox(4, 0, 1000);
+        log.SendDueResponses(outbox, 1);
+        var output = new List<ReplicaMessage>();
+        outbox.MoveTo(output);
+        Assert.Single(((ChangesResponse)Assert.Single(output).Message).Changes);
     }
 
     [Fact]

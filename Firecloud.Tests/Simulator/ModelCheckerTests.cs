@@ -1,6 +1,5 @@
 // Tests that the model checker finds no violation in the correct protocol, and that it detects deliberately broken protocol
 // variants (mutants). Each search covers a small, bounded configuration (a scope).
-using Firecloud.Simulator.Cells;
 using Firecloud.Simulator.ModelChecker;
 using Firecloud.Simulator.Simulation;
 using Xunit;
@@ -96,11 +95,7 @@ public sealed class ModelCheckerTests
     public void Every_injected_protocol_bug_is_model_checked_or_has_a_documented_exemption()
     {
         // The model has no transactions and a single cell.
-        var mutants = Mutant
-            .All.Except(TransactionMutants.All)
-            .Except(GroupMutants.All)
-            .Except(MoveMutants.All)
-            .Except(OutageSwarms.Mutants);
+        var mutants = Mutant.SingleCell;
         Assert.Equal(mutants.Select(t => t.Name).Order(), NamedScope.ByMutant.Keys.Concat(NotModelled.Keys).Order());
         Assert.Equal(ModelRules.ByMutant.Keys.Order(), NamedScope.ByMutant.Keys.Order());
     }

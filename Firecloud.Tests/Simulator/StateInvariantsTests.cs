@@ -2,7 +2,6 @@
 // observe them.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Simulation;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
@@ -32,9 +31,11 @@ public sealed class StateInvariantsTests
     [InlineData(nameof(StateInvariant.ReportedVersionsAreChosen), "GetReturnsUnchosenWrite")]
     [InlineData(nameof(StateInvariant.RequestsAreDecidedOnce), "RetryIgnoresDedupWatermark")]
     [InlineData(nameof(StateInvariant.PurgedTombstonesAreAcceptedByAll), "PurgeTombstoneAfterQuorum")]
-    [InlineData(nameof(StateInvariant.ChosenVersionsAreDurable), "RespondBeforeSync")]
     [InlineData(nameof(StateInvariant.IndexListsAllRecords), "CopyWithoutIndexRow")]
-    public void Injected_protocol_bug_violates_the_expected_invariant_in_random_simulations(string invariant, string mutant)
+    public void Injected_protocol_bug_violates_the_expected_invariant_in_random_simulations(string invariant, string mutant) =>
+        AssertViolated(invariant, mutant);
+
+    internal static void AssertViolated(string invariant, string mutant)
     {
         var expected = Enum.Parse<StateInvariant>(invariant);
         for (var seed = 0ul; seed < MaxSchedules; seed++)
@@ -43,17 +44,6 @@ public sealed class StateInvariantsTests
                 return;
         }
         Assert.Fail($"The mutant {mutant} did not violate {invariant} within {MaxSchedules} schedules.");
-    }
-
-    [Fact]
-    public void Invariants_detect_a_record_whose_ballot_exceeds_the_promise()
-    {
-        Assert.Null(Scripts.Run("UnacceptedRecordAbovePromise", Rules.Protocol).Simulation.Invariants!.FirstViolated);
-        Assert.False(
-            Scripts
-                .Run("UnacceptedRecordAbovePromise", Mutant.GetByName("UnacceptedRecordAbovePromise").CreateRules())
-                .Simulation.Invariants!.Holds(StateInvariant.RecordsAreBelowPromises)
-        );
     }
 
     [Fact]

@@ -20,6 +20,8 @@
   href: wire-format.md
 - name: Testing
   href: testing.md
+- name: Simulator reference
+  href: simulator-reference.md
 - name: Fault injection
   href: fault-injection.md
 - name: Performance

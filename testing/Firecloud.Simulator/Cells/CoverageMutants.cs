@@ -8,14 +8,7 @@ namespace Firecloud.Simulator.Cells;
 internal static class CoverageMutants
 {
     public static IReadOnlyList<Mutant> All { get; } =
-    [
-        ForRanges<ListOnlySource>(),
-        ForRanges<ListOnlyTarget>(),
-        ForWatches<FingerprintOmitsArrival>(),
-        ForWatches<IgnoreFingerprintChange>(),
-        ForWatches<ResumeAcrossMove>(),
-        ForWatches<ReportFromBothCells>(),
-    ];
+    [ForRanges<ListOnlySource>(), ForRanges<ListOnlyTarget>(), ForWatches<ReportFromBothCells>()];
 
     private static Mutant ForRanges<T>()
         where T : RangeRules, new() =>
@@ -33,21 +26,6 @@ internal static class CoverageMutants
     private sealed class ListOnlyTarget : RangeRules
     {
         public override bool CoversShard(bool isServed, uint? imported, uint? exported) => isServed || imported is not null;
-    }
-
-    private sealed class FingerprintOmitsArrival : WatchRules
-    {
-        public override uint GetFingerprintEpoch(ShardLocation location) => 0;
-    }
-
-    private sealed class IgnoreFingerprintChange : WatchRules
-    {
-        public override bool RevealsMove(bool hasFingerprintChanged) => false;
-    }
-
-    private sealed class ResumeAcrossMove : WatchRules
-    {
-        public override bool CanResume(bool hasSameFingerprints) => true;
     }
 
     private sealed class ReportFromBothCells : WatchRules

@@ -13,8 +13,6 @@ internal static class MoveMutants
         Create<ServeSealedShard>(MoveSwarms.LateEpochs),
         Create<PullBeforeSeal>(MoveSwarms.LateEpochs),
         Create<PullAfterRelease>(MoveSwarms.LatePulls),
-        Create<PullFromSingleReplica>(MoveSwarms.RandomFaults),
-        Create<PullWithoutWriteBack>(MoveSwarms.Retries),
         Create<PullDropsDedupList>(MoveSwarms.Retries),
         Create<PullDropsPurgeWatermark>(MoveSwarms.Retries),
         Create<BlindWriteWhileImporting>(MoveSwarms.LateEpochs),
@@ -24,9 +22,6 @@ internal static class MoveMutants
         Create<KeepRecordFromEarlierMove>(MoveSwarms.Returns),
         Create<ArrivalWithoutPurgeWatermark>(MoveSwarms.Retries),
         Create<SealedRecordIsDecided>(MoveSwarms.Retries),
-        Create<RetryWithFreshIdentity>(MoveSwarms.Retries),
-        Create<ReleaseBeforeCopy>(MoveSwarms.Retries),
-        Create<RemoveWithoutConfirmation>(MoveSwarms.Drains),
         .. SuspensionMutants.All,
     ];
 
@@ -49,16 +44,6 @@ internal static class MoveMutants
     {
         public override bool ServesPull(Placement placement, int shard, uint moveEpoch) =>
             placement.Map.Shards[shard].Epoch == moveEpoch && placement.Map.Shards[shard].Cell != placement.Cell;
-    }
-
-    private sealed class PullFromSingleReplica : MoveRules
-    {
-        public override MemberSet GetPullSources(MemberSet quorum) => MemberSet.Of(quorum.Max());
-    }
-
-    private sealed class PullWithoutWriteBack : MoveRules
-    {
-        public override bool RewritesPulledRecord => false;
     }
 
     private sealed class PullDropsDedupList : MoveRules
@@ -116,20 +101,5 @@ internal static class MoveMutants
     private sealed class SealedRecordIsDecided : MoveRules
     {
         public override bool IsUndecidedInPage(ShardRole role, Record record) => false;
-    }
-
-    private sealed class RetryWithFreshIdentity : MoveRules
-    {
-        public override bool KeepsRequestId => false;
-    }
-
-    private sealed class ReleaseBeforeCopy : MoveRules
-    {
-        public override bool CanRelease(bool isCopyComplete) => true;
-    }
-
-    private sealed class RemoveWithoutConfirmation : MoveRules
-    {
-        public override bool AwaitsDrainConfirmations => false;
     }
 }

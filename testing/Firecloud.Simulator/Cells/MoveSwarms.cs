@@ -212,7 +212,7 @@ internal static class MoveSwarms
             }
         );
 
-    /// <summary>Gets the swarm that uses one of the other swarms for each run. It prefers those with short runs.</summary>
+    /// <summary>Gets the swarm that uses one of the move swarms for each run. It prefers those with short runs.</summary>
     public static Swarm Mixed { get; } = new("moves", (options, r) =>
         {
             var swarm = r.Next(96) switch

@@ -7,7 +7,7 @@ namespace Firecloud.Simulator.Cells;
 /// <summary>Defines the swarms (simulation profiles) with a <see cref="CellOutage"/>, and the mutants that they detect.</summary>
 internal static class OutageSwarms
 {
-    /// <summary>Gets the swarm in which the outage is the only fault, so that the other cells must complete everything.</summary>
+    /// <summary>Gets the swarm in which only one whole cell fails, so that the other cells must complete everything.</summary>
     public static Swarm Outage { get; } = new("cell-outage", (_, r) => CreateOptions(r)) { VariesVotes = false };
 
     /// <summary>Gets the swarm in which the hosts of groups also stall, so that owners resolve their prepared commits.</summary>
@@ -27,13 +27,7 @@ internal static class OutageSwarms
 
     public static IReadOnlyList<Swarm> All { get; } = [Outage, Stalls];
 
-    public static IReadOnlyList<Mutant> Mutants { get; } =
-    [
-        Create<GlobalBackupList>(Outage),
-        Create<SlotInRandomCell>(Outage),
-        Create<CommitWithoutLeader>(Stalls),
-        new(nameof(OneSlotPerGroup), () => new Rules { Groups = new OneSlotPerGroup() }) { PreferredSwarm = Outage },
-    ];
+    public static IReadOnlyList<Mutant> Mutants { get; } = [Create<SlotInRandomCell>(Outage)];
 
     private static Mutant Create<T>(Swarm swarm)
         where T : TransactionRules, new() =>
@@ -92,23 +86,8 @@ internal static class OutageSwarms
         };
     }
 
-    private sealed class GlobalBackupList : TransactionRules
-    {
-        public override int GetBackupListShard(int shard) => 0;
-    }
-
     private sealed class SlotInRandomCell : TransactionRules
     {
         public override UInt128 GetSlotName(Key key, UInt128 random) => (random << 64) | random;
-    }
-
-    private sealed class CommitWithoutLeader : TransactionRules
-    {
-        public override bool CommitsPrepared(bool hasLeaderCommitted) => true;
-    }
-
-    private sealed class OneSlotPerGroup : GroupRules
-    {
-        public override bool SeparatesCells => false;
     }
 }

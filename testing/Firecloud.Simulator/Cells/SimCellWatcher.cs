@@ -85,7 +85,7 @@ internal sealed class SimCellWatcher(Simulation.Simulation simulation, ClusterMa
         foreach (var cell in coverage.Cells.Where(cell => !_followers.Exists(follower => follower.Cell == cell)))
         {
             var request = new WatchRequest(_isExactKey ? Keys[0].Bytes : [], 0, 0, coverage.GetToken(cell));
-            _followers.Add(new Follower(cell, new WatchReader(request with { IsExactKey = _isExactKey }, simulation.Rules)));
+            _followers.Add(new Follower(cell, new WatchReader(request with { IsExactKey = _isExactKey })));
         }
         // A server's watch continues without a stalled cell, which any cell may appear to be.
         var maySkip = _onlyChanges && _skipsStalledCells;

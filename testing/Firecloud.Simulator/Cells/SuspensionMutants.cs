@@ -8,7 +8,7 @@ namespace Firecloud.Simulator.Cells;
 internal static class SuspensionMutants
 {
     public static IReadOnlyList<Mutant> All { get; } =
-    [Create<BootstrapOverLostCell>(), Create<ServeLostShards>(), Create<ServeAfterForcedRecovery>(), Create<ResumeInNextEpoch>()];
+    [Create<BootstrapOverLostCell>(), Create<ServeAfterForcedRecovery>(), Create<ResumeInNextEpoch>()];
 
     private static Mutant Create<T>()
         where T : SuspensionRules, new() =>
@@ -17,11 +17,6 @@ internal static class SuspensionMutants
     private sealed class BootstrapOverLostCell : SuspensionRules
     {
         public override bool ReplacesLostCell(ulong declaredClusterId) => false;
-    }
-
-    private sealed class ServeLostShards : SuspensionRules
-    {
-        public override bool AwaitsOperator(Placement placement) => false;
     }
 
     private sealed class ServeAfterForcedRecovery : SuspensionRules

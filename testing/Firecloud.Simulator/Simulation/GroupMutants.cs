@@ -9,17 +9,10 @@ internal static class GroupMutants
 {
     public static IReadOnlyList<Mutant> All { get; } =
     [
-        new(nameof(CheckOnlyAddedKeys), () => new Rules { Transactions = new CheckOnlyAddedKeys() })
-        {
-            PreferredSwarm = GroupSwarms.Scripts,
-        },
         Create<KeepWrongGuess>(GroupSwarms.Scripts),
         Create<WatchIgnoresGroup>(GroupSwarms.Watches),
         Create<WatchIgnoresDeletion>(GroupSwarms.Watches),
         Create<KeepAbortedWrites>(GroupSwarms.Scripts),
-        Create<ReturnUncommittedReads>(GroupSwarms.Fences),
-        Create<ContinueAfterUnknown>(GroupSwarms.Fences),
-        CreateForFences<FenceOtherRequest>(),
         CreateForFences<SkipFenceAfterEviction>(),
     ];
 
@@ -29,11 +22,6 @@ internal static class GroupMutants
     private static Mutant CreateForFences<T>()
         where T : AtMostOnceRules, new() =>
         new(typeof(T).Name, () => new Rules { AtMostOnce = new T() }) { PreferredSwarm = GroupSwarms.Fences };
-
-    private sealed class CheckOnlyAddedKeys : TransactionRules
-    {
-        public override T[] GetKeysToCheck<T>(T[] all, T[] acquired) => acquired;
-    }
 
     private sealed class KeepWrongGuess : GroupRules
     {
@@ -55,21 +43,6 @@ internal static class GroupMutants
     private sealed class KeepAbortedWrites : GroupRules
     {
         public override void Undo(KeyTransaction changes, KeyTransaction savepoint) { }
-    }
-
-    private sealed class ReturnUncommittedReads : GroupRules
-    {
-        public override OperationResult GetResultWithoutWrites() => OperationResult.Applied;
-    }
-
-    private sealed class ContinueAfterUnknown : GroupRules
-    {
-        public override UnknownWrite? GetWriteToFence(in OperationResult result) => null;
-    }
-
-    private sealed class FenceOtherRequest : AtMostOnceRules
-    {
-        public override RequestId GetFenceId(UnknownWrite write) => write.Id with { Client = ~write.Id.Client };
     }
 
     // The owner then reports an unknown outcome for every fence of the write, so the connection stays blocked.

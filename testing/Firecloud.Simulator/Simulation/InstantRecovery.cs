@@ -48,7 +48,7 @@ internal static class InstantRecovery
         var acceptedBy = others.Where(n =>
             n.Store.Get(shard, key) is { IsUnaccepted: false } s && s.Record.Version == newest.Version
         );
-        if (rules.Ballots.PromisesOnCopy)
+        if (rules.Ballots is not MutantRules.CopyWithoutPromise)
             node.Store.RaisePromised(shard, newest.Version.Ballot);
         var isUnaccepted = !node.Configuration.Votes.IsQuorum([.. acceptedBy.Select(n => n.Id)]);
         node.Store.Replace(shard, key, node.Store.GetMetadata(shard, key), new StoredRecord(newest, isUnaccepted));

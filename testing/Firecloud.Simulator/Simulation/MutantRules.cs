@@ -23,16 +23,6 @@ internal static class MutantRules
         public override bool IsSameLog(ulong remote, ulong local) => true;
     }
 
-    internal sealed class ResumeTokenSkipsUnsettledEntries : WatchRules
-    {
-        public override long GetTokenPosition(long firstUnsettled, long next) => next;
-    }
-
-    internal sealed class WatchWithoutLookBack : WatchRules
-    {
-        public override int GetLookBackEntries(int retainedEntries) => 0;
-    }
-
     internal sealed class TwoVotesFormQuorum : QuorumRules
     {
         public override bool IsQuorum(Votes votes, MemberSet members) => votes.CountVotes(members) >= 2;
@@ -41,18 +31,6 @@ internal static class MutantRules
     internal sealed class HalfOfMembersFormQuorum : QuorumRules
     {
         public override bool IsQuorum(Votes votes, MemberSet members) => 2 * members.Count >= votes.Members;
-    }
-
-    // Simulates a coordinator that identifies a response by the link it arrived on, so that a duplicate over a different link
-    // counts as a second vote.
-    internal sealed class CountDuplicateResponses : QuorumRules
-    {
-        private readonly HashSet<ReplicaResponse> _seen = new(ReferenceEqualityComparer.Instance);
-
-        public override int GetSender(ReplicaResponse response) =>
-            _seen.Add(response) ? response.From
-            : response.From == 0 ? 1
-            : 0;
     }
 
     internal sealed class CountStaleIncarnationVotes : QuorumRules
@@ -65,15 +43,11 @@ internal static class MutantRules
         public override bool CountsAsAccepted(in StoredRecord stored) => true;
     }
 
-    internal sealed class UseStaleIncarnationRecords : QuorumRules
-    {
-        public override MemberSet GetUsableResponders(MemberSet counted, MemberSet responded) => responded;
-    }
+    /// <summary>Makes <see cref="SimStore"/> and <see cref="InstantRecovery"/> allow a record above the promise.</summary>
+    internal abstract class CopyWithoutPromise : BallotRules;
 
-    internal sealed class UnacceptedRecordAbovePromise : BallotRules
+    internal sealed class UnacceptedRecordAbovePromise : CopyWithoutPromise
     {
-        public override bool PromisesOnCopy => false;
-
         public override bool HasLostOwnership(RecordVersion newest, Ballot currentBallot) => false;
 
         public override bool IsBelowStoredBallot(Ballot ballot, RecordVersion stored) => false;
@@ -83,10 +57,8 @@ internal static class MutantRules
     /// Lets repair store a record without raising the promised ballot, and disables the replica's check of the record's ballot.
     /// The only remaining safeguard is that an owner steps down when it sees a record with a higher ballot than its own.
     /// </summary>
-    internal sealed class OnlyOwnerChecksRecordBallot : BallotRules
+    internal sealed class OnlyOwnerChecksRecordBallot : CopyWithoutPromise
     {
-        public override bool PromisesOnCopy => false;
-
         public override bool IsBelowStoredBallot(Ballot ballot, RecordVersion stored) => false;
     }
 
@@ -94,10 +66,8 @@ internal static class MutantRules
     /// Lets repair store a record without raising the promised ballot, and disables the owner's check of the record's ballot. The
     /// only remaining safeguard is that a replica rejects an Accept whose ballot is lower than that of the stored record.
     /// </summary>
-    internal sealed class OnlyReplicaChecksRecordBallot : BallotRules
+    internal sealed class OnlyReplicaChecksRecordBallot : CopyWithoutPromise
     {
-        public override bool PromisesOnCopy => false;
-
         public override bool HasLostOwnership(RecordVersion newest, Ballot currentBallot) => false;
     }
 
@@ -107,54 +77,14 @@ internal static class MutantRules
             operation is ReplicaOperation.Accept or ReplicaOperation.Confirm;
     }
 
-    internal sealed class RespondBeforeSync : DurabilityRules
-    {
-        public override bool SyncsBeforeResponding => false;
-    }
-
-    internal sealed class ReadUnsyncedRecord : DurabilityRules
-    {
-        public override bool WaitsForRecordSync => false;
-    }
-
-    internal sealed class ConfirmUnsyncedPromise : DurabilityRules
-    {
-        public override bool WaitsForPromiseSync => false;
-    }
-
     internal sealed class KeepBallotAcrossEpochs : ReconfigurationRules
     {
         public override bool IsSameEpoch(uint remote, uint local) => true;
     }
 
-    internal sealed class BallotWithoutBootId : BallotRules
-    {
-        public override ulong GetBallotBootId(ulong boot) => 1;
-    }
-
-    internal sealed class GetWithoutConfirm : ReadRules
-    {
-        public override bool NeedsConfirm => false;
-    }
-
-    internal sealed class GetJoinsEarlierConfirm : ReadRules
-    {
-        public override bool SealsConfirms => false;
-    }
-
     internal sealed class GetReturnsUnchosenWrite : ReadRules
     {
         public override bool IsChosen(Record record, RecordVersion chosenUpTo) => true;
-    }
-
-    internal sealed class PrepareWithoutWriteBack : ReadRules
-    {
-        public override bool PrepareNeedsAgreement => false;
-    }
-
-    internal sealed class ReadWithoutQuorumAgreement : ReadRules
-    {
-        public override bool ReadNeedsAgreement => false;
     }
 
     internal sealed class TreatWithheldValueAsAbsent : ReadRules
@@ -192,11 +122,6 @@ internal static class MutantRules
     internal sealed class IgnoreGatewayEviction : AtMostOnceRules
     {
         public override bool WasSentSince(Request request, ulong trackedSinceSequence) => true;
-    }
-
-    internal sealed class StartAfterGatewayEviction : AtMostOnceRules
-    {
-        public override bool MayStartAfterWaiting(bool isGatewayEvicted) => true;
     }
 
     internal sealed class FirstAttemptUnderAnyBallot : AtMostOnceRules
@@ -252,19 +177,7 @@ internal static class MutantRules
     // still reports the failure as final, although an earlier attempt may yet succeed.
     internal sealed class RetryDoesNotRecordFailedCondition : AtMostOnceRules
     {
-        public override bool RecordsFailedCondition(bool isFirstAttempt) => false;
-
         public override bool IsFailedConditionFinal(Reply reply, int attempts) => reply.Attempt == attempts;
-    }
-
-    internal sealed class SkipIncarnationRegistration : RecoveryRules
-    {
-        public override bool RegistersIncarnations => false;
-    }
-
-    internal sealed class RecoverStalePurgeWatermark : RecoveryRules
-    {
-        public override RecordVersion GetPurgeWatermark(StateChunk chunk) => RecordVersion.None;
     }
 
     internal sealed class PurgeTombstoneAfterQuorum : PurgingRules
@@ -287,16 +200,6 @@ internal static class MutantRules
     internal sealed class AbsentKeyOmitsDedupWatermark : PurgingRules
     {
         public override Record CreateAbsentRecord(RecordVersion purgeWatermark) => Record.None;
-    }
-
-    internal sealed class RewriteRejectedRecord : PurgingRules
-    {
-        public override bool RewritesOnlyNewest => false;
-    }
-
-    internal sealed class ExpireWithoutTombstone : ExpirationRules
-    {
-        public override bool WritesExpiry => false;
     }
 
     internal sealed class ExpireByReaderClock : ExpirationRules
@@ -364,42 +267,9 @@ internal static class MutantRules
         public override bool CanTransitionTo(ConfigurationRecord record, Votes votes) => true;
     }
 
-    internal sealed class WatchReportsUnchosenWrite : WatchRules
-    {
-        public override OperationResult GetReportedState(in OperationResult read, RecordVersion accepted) =>
-            read.Chosen < accepted ? read with { Version = accepted } : read;
-    }
-
-    internal sealed class ReuseListingFromBeforeWatch : WatchRules
-    {
-        public override bool ListsAfterStart(bool hasListed) => !hasListed;
-    }
-
-    internal sealed class CountMemberWithMissingEntries : WatchRules
-    {
-        public override bool CountsAfterMissingEntries(bool isHarmless, Votes votes, MemberSet counting) =>
-            isHarmless || votes.IsQuorum(counting);
-    }
-
-    internal sealed class IgnoreLateFirstWrite : WatchRules
-    {
-        public override RecordVersion ReportedUpTo(RecordVersion chosen, RecordVersion abandoned) =>
-            RecordVersion.Max(chosen, abandoned);
-    }
-
-    internal sealed class CountAdoptedLeaseFromTakeover : ExpirationRules
-    {
-        public override bool TracksAdoptedLeases => false;
-    }
-
     internal sealed class RangeReturnsUndecidedKey : RangeRules
     {
         public override bool IsUndecided(in ScannedKey key) => false;
-    }
-
-    internal sealed class RangeBeyondShortestPage : RangeRules
-    {
-        public override bool EndsMerge(bool isShortest) => !isShortest;
     }
 
     internal sealed class RangeReturnsExpiredValue : RangeRules

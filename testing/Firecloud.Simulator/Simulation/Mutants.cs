@@ -1,5 +1,3 @@
-// The list of all mutants. Tests verify that the simulator detects each mutant, and docs/internals/protocol.md describes the rule
-// that each mutant disables.
 using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Cells;
 using static Firecloud.Simulator.Simulation.MutantRules;
@@ -7,37 +5,22 @@ using static Firecloud.Simulator.Simulation.MutantRules;
 namespace Firecloud.Simulator.Simulation;
 
 /// <summary>A variant of the protocol in which one safety rule is deliberately disabled.</summary>
-/// <param name="Name">The name of the mutant, as listed in docs/internals/protocol.md.</param>
+/// <param name="Name">The name of the mutant, which <c>scripts/sim.sh --mutant</c> accepts.</param>
 /// <param name="CreateRules">
 /// A factory that creates the rules for one run. Each run needs a new instance, because some mutants keep state.
 /// </param>
 internal sealed record Mutant(string Name, Func<Rules> CreateRules)
 {
-    public static IReadOnlyList<Mutant> All { get; } =
+    /// <summary>Gets the mutants that need neither transactions nor several cells.</summary>
+    public static IReadOnlyList<Mutant> SingleCell { get; } =
     [
         new("TwoVotesFormQuorum", () => new Rules { Quorums = new TwoVotesFormQuorum() }),
         new("HalfOfMembersFormQuorum", () => new Rules { Quorums = new HalfOfMembersFormQuorum() }),
-        new("CountDuplicateResponses", () => new Rules { Quorums = new CountDuplicateResponses() }),
         new("CountStaleIncarnationVotes", () => new Rules { Quorums = new CountStaleIncarnationVotes() }),
         new("CountUnacceptedRecords", () => new Rules { Quorums = new CountUnacceptedRecords() }),
-        new("UseStaleIncarnationRecords", () => new Rules { Quorums = new UseStaleIncarnationRecords() }),
-        new("UnacceptedRecordAbovePromise", () => new Rules { Ballots = new UnacceptedRecordAbovePromise() }),
         new("PrepareWithoutPromise", () => new Rules { Ballots = new PrepareWithoutPromise() }),
         new("KeepBallotAcrossEpochs", () => new Rules { Reconfiguration = new KeepBallotAcrossEpochs() }),
-        new("BallotWithoutBootId", () => new Rules { Ballots = new BallotWithoutBootId() }),
-        new("ReadUnsyncedRecord", () => new Rules { Durability = new ReadUnsyncedRecord() })
-        {
-            PreferredSwarm = Swarms.ReadingUnsynced,
-        },
-        new("ConfirmUnsyncedPromise", () => new Rules { Durability = new ConfirmUnsyncedPromise() })
-        {
-            PreferredSwarm = Swarms.ReadingUnsynced,
-        },
-        new("GetWithoutConfirm", () => new Rules { Reads = new GetWithoutConfirm() }),
-        new("GetJoinsEarlierConfirm", () => new Rules { Reads = new GetJoinsEarlierConfirm() }),
         new("GetReturnsUnchosenWrite", () => new Rules { Reads = new GetReturnsUnchosenWrite() }),
-        new("PrepareWithoutWriteBack", () => new Rules { Reads = new PrepareWithoutWriteBack() }),
-        new("ReadWithoutQuorumAgreement", () => new Rules { Reads = new ReadWithoutQuorumAgreement() }),
         new("TreatWithheldValueAsAbsent", () => new Rules { Reads = new TreatWithheldValueAsAbsent() })
         {
             PreferredSwarm = Swarms.LargeValues,
@@ -50,10 +33,6 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         {
             PreferredSwarm = Swarms.GatewayEviction,
         },
-        new("StartAfterGatewayEviction", () => new Rules { AtMostOnce = new StartAfterGatewayEviction() })
-        {
-            PreferredSwarm = OverloadSwarms.Eviction,
-        },
         new("FirstAttemptUnderAnyBallot", () => new Rules { AtMostOnce = new FirstAttemptUnderAnyBallot() }),
         new("RetryBelowFirstAttemptBallot", () => new Rules { AtMostOnce = new RetryBelowFirstAttemptBallot() }),
         new("IgnoreOvertakenFirstAttempt", () => new Rules { AtMostOnce = new IgnoreOvertakenFirstAttempt() }),
@@ -61,15 +40,6 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         new("BlindWriteOmitsDedupWatermark", () => new Rules { AtMostOnce = new BlindWriteOmitsDedupWatermark() }),
         new("RetryIgnoresDedupWatermark", () => new Rules { AtMostOnce = new RetryIgnoresDedupWatermark() }),
         new("TrustUnrecordedFailedCondition", () => new Rules { AtMostOnce = new TrustUnrecordedFailedCondition() }),
-        new("RetryDoesNotRecordFailedCondition", () => new Rules { AtMostOnce = new RetryDoesNotRecordFailedCondition() }),
-        new("SkipIncarnationRegistration", () => new Rules { Recovery = new SkipIncarnationRegistration() })
-        {
-            PreferredSwarm = Swarms.Recovering,
-        },
-        new("RecoverStalePurgeWatermark", () => new Rules { Recovery = new RecoverStalePurgeWatermark() })
-        {
-            PreferredSwarm = Swarms.Deleting,
-        },
         new("PurgeTombstoneAfterQuorum", () => new Rules { Purging = new PurgeTombstoneAfterQuorum() })
         {
             PreferredSwarm = Swarms.Deleting,
@@ -85,14 +55,6 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         new("AbsentKeyOmitsDedupWatermark", () => new Rules { Purging = new AbsentKeyOmitsDedupWatermark() })
         {
             PreferredSwarm = Swarms.Deleting,
-        },
-        new("RewriteRejectedRecord", () => new Rules { Purging = new RewriteRejectedRecord() })
-        {
-            PreferredSwarm = Swarms.Deleting,
-        },
-        new("ExpireWithoutTombstone", () => new Rules { Expiration = new ExpireWithoutTombstone() })
-        {
-            PreferredSwarm = Swarms.Expiring,
         },
         new("ExpireByReaderClock", () => new Rules { Expiration = new ExpireByReaderClock() })
         {
@@ -117,7 +79,6 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
             PreferredSwarm = Swarms.Expiring,
         },
         new("TrustReplicaExpirationReport", () => new Rules { Expiration = new TrustReplicaExpirationReport() }),
-        new("RespondBeforeSync", () => new Rules { Durability = new RespondBeforeSync() }) { PreferredSwarm = Swarms.Crashing },
         new("RejoinWithOldStore", () => new Rules { Reconfiguration = new RejoinWithOldStore() })
         {
             PreferredSwarm = Swarms.MembershipChanges,
@@ -134,39 +95,11 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         {
             PreferredSwarm = WatchSwarms.ResumingAfterRestarts,
         },
-        new("ResumeTokenSkipsUnsettledEntries", () => new Rules { Watches = new ResumeTokenSkipsUnsettledEntries() })
-        {
-            PreferredSwarm = WatchSwarms.Resuming,
-        },
-        new("WatchReportsUnchosenWrite", () => new Rules { Watches = new WatchReportsUnchosenWrite() })
-        {
-            PreferredSwarm = WatchSwarms.Watching,
-        },
-        new("ReuseListingFromBeforeWatch", () => new Rules { Watches = new ReuseListingFromBeforeWatch() })
-        {
-            PreferredSwarm = WatchSwarms.Watching,
-        },
-        new("CountMemberWithMissingEntries", () => new Rules { Watches = new CountMemberWithMissingEntries() })
-        {
-            PreferredSwarm = WatchSwarms.Overflowing,
-        },
-        new("IgnoreLateFirstWrite", () => new Rules { Watches = new IgnoreLateFirstWrite() })
-        {
-            PreferredSwarm = WatchSwarms.Stalling,
-        },
-        new("CountAdoptedLeaseFromTakeover", () => new Rules { Expiration = new CountAdoptedLeaseFromTakeover() })
-        {
-            PreferredSwarm = Swarms.Leasing,
-        },
         new("ReconfigureWithoutQuorumOverlap", () => new Rules { Reconfiguration = new ReconfigureWithoutQuorumOverlap() })
         {
             PreferredSwarm = Swarms.VoteChanges,
         },
         new("RangeReturnsUndecidedKey", () => new Rules { Ranges = new RangeReturnsUndecidedKey() })
-        {
-            PreferredSwarm = RangeSwarms.DivergentPages,
-        },
-        new("RangeBeyondShortestPage", () => new Rules { Ranges = new RangeBeyondShortestPage() })
         {
             PreferredSwarm = RangeSwarms.DivergentPages,
         },
@@ -178,10 +111,20 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         {
             PreferredSwarm = RangeSwarms.DivergentPages,
         },
+        .. PatchedMutants.SingleCell,
+    ];
+
+    public static IReadOnlyList<Mutant> All { get; } =
+    [
+        .. SingleCell,
         .. TransactionMutants.All,
+        .. PatchedMutants.Transactions,
+        .. PatchedMutants.Groups,
         .. GroupMutants.All,
         .. OutageSwarms.Mutants,
         .. MoveMutants.All,
+        .. PatchedMutants.SeveralCells,
+        .. PatchedMutants.UnitTested,
     ];
 
     /// <summary>
@@ -189,6 +132,23 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
     /// swarm also detects most mutants, but needs too many runs for a test.
     /// </summary>
     public Swarm PreferredSwarm { get; init; } = Swarms.StaleOwners;
+
+    /// <summary>Gets the changes to the source code. A mutant with patches runs only in <see cref="PatchedProtocol"/>.</summary>
+    public IReadOnlyList<Patch> Patches { get; init; } = [];
+
+    /// <summary>Gets the fault that the patches introduce.</summary>
+    public string? Description { get; init; }
+
+    /// <summary>Gets the name of the test that detects a patched mutant if the simulator cannot.</summary>
+    public string? UnitTest { get; init; }
+
+    public bool IsPatched => Patches.Count > 0;
+
+    /// <summary>Gets the names of the scripted schedules that detect this mutant.</summary>
+    public IEnumerable<string> ScriptNames => Scripts.ByName.Keys.Where(script => Scripts.GetMutantName(script) == Name);
+
+    /// <summary>Gets a value indicating whether the tests rely on random schedules to detect this mutant.</summary>
+    public bool NeedsSeed => UnitTest is null && !ScriptNames.Any();
 
     /// <summary>Runs one simulation of this mutant with the given seed, using <see cref="PreferredSwarm"/>.</summary>
     public SimResult RunFocused(ulong seed) => Run(seed, PreferredSwarm);
@@ -198,7 +158,12 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
 
     /// <summary>Runs one simulation of this mutant with the given seed.</summary>
     public SimResult Run(ulong seed, Swarm? swarm = null, List<string>? log = null) =>
-        new Simulation(seed, swarm, CreateRules()) { Log = log }.Run();
+        WithPatches(() => new Simulation(seed, swarm, CreateRules()) { Log = log }.Run());
+
+    public SimResult RunScript(string script) => WithPatches(() => Scripts.Run(script, CreateRules()));
+
+    /// <summary>Calls a function while the patches of this mutant are enabled on the current thread.</summary>
+    public T WithPatches<T>(Func<T> function) => IsPatched ? PatchedProtocol.WithMutant(Name, function) : function();
 
     public static Mutant GetByName(string name) =>
         All.FirstOrDefault(t => t.Name == name)

@@ -120,8 +120,10 @@ internal sealed class Script
     public void Fence(ClientOperation write, int node, Ballot firstAttemptBallot)
     {
         var unknown = new UnknownWrite(write.Key, Id(write), 1, firstAttemptBallot, RecordVersion.None);
-        var (id, mode) = (Simulation.Rules.AtMostOnce.GetFenceId(unknown), RequestMode.MustOwn | RequestMode.RequireHigherBallot);
-        var fence = new Request(id, write.Key, Operation.Fence, 2, firstAttemptBallot, RecordVersion.None, mode);
+        var gateway = new Gateway(Simulation.Configuration, -1, ClientNumber, Simulation.Options.Gateway, Simulation.Random);
+        gateway.Submit(new PendingCall(write.Key, Operation.Fence, timeoutMs: 5000) { Fences = unknown });
+        var fence = gateway.Outbox.SelectMany(requests => requests).Single();
+        fence = fence with { Mode = fence.Mode | RequestMode.MustOwn };
         Deliver(node, new RequestBatch(ClientNumber, ++_serial, [fence]));
         DeliverAll();
         (write.Result, write.ReturnedAt) = (OperationResult.Refused(RefusalCode.TimedOut, "The write was fenced."), ++_time);

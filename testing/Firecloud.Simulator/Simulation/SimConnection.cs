@@ -77,7 +77,7 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
     private void Fence(UnknownWrite write, List<SimCommand> commands, bool isDirect, Action finished)
     {
         var fence = Phase.CreateFence(write, host.TimeoutMs);
-        simulation.Invariants?.FencedRequests.Add(simulation.Rules.AtMostOnce.GetFenceId(write));
+        simulation.Invariants?.FencedRequests.Add(write.Id);
         host.Run([fence], () =>
         {
             Workload.Count(fence.IsDone ? GroupEvent.Fences : GroupEvent.FailedFences);
@@ -98,7 +98,7 @@ internal sealed class SimConnection(Simulation simulation, SimGroupHost host, in
         {
             command.SetDirectResult(phase.Results[0]);
             command.Return(phase.Results[0]);
-            WriteToFence = simulation.Rules.Groups.GetWriteToFence(phase.Results[0]);
+            WriteToFence = phase.Results[0].UnknownWrite;
             finished();
         });
     }

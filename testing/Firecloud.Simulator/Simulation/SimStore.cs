@@ -36,7 +36,7 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     /// a mutant disables that rule.
     /// </summary>
     public static MemoryRecordStore CreateInMemory(int shards, int members, Rules rules) =>
-        new(shards, members) { AllowsBallotAbovePromise = !rules.Ballots.PromisesOnCopy };
+        new(shards, members) { AllowsBallotAbovePromise = rules.Ballots is MutantRules.CopyWithoutPromise };
 
     public StoreIdentity Identity { get; set; } = new(1);
 

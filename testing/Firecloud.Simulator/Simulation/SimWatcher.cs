@@ -18,7 +18,7 @@ internal sealed class SimWatcher(Simulation simulation)
     // The latest known state of each key, including deleted keys.
     private readonly Dictionary<Key, (RecordVersion Version, string Value)> _known = [];
     private readonly HashSet<Key> _toRead = [];
-    private readonly WatchReader _reader = new(new WatchRequest([], 0, 0, null), simulation.Rules);
+    private readonly WatchReader _reader = new(new WatchRequest([], 0, 0, null));
     private int _nodeIndex = -1;
     private int _incarnation;
     private bool _isListing;
@@ -86,7 +86,7 @@ internal sealed class SimWatcher(Simulation simulation)
         var (changes, toRead) = _reader.ProcessResponse(watchResponse, simulation.NowMs);
         foreach (var state in changes)
             RecordState(state.Key, state.Version, state.Value);
-        _isListing = _reader.RequiresFullRead(watchResponse);
+        _isListing = WatchReader.RequiresFullRead(watchResponse);
         if (_isListing)
         {
             _known.Clear();

@@ -15,6 +15,13 @@ internal static class SimulationProgram
         try
         {
             var mutant = GetOption(args, "--mutant") is { } name ? Mutant.GetByName(name) : Mutant.None;
+            var runsAllMutants = args is ["--update"] or ["--measure", _];
+            if ((mutant.IsPatched || runsAllMutants) && !PatchedProtocol.IsCurrent)
+                return (int)PatchedProtocol.Invoke(Run, [args])!;
+            if (args is ["--update"])
+                return Update();
+            if (GetNumberOption(args, "--traces") is { } seeds)
+                return PrintTraces(seeds);
             var swarm = GetOption(args, "--swarm") is { } swarmName ? Swarms.GetByName(swarmName) : null;
             if (GetNumberOption(args, "--seed") is { } seed)
                 return Replay(mutant, swarm, seed, args.Contains("--log"));
@@ -40,6 +47,32 @@ internal static class SimulationProgram
         }
     }
 
+    /// <summary>Runs the first seeds of each swarm, and returns one line per run that identifies its events.</summary>
+    public static IEnumerable<string> GetTraces(IEnumerable<Swarm> swarms, ulong seeds)
+    {
+        foreach (var swarm in swarms)
+        {
+            for (var seed = 0ul; seed < seeds; seed++)
+            {
+                var result = new Simulation(seed, swarm).Run();
+                yield return $"{swarm.Name} {seed} {result.Simulation.TraceHash:x16} {result.Failure}";
+            }
+        }
+    }
+
+    private static int PrintTraces(ulong seeds)
+    {
+        foreach (var line in GetTraces(Swarms.Named, seeds))
+            Console.WriteLine(line);
+        return 0;
+    }
+
+    private static int Update()
+    {
+        File.WriteAllText(ReferencePage.FilePath, ReferencePage.Generate());
+        return MutantSeeds.Update() ? 0 : 1;
+    }
+
     private static int Replay(Mutant mutant, Swarm? swarm, ulong seed, bool logEvents)
     {
         var log = logEvents ? new List<string>() : null;
@@ -55,7 +88,7 @@ internal static class SimulationProgram
     {
         var stopwatch = Stopwatch.StartNew();
         var (started, failed, events, lastReportTime) = (0L, 0L, 0L, TimeSpan.Zero);
-        var (coverage, moves) = (new TransactionCoverage(), 0L);
+        var (coverage, moves, traces) = (new TransactionCoverage(), 0L, 0ul);
         Console.WriteLine($"Running seeds starting at {first} on {Environment.ProcessorCount} cores.");
         Parallel.For(0, Environment.ProcessorCount, core =>
         {
@@ -66,6 +99,7 @@ internal static class SimulationProgram
                     break;
                 var result = mutant.Run(first + (ulong)number, swarm);
                 Interlocked.Add(ref events, result.Simulation.EventCount);
+                Interlocked.Add(ref traces, result.Simulation.TraceHash);
                 coverage.Add(result.Simulation);
                 Interlocked.Add(ref moves, result.Simulation.Cells?.Invariants.MoveCount ?? 0);
                 if (!result.IsOk && Interlocked.Increment(ref failed) <= MaxReports)
@@ -81,6 +115,7 @@ internal static class SimulationProgram
             Console.WriteLine($"Transactions: {coverage}");
         if (moves > 0)
             Console.WriteLine($"Moves of shards: {moves}");
+        Console.WriteLine($"Sum of traces: {traces:x16}");
         return failed == 0 ? 0 : 1;
 
         void ReportProgress(long done) =>
@@ -98,9 +133,7 @@ internal static class SimulationProgram
         var mutants = selected == Mutant.None ? Mutant.All : [selected];
         foreach (var script in Scripts.ByName.Keys.Where(s => mutants.Any(t => t.Name == Scripts.GetMutantName(s))))
         {
-            var states = Scripts
-                .Run(script, Mutant.GetByName(Scripts.GetMutantName(script)).CreateRules())
-                .Simulation.Invariants!;
+            var states = Mutant.GetByName(Scripts.GetMutantName(script)).RunScript(script).Simulation.Invariants!;
             Console.WriteLine(
                 $"script {script}: violated invariants: {FormatList(Enum.GetValues<StateInvariant>().Where(i => !states.Holds(i)).ToList())}"
             );

@@ -13,13 +13,13 @@ namespace Firecloud.Simulator.Simulation;
 internal static class Swarms
 {
     /// <summary>
-    /// Gets the swarm (simulation profile) that leaves the generated configuration unchanged, so that each basic kind of fault
+    /// Gets the swarm that leaves the generated configuration unchanged, so that each basic kind of fault
     /// occurs in some runs.
     /// </summary>
     public static Swarm Broad { get; } = new("broad", (options, _) => options) { VariesVotes = false };
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which clients with short timeouts contend for one key, while shard owners are
+    /// Gets the swarm in which clients with short timeouts contend for one key, while shard owners are
     /// partitioned from the cluster without noticing it.
     /// </summary>
     public static Swarm StaleOwners { get; } =
@@ -32,16 +32,17 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which each coordinator tracks only one gateway, so that gateways are constantly
+    /// Gets the swarm in which each coordinator tracks only one gateway, so that gateways are constantly
     /// evicted.
     /// </summary>
     public static Swarm GatewayEviction { get; } =
         new("gateway-eviction", (options, r) => StaleOwners.Focus(options, r) with { MaxGateways = 1 });
 
+    /// <summary>Gets the swarm in which large values are mixed with small values.</summary>
     public static Swarm LargeValues { get; } =
         new("large-values", (options, r) => StaleOwners.Focus(options, r) with { LargeValueThreshold = r.Pick(-1, 4) });
 
-    /// <summary>Gets the swarm (simulation profile) that varies the cluster size and the distribution of votes.</summary>
+    /// <summary>Gets the swarm that varies the cluster size and the distribution of votes.</summary>
     public static Swarm Voting { get; } =
         new("vote-distribution", (options, r) =>
             options with
@@ -53,7 +54,7 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which anti-entropy copies writes that only a minority accepted. Owners cache no
+    /// Gets the swarm in which anti-entropy copies writes that only a minority accepted. Owners cache no
     /// keys, so they must read each key from the replicas.
     /// </summary>
     public static Swarm AntiEntropyRepair { get; } =
@@ -69,7 +70,7 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which nodes lose their state and recover while shard ownership changes.
+    /// Gets the swarm in which nodes lose their state and recover while shard ownership changes.
     /// </summary>
     public static Swarm Recovering { get; } =
         new("recovery", (options, r) =>
@@ -88,7 +89,7 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) that combines tombstone purging with delayed packets and state loss.
+    /// Gets the swarm that combines tombstone purging with delayed packets and state loss.
     /// </summary>
     public static Swarm Deleting { get; } =
         new("tombstones", (options, _) =>
@@ -104,7 +105,7 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) with slow disk syncs and frequent crashes, so that nodes crash before a sync
+    /// Gets the swarm with slow disk syncs and frequent crashes, so that nodes crash before a sync
     /// completes.
     /// </summary>
     public static Swarm Crashing { get; } =
@@ -120,7 +121,7 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) that combines slow disk syncs, crashes and partitioned owners. A quorum read can then
+    /// Gets the swarm that combines slow disk syncs, crashes and partitioned owners. A quorum read can then
     /// find an unsynced write that the replicas later lose in a crash.
     /// </summary>
     public static Swarm ReadingUnsynced { get; } =
@@ -135,7 +136,7 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which disks fill up and regain free space. A full disk rejects new values, and an
+    /// Gets the swarm in which disks fill up and regain free space. A full disk rejects new values, and an
     /// exhausted disk rejects all writes.
     /// </summary>
     public static Swarm FullDisks { get; } =
@@ -153,7 +154,7 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which a node's store becomes corrupt while its coordinator continues to own shards.
+    /// Gets the swarm in which a node's store becomes corrupt while its coordinator continues to own shards.
     /// </summary>
     public static Swarm CorruptStores { get; } =
         new("corruption", (options, r) =>
@@ -170,7 +171,7 @@ internal static class Swarms
             }
         );
 
-    /// <summary>Gets the swarm (simulation profile) in which restores raise the epoch and range reads prove it.</summary>
+    /// <summary>Gets the swarm in which restores raise the epoch and range reads prove it.</summary>
     public static Swarm Restoring { get; } =
         new("restore", (options, r) =>
             MembershipChanges!.Focus(options, r) with
@@ -185,7 +186,7 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which nodes pause or restart, and must then reacquire their shards with higher
+    /// Gets the swarm in which nodes pause or restart, and must then reacquire their shards with higher
     /// ballots than the replicas have promised.
     /// </summary>
     public static Swarm ProcessPauses { get; } =
@@ -202,10 +203,10 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) that submits more concurrent operations than the coordinators and gateways admit.
+    /// Gets the swarm that submits more concurrent operations than the coordinators and gateways admit.
     /// </summary>
     public static Swarm Overload { get; } =
-        new("overload", (options, r) =>
+        new("admission-limits", (options, r) =>
             options with
             {
                 MeanCallIntervalMs = r.Pick(1, 3),
@@ -215,7 +216,7 @@ internal static class Swarms
             }
         );
 
-    /// <summary>Gets the swarm (simulation profile) that produces long histories of 60 to 119 operations.</summary>
+    /// <summary>Gets the swarm that produces long histories of 60 to 119 operations.</summary>
     public static Swarm LongHistories { get; } =
         new("long-histories", (options, r) =>
             options with
@@ -234,7 +235,7 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which values expire within a few calls, while ownership changes between nodes with
+    /// Gets the swarm in which values expire within a few calls, while ownership changes between nodes with
     /// skewed clocks.
     /// </summary>
     public static Swarm Expiring { get; } =
@@ -250,7 +251,7 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) of read-modify-write operations, whose values reveal any request that was applied
+    /// Gets the swarm of read-modify-write operations, whose values reveal any request that was applied
     /// twice.
     /// </summary>
     public static Swarm Updating { get; } = new("read-modify-write", (options, r) =>
@@ -267,7 +268,7 @@ internal static class Swarms
         });
 
     /// <summary>
-    /// Gets the fault-free swarm (simulation profile), in which every call must complete within a few round trips.
+    /// Gets the fault-free swarm, in which every call must complete within a few round trips.
     /// </summary>
     /// <remarks>Delivery is FIFO, because a batch that is overtaken by a later batch would be discarded.</remarks>
     public static Swarm Healthy { get; } =
@@ -299,7 +300,7 @@ internal static class Swarms
             }
         );
 
-    /// <summary>Gets the swarm (simulation profile) that changes members and votes while other faults occur.</summary>
+    /// <summary>Gets the swarm that changes members and votes while other faults occur.</summary>
     /// <remarks>
     /// Idle periods are kept short, because nodes generate events continuously during a membership change. Gateways get a grace
     /// period, because the cluster briefly has no quorum while a new configuration propagates.
@@ -321,7 +322,7 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets a variant of <see cref="MembershipChanges"/> with longer runs and frequent partitions, so that votes change several
+    /// Gets the swarm that combines membership changes with long runs and frequent partitions, so that votes change several
     /// times while some members are unreachable.
     /// </summary>
     public static Swarm VoteChanges { get; } =
@@ -346,7 +347,7 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which shard ownership changes while leases are active. Former owners keep writing,
+    /// Gets the swarm in which shard ownership changes while leases are active. Former owners keep writing,
     /// and owners evict idle keys from their caches.
     /// </summary>
     public static Swarm Leasing { get; } =
@@ -422,7 +423,8 @@ internal static class Swarms
         OverloadSwarms.Eviction,
     ];
 
-    private static IEnumerable<Swarm> Named =>
+    /// <summary>Gets every swarm, including those that run only on request.</summary>
+    public static IEnumerable<Swarm> Named =>
         [
             .. All,
             WatchSwarms.ResumingAfterRestarts,

@@ -6,7 +6,7 @@ namespace Firecloud.Simulator.Simulation;
 internal static class WatchSwarms
 {
     /// <summary>
-    /// Gets the swarm (simulation profile) in which a client watches all keys while nodes crash, links fail and shard ownership
+    /// Gets the swarm in which a client watches all keys while nodes crash, links fail and shard ownership
     /// changes.
     /// </summary>
     public static Swarm Watching { get; } =
@@ -32,7 +32,7 @@ internal static class WatchSwarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which the watcher often resumes on another node. Each key is written rarely, so
+    /// Gets the swarm in which the watcher often resumes on another node. Each key is written rarely, so
     /// that a later write does not hide a missed one.
     /// </summary>
     public static Swarm Resuming { get; } =
@@ -50,7 +50,7 @@ internal static class WatchSwarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which members restart, and so start new change logs, while the watcher is absent.
+    /// Gets the swarm in which members restart, and so start new change logs, while the watcher is absent.
     /// </summary>
     public static Swarm ResumingAfterRestarts { get; } =
         new("late-resumes", (options, r) =>
@@ -64,7 +64,7 @@ internal static class WatchSwarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) whose change logs are so small that they overflow whenever a watcher lags. Half of the
+    /// Gets the swarm whose change logs are so small that they overflow whenever a watcher lags. Half of the
     /// runs replace faults with slow disk syncs and a steady load, so that the replicas' logs overflow one after another.
     /// </summary>
     public static Swarm Overflowing { get; } = new("log-overflow", (options, r) =>
@@ -104,7 +104,7 @@ internal static class WatchSwarms
         });
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which a node stalls for many seconds while a client watches keys that are rarely
+    /// Gets the swarm in which a node stalls for many seconds while a client watches keys that are rarely
     /// written.
     /// </summary>
     public static Swarm Stalling { get; } =
@@ -128,7 +128,7 @@ internal static class WatchSwarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) in which a client watches all keys while members are replaced and votes are
+    /// Gets the swarm in which a client watches all keys while members are replaced and votes are
     /// reassigned.
     /// </summary>
     public static Swarm WatchingMembershipChanges { get; } =

@@ -185,7 +185,11 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
             {
                 if (!_rules.Moves.ServesPull(placement, 0, GetPlacement(attempt.Cell, attempt.Stage).GetArrivalEpoch(0)))
                     continue;
-                Execute(i, _rules.AdoptPulled(newest, purgeWatermark), newest.Version == 0 || !_rules.Moves.RewritesPulledRecord);
+                Execute(
+                    i,
+                    _rules.AdoptPulled(newest, purgeWatermark),
+                    newest.Version == 0 || _rules.Moves is HandOverMutant { SkipsWriteBack: true }
+                );
                 Emit(attempt.Cell, "pulls the record from a quorum of the other cell", i);
             }
             else if (!CanStart(i, cell, a.Stage))

@@ -6,7 +6,7 @@ namespace Firecloud.Simulator.ModelChecker.HandOver;
 /// <summary>The rules of a move without the one rule that a mutant of the given name disables.</summary>
 internal sealed class HandOverMutant(string name) : MoveRules
 {
-    public override bool RewritesPulledRecord => name != "PullWithoutWriteBack";
+    public bool SkipsWriteBack => name == "PullWithoutWriteBack";
 
     /// <summary>Returns the rules of a mutant, or the unmodified rules if the name is null.</summary>
     /// <exception cref="ArgumentException">The model has no mutant with this name.</exception>

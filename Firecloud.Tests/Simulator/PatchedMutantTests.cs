@@ -1,0 +1,103 @@
+using System.Reflection;
+using Firecloud.Protocol.Safety;
+using Firecloud.Simulator.Simulation;
+using Xunit;
+using Xunit.Sdk;
+
+namespace Firecloud.Tests.Simulator;
+
+/// <summary>Tests the mutants that have patches. Only the soak tests build and run them.</summary>
+public sealed class PatchedMutantTests
+{
+    public static TheoryData<string> Simulated =>
+        [.. Mutant.All.Where(m => m.IsPatched && m.UnitTest is null).Select(m => m.Name)];
+
+    public static TheoryData<string> UnitTested => [.. PatchedMutants.UnitTested.Select(mutant => mutant.Name)];
+
+    [Fact]
+    public void Every_patch_applies_to_the_source_code()
+    {
+        var sources = PatchedProtocol.ReadSources();
+        Assert.All(Mutant.All.SelectMany(mutant => mutant.Patches), patch => patch.GetInsertions(sources, "true"));
+    }
+
+    [Fact]
+    public void Every_unit_test_that_a_mutant_names_exists() => Assert.All(PatchedMutants.UnitTested, mutant => GetTest(mutant));
+
+    // Otherwise, one misplaced patch could make every mutant appear to be detected.
+    [Fact, Trait("Category", "Soak")]
+    public void Patched_protocol_behaves_like_the_original_when_no_mutant_is_selected()
+    {
+        Assert.Equal(GetTraces(), PatchedProtocol.Invoke(GetTraces));
+
+        static string[] GetTraces() => [.. SimulationProgram.GetTraces(Swarms.Named, seeds: 5)];
+    }
+
+    [Theory, MemberData(nameof(Simulated)), Trait("Category", "Soak")]
+    public void Simulator_detects_a_patched_mutant(string name) => PatchedProtocol.Invoke(MutantTests.AssertDetected, name);
+
+    [Theory, MemberData(nameof(UnitTested)), Trait("Category", "Soak")]
+    public void Unit_test_detects_a_patched_mutant(string name)
+    {
+        PatchedProtocol.Invoke(Check, name);
+
+        static void Check(string name)
+        {
+            var mutant = Mutant.GetByName(name);
+            var test = GetTest(mutant);
+            var run = test.CreateDelegate<Action>(Activator.CreateInstance(test.DeclaringType!));
+            mutant.WithPatches(() => Assert.ThrowsAny<XunitException>(run));
+        }
+    }
+
+    [Fact, Trait("Category", "Soak")]
+    public void Invariants_detect_a_response_before_the_sync() =>
+        PatchedProtocol.Invoke(
+            StateInvariantsTests.AssertViolated,
+            nameof(StateInvariant.ChosenVersionsAreDurable),
+            "RespondBeforeSync"
+        );
+
+    [Fact, Trait("Category", "Soak")]
+    public void Invariants_detect_a_record_whose_ballot_exceeds_the_promise()
+    {
+        PatchedProtocol.Invoke(Check, "UnacceptedRecordAbovePromise");
+
+        static void Check(string name) =>
+            Assert.False(
+                Mutant.GetByName(name).RunScript(name).Simulation.Invariants!.Holds(StateInvariant.RecordsAreBelowPromises)
+            );
+    }
+
+    // The shard owner and the replica each have a redundant check of a record's ballot. Either check alone keeps these scripted
+    // schedules linearizable, although it does not protect every possible schedule.
+    [Fact, Trait("Category", "Soak")]
+    public void History_stays_linearizable_when_only_one_of_the_two_redundant_ballot_checks_is_enabled()
+    {
+        PatchedProtocol.Invoke(Check);
+
+        static void Check()
+        {
+            BallotRules[] checks =
+            [
+                new MutantRules.OnlyOwnerChecksRecordBallot(),
+                new MutantRules.OnlyReplicaChecksRecordBallot(),
+            ];
+            foreach (var check in checks)
+            {
+                var mutant = Mutant.GetByName("UnacceptedRecordAbovePromise") with
+                {
+                    CreateRules = () => new() { Ballots = check },
+                };
+                // The replica state violates an invariant, but clients cannot see that.
+                foreach (var result in mutant.ScriptNames.Select(mutant.RunScript))
+                    Assert.False(result.ClientsDetectMutant, result.Report());
+            }
+        }
+    }
+
+    private static MethodInfo GetTest(Mutant mutant) =>
+        Assert.Single(typeof(PatchedMutantTests).Assembly.GetExportedTypes().SelectMany(type => type.GetMethods()), method =>
+            method.Name == mutant.UnitTest
+        );
+}
