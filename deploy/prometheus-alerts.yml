@@ -1,4 +1,4 @@
-# Prometheus alerting rules for the metrics in docs/reference/metrics.md. Validate changes with `promtool check rules`.
+# Prometheus alerting rules for the metrics in docs/reference/metric-list.md. Validate changes with `promtool check rules`.
 groups:
   - name: firecloud
     rules:

@@ -145,10 +145,18 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
             .Where(m => m.Groups[1].Value.StartsWith("firecloud_", StringComparison.Ordinal))
             .Select(m => $"| `{m.Groups[1].Value}` | {m.Groups[2].Value} | {m.Groups[3].Value} |")
             .Order(StringComparer.Ordinal);
-        var documented = await File.ReadAllLinesAsync(Path.Combine(Command.Root, "docs", "reference", "metrics.md"));
-        var missing = string.Join('\n', rows.Except(documented));
-        Assert.True(missing.Length == 0, $"These metrics are missing from docs/reference/metrics.md:\n{missing}");
-        Assert.Empty(documented.Where(l => l.StartsWith("| `firecloud_", StringComparison.Ordinal)).Except(rows));
+        var page = $"""
+            # Metric list
+
+            This page is generated from a node's `/metrics` endpoint by `{nameof(WebServerTests)}`. Do not edit it.
+            [Metrics](metrics.md) describes how to collect and interpret the metrics.
+
+            | Metric | Type | Description |
+            | --- | --- | --- |
+            {string.Join('\n', rows.Distinct())}
+
+            """;
+        GeneratedPage.AssertCurrent("docs/reference/metric-list.md", page);
         Assert.Contains("firecloud_votes_reachable{otel_scope_name=\"Firecloud.Node\"} 5", text, StringComparison.Ordinal);
     }
 

@@ -1,5 +1,5 @@
 // Defines the metrics of a node, which follow the OpenTelemetry naming conventions. The values are read from the node status at
-// collection time. docs/reference/metrics.md is generated from these definitions.
+// collection time. docs/reference/metric-list.md is generated from these definitions.
 using System.Diagnostics.Metrics;
 using Akka.Actor;
 using Firecloud.Actors.Node;

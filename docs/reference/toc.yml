@@ -1,5 +1,7 @@
 - name: Command line
   href: cli.md
+- name: Commands and options
+  href: cli-commands.md
 - name: Configuration
   href: configuration.md
 - name: Authorization
@@ -18,6 +20,8 @@
   href: status.md
 - name: Metrics
   href: metrics.md
+- name: Metric list
+  href: metric-list.md
 - name: Scripts
   href: scripts.md
 - name: kv739
