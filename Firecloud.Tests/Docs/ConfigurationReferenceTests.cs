@@ -10,13 +10,8 @@ namespace Firecloud.Tests.Docs;
 public sealed partial class ConfigurationReferenceTests
 {
     [Fact]
-    public void Configuration_page_is_current()
-    {
-        var (page, expected) = (Path.Combine(Command.Root, "docs/reference/configuration.md"), ConfigurationPage.Generate());
-        if (Environment.GetEnvironmentVariable("FIRECLOUD_REWRITE") == "1")
-            File.WriteAllText(page, expected);
-        Assert.True(File.ReadAllText(page) == expected, $"{page} is out of date. Run: {ConfigurationPage.RewriteCommand}");
-    }
+    public void Configuration_page_is_current() =>
+        GeneratedPage.AssertCurrent("docs/reference/configuration.md", ConfigurationPage.Generate());
 
     [Fact]
     public void Every_setting_has_a_comment_above_it() =>
