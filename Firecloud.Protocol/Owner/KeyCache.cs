@@ -26,14 +26,14 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
     private readonly int _smallQueueCapacity = Math.Min(maxKeys, Math.Max(1, maxKeys / 10));
     private readonly Queue<(ShardKeys Keys, KeyState State)> _smallQueue = new();
     private readonly Queue<(ShardKeys Keys, KeyState State)> _mainQueue = new();
-    private uint[] _ghostHashes = []; // The hash codes of the keys that were recently evicted from the small queue.
+    private uint[] _ghostHashes = []; // The hashes of the keys that were recently evicted from the small queue.
 
     /// <summary>Gets the approximate total size of the cached records, in bytes.</summary>
     public long Bytes { get; private set; }
 
     public void Add(ShardKeys keys, KeyState state)
     {
-        var hash = (uint)state.Key.GetHashCode();
+        var hash = (uint)state.Key.Hash;
         var wasRecentlyEvicted = _ghostHashes.Length > 0 && GetBucket(hash).Contains(hash);
         (wasRecentlyEvicted ? _mainQueue : _smallQueue).Enqueue((keys, state));
     }
@@ -82,7 +82,7 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
     {
         if (_ghostHashes.Length == 0)
             _ghostHashes = new uint[BitOperations.RoundUpToPowerOf2((uint)Math.Clamp(maxKeys, Ways, MaxGhostEntries))];
-        var hash = (uint)key.GetHashCode();
+        var hash = (uint)key.Hash;
         var bucket = GetBucket(hash);
         bucket[..^1].CopyTo(bucket[1..]);
         bucket[0] = hash;

@@ -53,16 +53,6 @@ public sealed class MoveSimulationTests
     }
 
     [Fact]
-    public void Simulation_repeats_a_run_exactly_when_shards_move()
-    {
-        foreach (var swarm in MoveSwarms.All)
-            Assert.Equal(
-                new Simulation(7, swarm).Run().Simulation.TraceHash,
-                new Simulation(7, swarm).Run().Simulation.TraceHash
-            );
-    }
-
-    [Fact]
     public void Cluster_is_balanced_and_needs_no_more_messages_per_operation_when_it_grows_to_100_nodes()
     {
         var (one, three, large) = (ScaleRun.Measure(1), ScaleRun.Measure(3), ScaleRun.Measure(25));

@@ -1,5 +1,6 @@
 // Runs the simulator with fixed seeds in every build. scripts/sim.sh runs it with new random seeds.
 using Firecloud.Simulator.Simulation;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Simulator;
@@ -55,6 +56,23 @@ public sealed class SimulationTests
     {
         var result = new Simulation(564684, TransactionSwarms.AllFaults).Run();
         Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+    }
+
+    // Hash codes differ between processes, and state that runs share by mistake depends on their order.
+    [Fact]
+    public Task Every_swarm_produces_the_same_runs_in_another_process_and_order() => CompareTracesAsync(seeds: 2);
+
+    [Fact, Trait("Category", "Soak")]
+    public Task Every_swarm_produces_the_same_100_runs_in_another_process_and_order() => CompareTracesAsync(seeds: 100);
+
+    private static async Task CompareTracesAsync(ulong seeds)
+    {
+        var command = Command.Dotnet(typeof(Simulation).Assembly.Location, "--traces", $"{seeds}");
+        var running = Command.RunAsync(command, maxDuration: TimeSpan.FromMinutes(10));
+        var traces = SimulationProgram.GetTraces(Swarms.Named.Reverse(), seeds).Order().ToList();
+        var other = await running;
+        Assert.True(other.ExitCode == 0, other.Errors);
+        Assert.Equal(traces, other.Output.Split(Environment.NewLine, StringSplitOptions.RemoveEmptyEntries).Order());
     }
 
     [Fact]

@@ -64,6 +64,20 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
         Assert.InRange((_store.HeapBytes - payload) / (double)keys, 20, 45);
     }
 
+    [Fact]
+    public void MemoryRecordStore_lists_a_leaf_in_an_order_that_does_not_depend_on_the_process()
+    {
+        var keys = Enumerable
+            .Range(0, int.MaxValue)
+            .Select(i => StoreFixture.KeyOf(i))
+            .Where(key => key.Leaf == 0 && StoreFixture.ShardOf(key) == 0)
+            .Take(12)
+            .ToList();
+        foreach (var key in keys)
+            _store.StoreRecord(0, key, new StoredRecord(Make.BlindWriteRecord(Make.Version(1, 1), "v"), IsUnaccepted: false));
+        Assert.Equal(keys, _store.GetKeys(0, leaf: 0));
+    }
+
     private StoredRecord RandomRecord(Random random)
     {
         var randomRecord = StoreFixture.RandomRecord(random, Make.Version(1, ++_sequence));

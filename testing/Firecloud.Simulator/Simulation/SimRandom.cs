@@ -24,6 +24,9 @@ internal sealed class SimRandom(ulong seed) : Random
 
     public override long NextInt64() => (long)(NextUInt64() >> 1);
 
+    // The base class would use a generator with a random seed.
+    public override void NextBytes(byte[] buffer) => NextBytes(buffer.AsSpan());
+
     protected override double Sample() => NextDouble();
 
     /// <summary>Returns true with a probability of 1 in <paramref name="n"/>.</summary>

@@ -47,7 +47,8 @@ internal enum FailureKind
 
 internal sealed record SimResult(Simulation Simulation, FailureKind Failure, string? Reason)
 {
-    private static readonly CheckerOptions NoShrinking = new() { Shrink = false };
+    // Only the step limit ends a search, so that the verdict does not depend on the speed of the machine.
+    private static readonly CheckerOptions NoShrinking = new() { Shrink = false, MaxTime = TimeSpan.MaxValue };
 
     public IReadOnlyList<ClientOperation> Operations { get; private init; } = Simulation.Workload.Operations;
 

@@ -8,7 +8,6 @@
 //
 // All randomness comes from SimRandom and all time comes from the event queue, so a seed always produces the same run. Compare
 // TraceHash to verify that two runs were identical.
-using System.Collections.Concurrent;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
@@ -38,7 +37,6 @@ internal sealed partial class Simulation
     /// <summary>The lower limit for runs with moves, which are short. Several of their mutants cause loops.</summary>
     private const int MaxEventsWithMoves = 200_000;
 
-    private static readonly ConcurrentDictionary<string, Configuration> Configurations = [];
     private static readonly Key[] AllKeys = [new("a"), new("b"), new("c"), new("d"), new("e"), new("f"), new("g"), new("h")];
 
     private readonly PriorityQueue<SimEvent, ulong> _queue = new();
@@ -77,9 +75,7 @@ internal sealed partial class Simulation
                 seed
             );
         Rules = rules ?? Rules.Protocol;
-        Configuration = Configurations.GetOrAdd($"{string.Join(',', Options.Votes)}/{Options.Shards}", _ =>
-            CreateConfiguration(Options)
-        );
+        Configuration = CreateConfiguration(Options);
         Limits = new CoordinatorLimits(Options.Gateway, Options.Proposer, Options.MaxGateways, Options.FrameSize);
         Cells = Options.Cells is { } cells ? new SimCells(this, cells) : null;
         Groups = Cells?.Groups ?? [new SimGroup(this, Configuration)];
