@@ -88,6 +88,18 @@ public sealed class GatewayQueueTests
         AssertUnknown(call);
     }
 
+    [Fact]
+    public void Full_gateway_admits_an_urgent_request()
+    {
+        // The urgent request may remove the lock for which all other requests are waiting.
+        for (var i = 0; i < 10; i++)
+            Submit();
+        AssertRefused(Submit(), RefusalCode.Busy);
+        var urgent = new PendingCall(Make.Key, Make.Put("v"), 5000) { Flow = new Flow("greedy"), IsUrgent = true };
+        _harness.Gateway.Submit(urgent);
+        Assert.False(urgent.Task.IsCompleted);
+    }
+
     private PendingCall Submit(string principal = "greedy", int timeoutMs = 5000)
     {
         var call = new PendingCall(Make.Key, Make.Put("v"), timeoutMs) { Flow = new Flow(principal) };

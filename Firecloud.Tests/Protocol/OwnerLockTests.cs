@@ -299,6 +299,24 @@ public sealed class OwnerLockTests
         Assert.True(Observe(reader, locked, number: 3) is null or { Exists: false, HasExpired: false });
     }
 
+    [Fact]
+    public void Owner_supersedes_a_reported_lock_that_it_has_never_seen()
+    {
+        _owner.Run(1, Make.Put("v"));
+        _owner.Submit(2, Lock(Holder));
+        _owner.Deliver(3);
+        var next = new OwnerHarness(_owner.Replicas, self: 1).BecomeOwner(above: _owner.Ballot);
+        next.Run(3, Get);
+        var store = _owner.Replicas.Stores[3];
+        Assert.NotNull(store.Get(0, Make.Key).Record.Lock);
+
+        next.Proposer.Expire(Make.Key);
+        next.Flush();
+        next.DeliverAll();
+
+        Assert.Null(store.Get(0, Make.Key).Record.Lock);
+    }
+
     private WatchedState? Observe(ChangedKeyReader reader, Reply write, ulong number)
     {
         Assert.NotNull(reader.OnLogEntry(new Change(Make.Key, write.Chosen), 0));

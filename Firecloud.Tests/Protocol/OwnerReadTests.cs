@@ -337,6 +337,24 @@ public class OwnerReadTests
         Assert.Equal(ReplyStatus.Redirect, reader.ReplyTo(1)!.Status);
     }
 
+    [Fact]
+    public void Owner_retransmits_a_call_to_members_whose_responses_no_longer_count()
+    {
+        var owner = new OwnerHarness().BecomeOwner();
+        owner.Submit(1, Operation.Get);
+        owner.Deliver(1, 2);
+        foreach (var store in owner.Replicas.Stores)
+            store.CrashVector = store.CrashVector.WithIncarnation(1, 1).WithIncarnation(2, 1);
+        owner.Deliver(3);
+        Assert.Null(owner.ReplyTo(1));
+
+        owner.Proposer.OnTick(OwnerHarness.Limits.RetransmitAfterMs + 1);
+        owner.Flush();
+        owner.Deliver(1, 2);
+
+        Assert.Equal(ReplyStatus.Done, owner.ReplyTo(1)?.Status);
+    }
+
     private static (Ballot Ballot, string? Value) GetStored(Firecloud.Storage.MemoryRecordStore store)
     {
         var record = store.Get(0, Make.Key).Record;

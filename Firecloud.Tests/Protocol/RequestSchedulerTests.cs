@@ -115,6 +115,17 @@ public sealed class RequestSchedulerTests
         Assert.Equal(0, _sizes.Get(Make.Key));
     }
 
+    [Fact]
+    public void Release_frees_the_growth_of_an_append_whose_operation_was_dropped()
+    {
+        var scheduler = new RequestScheduler<ForwardedRequest>(windowBytes: 10_000, reserveBytes: 600, _sizes);
+        var request = new ForwardedRequest(Flow.Local, Make.Key) { Operation = Append(10) };
+        Assert.True(scheduler.TryStart(request));
+        request.Operation = Operation.Get;
+        scheduler.Release(request);
+        Assert.True(scheduler.IsIdle);
+    }
+
     private static Operation SetRange(int offset) =>
         Operation.FromUpdate(new Update { Change = UpdateChange.SetRange, Offset = offset }, [1]);
 
@@ -130,5 +141,12 @@ public sealed class RequestSchedulerTests
         var bytes = call.Charge.Bytes;
         _scheduler.Release(call);
         return bytes;
+    }
+
+    private sealed record ForwardedRequest(Flow Flow, Key Key) : IScheduledRequest
+    {
+        public required Operation Operation { get; set; }
+
+        public Charge Charge { get; set; }
     }
 }

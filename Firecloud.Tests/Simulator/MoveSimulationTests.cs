@@ -38,8 +38,16 @@ public sealed class MoveSimulationTests
     [Fact]
     public void Simulation_starts_the_final_operations_only_after_a_stalled_sync_has_completed()
     {
-        var result = new Simulation(1501869, MoveSwarms.Mixed).Run();
+        var control = Enumerable
+            .Range(0, Runs)
+            .Select(seed => new Simulation((ulong)seed, MoveSwarms.Short).Run().Simulation)
+            .First(run => run.Cells!.Operator.IsFinished);
+        var (stalled, stallMs) = (new Simulation(control.Seed, control.Swarm), control.NowMs + 1000);
+        stalled.Nodes[0].Pause(stallMs);
+        stalled.Nodes[0].Resume();
+        var result = stalled.Run();
         Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+        Assert.InRange(stalled.NowMs, stallMs, long.MaxValue);
     }
 
     [Fact]

@@ -22,42 +22,6 @@ public sealed class SimulationTests
         }
     }
 
-    // Regression test: the simulation never finished with these seeds, because every response took longer than the attempt
-    // timeout.
-    [Theory, InlineData(500267536ul), InlineData(500574581ul)]
-    public void Simulation_finishes_when_responses_take_longer_than_the_attempt_timeout(ulong seed)
-    {
-        var result = new Simulation(seed, Swarms.Broad).Run();
-        Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
-    }
-
-    // Regression test: a node kept counting the bytes of an append that it had forwarded to the shard owner.
-    [Fact]
-    public void Simulation_releases_every_charge_when_a_node_forwards_an_append()
-    {
-        var result = new Simulation(107174, TransactionSwarms.AllFaults).Run();
-        Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
-    }
-
-    // In the first run, all replicas hold an incomplete Lock that the owner has not seen. In the second, requests that wait for a
-    // lock fill the gateway through which the owner resolves it.
-    [Theory]
-    [InlineData(86920)]
-    [InlineData(95617)]
-    public void Simulation_removes_a_lock_that_its_transaction_has_abandoned(ulong seed)
-    {
-        var result = new Simulation(seed, TransactionSwarms.AllFaults).Run();
-        Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
-    }
-
-    // Regression test: a Prepare call waited forever after two members had responded and then lost their state.
-    [Fact]
-    public void Simulation_retransmits_a_call_to_members_whose_responses_no_longer_count()
-    {
-        var result = new Simulation(564684, TransactionSwarms.AllFaults).Run();
-        Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
-    }
-
     // Hash codes differ between processes, and state that runs share by mistake depends on their order.
     [Fact]
     public Task Every_swarm_produces_the_same_runs_in_another_process_and_order() => CompareTracesAsync(seeds: 2);

@@ -401,6 +401,42 @@ if (Router.Select(pending) != pending.Route && _pending.Remove(pending.Id))
     public static IReadOnlyList<Mutant> UnitTested { get; } =
     [
         Create(
+            "ConstantAttemptTimeout",
+            "Every attempt times out if responses are slow.",
+            TransactionSwarms.AllFaults,
+            new Patch("AttemptTimeoutMs << [|doublings|]", "0")
+        ) with
+        {
+            UnitTest = "Gateway_doubles_the_attempt_timeout_after_an_attempt_times_out",
+        },
+        Create(
+            "RefuseUrgentRequest",
+            "A full gateway refuses the request that resolves a lock.",
+            TransactionSwarms.AllFaults,
+            new Patch("([|request.IsUrgent|] ||", "false")
+        ) with
+        {
+            UnitTest = "Full_gateway_admits_an_urgent_request",
+        },
+        Create(
+            "KeepUnseenLock",
+            "An incomplete Lock of an earlier owner stays on a replica forever.",
+            TransactionSwarms.AllFaults,
+            new Patch("[|latest.DueAt == 0|] &&", "false")
+        ) with
+        {
+            UnitTest = "Owner_supersedes_a_reported_lock_that_it_has_never_seen",
+        },
+        Create(
+            "NoRetransmitAfterStateLoss",
+            "A call waits forever after its responders have lost their state.",
+            TransactionSwarms.AllFaults,
+            new Patch("responded = [|call.IsDone|] ?", "true")
+        ) with
+        {
+            UnitTest = "Owner_retransmits_a_call_to_members_whose_responses_no_longer_count",
+        },
+        Create(
             "WatchWithoutLookBack",
             "A new watch ignores the existing entries of a change log.",
             WatchSwarms.Watching,
