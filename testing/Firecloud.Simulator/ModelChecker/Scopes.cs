@@ -1,4 +1,4 @@
-// The predefined scopes (bounded models) of the model checker. docs/internals/testing.md lists the results of checking them.
+// The predefined scopes (bounded models) of the model checker.
 namespace Firecloud.Simulator.ModelChecker;
 
 /// <summary>

@@ -1,4 +1,4 @@
-// The scopes of the hand-over model. docs/internals/testing.md lists the results of checking them.
+// The scopes of the hand-over model.
 namespace Firecloud.Simulator.ModelChecker.HandOver;
 
 /// <summary>A call of a client.</summary>
