@@ -89,7 +89,6 @@ internal sealed class RocksDirectory : IDisposable
     /// <exception cref="StoreCorruptedException">The store is corrupt, and the node would move it aside at startup.</exception>
     public static (ConfigurationRecord? Record, StoreIdentity Identity)? Inspect(RocksStoreOptions options)
     {
-        options.Validate();
         if (!StoreDirectory.HasDatabase(options.DataDirectory))
         {
             if (Path.Exists(options.DataDirectory))

@@ -66,7 +66,6 @@ internal sealed class RocksRecordStore : IOpenStore
         _scrubBytesPerSecond = options.ScrubBytesPerSecond;
         _tombstones = new TombstoneCache(options.MaxCachedTombstones);
         _cache = new RecordCache(options.RecordCacheBytes);
-        options.Validate();
         _directory = RocksDirectory.OpenDiscardingIncomplete(options);
         try
         {

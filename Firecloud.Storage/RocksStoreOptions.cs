@@ -1,8 +1,7 @@
-using System.Globalization;
-
 namespace Firecloud.Storage;
 
 /// <summary>Specifies the location of a RocksDB store, the member that owns it, and its resource limits.</summary>
+/// <remarks>The node validates the ranges when it reads its settings.</remarks>
 internal sealed record RocksStoreOptions
 {
     /// <summary>Gets the path of the data directory, which is created if it does not exist.</summary>
@@ -30,23 +29,13 @@ internal sealed record RocksStoreOptions
     /// Gets the size of the block cache in bytes, including index and filter blocks. The minimum is 1 MiB. A larger cache reduces
     /// disk reads.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">The value is less than 1 MiB.</exception>
-    public long BlockCacheBytes
-    {
-        get;
-        init => field = AtLeastOneMiB(value);
-    } = 64L << 20;
+    public long BlockCacheBytes { get; init; } = 64L << 20;
 
     /// <summary>
     /// Gets the size of each of the two write buffers, in bytes. The minimum is 1 MiB. Larger buffers cause fewer compactions but
     /// lengthen the log replay after a crash.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">The value is less than 1 MiB.</exception>
-    public long WriteBufferBytes
-    {
-        get;
-        init => field = AtLeastOneMiB(value);
-    } = 32L << 20;
+    public long WriteBufferBytes { get; init; } = 32L << 20;
 
     /// <summary>
     /// Gets the write buffer size that this member uses: the configured size, reduced by up to three eighths depending on the
@@ -71,23 +60,13 @@ internal sealed record RocksStoreOptions
     /// Lowering the limit leaves more disk bandwidth for syncs. Writes stall if the limit is below the write rate times the write
     /// amplification.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">The value is nonzero and less than 1 MiB.</exception>
-    public long CompactionBytesPerSecond
-    {
-        get;
-        init => field = value == 0 ? 0 : AtLeastOneMiB(value);
-    } = 64L << 20;
+    public long CompactionBytesPerSecond { get; init; } = 64L << 20;
 
     /// <summary>
     /// Gets the rate at which the background scrub reads the store, in bytes per second. The value is at least 1 MiB, or 0 to
     /// disable the scrub.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">The value is nonzero and less than 1 MiB.</exception>
-    public long ScrubBytesPerSecond
-    {
-        get;
-        init => field = value == 0 ? 0 : AtLeastOneMiB(value);
-    } = 4L << 20;
+    public long ScrubBytesPerSecond { get; init; } = 4L << 20;
 
     /// <summary>Gets the size of the <see cref="RecordCache"/>, in bytes.</summary>
     internal int RecordCacheBytes => (int)Math.Min(BlockCacheBytes / 8, 128 << 20);
@@ -109,25 +88,4 @@ internal sealed record RocksStoreOptions
     /// The same delay separates the compactions that <see cref="BlobCollector"/> starts.
     /// </summary>
     internal TimeSpan IdleFlushDelay { get; init; } = TimeSpan.FromMinutes(1);
-
-    /// <summary>Validates the constraints that involve more than one option.</summary>
-    /// <exception cref="ArgumentOutOfRangeException">The reserve is too small for the write buffers.</exception>
-    internal void Validate()
-    {
-        if (ReserveBytes >= 3 * WriteBufferBytes)
-            return;
-        throw new ArgumentOutOfRangeException(
-            nameof(ReserveBytes),
-            ReserveBytes,
-            string.Create(
-                CultureInfo.InvariantCulture,
-                $"The reserve must be at least 3 times the write buffer size ({3 * WriteBufferBytes} bytes)."
-            )
-        );
-    }
-
-    private static long AtLeastOneMiB(long value) =>
-        value >= 1 << 20
-            ? value
-            : throw new ArgumentOutOfRangeException(nameof(value), value, "The value must be at least 1 MiB (1048576 bytes).");
 }

@@ -154,6 +154,7 @@ public class NodeSettingsTests
         "firecloud.advanced.storage.write-buffer = 1024 B",
         "1048576 B to"
     )]
+    [InlineData("firecloud.advanced.storage.compaction-rate = 1 KiB", "compaction-rate = 1024 B", "0, or at least 1048576 B")]
     [InlineData("firecloud.limits.key = 0 B", "firecloud.limits.key = 0 B", "allowed range is 1 B to 65536 B")]
     [InlineData("firecloud.limits.value = 9 MiB", "firecloud.limits.value = 9437184 B", "allowed range is 1 B to 8388608 B")]
     [InlineData("firecloud.limits.value = big", "firecloud.limits.value = big", "Expected a number from 1 B to 8388608 B")]

@@ -97,15 +97,5 @@ public sealed class DiskSpaceTests : IDisposable
         Assert.False(HasReserve);
     }
 
-    [Fact]
-    public void Store_rejects_a_disk_space_reserve_smaller_than_three_write_buffers()
-    {
-        using var fixture = new StoreFixture();
-        var error = Assert.Throws<ArgumentOutOfRangeException>(() =>
-            fixture.Open(fixture.Options with { ReserveBytes = (3 << 20) - 1 })
-        );
-        Assert.Contains("3145728", error.Message, StringComparison.Ordinal);
-    }
-
     private DiskSpace Open() => new(_directory, ReserveBytes, WriteBufferBytes, () => FreeBytes);
 }

@@ -137,10 +137,6 @@ public sealed class RocksRefusalTests : IDisposable
         AssertRefused(_fixture.Options, "no store");
     }
 
-    [Fact]
-    public void RocksStoreOptions_rejects_a_block_cache_that_is_too_small() =>
-        Assert.Throws<ArgumentOutOfRangeException>(() => _fixture.Options with { BlockCacheBytes = 1000 });
-
     // Returns the path, modification time and hash of each file. The listing starts at the parent of the data directory, so that
     // it includes any renamed copy of the store.
     private string[] DescribeFiles() =>

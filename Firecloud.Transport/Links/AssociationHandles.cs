@@ -5,7 +5,6 @@ using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sessions;
-using Firecloud.Transport.Settings;
 
 namespace Firecloud.Transport.Links;
 
@@ -26,13 +25,12 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
     /// <summary>Creates the handle for a new association.</summary>
     public UdpAssociationHandle Create(Association association, Address remote, long nowUs)
     {
-        var maxMessageBytes = node.Settings.MaximumFrameBytes + UdpSettings.FrameSlackBytes;
         var handle = new UdpAssociationHandle(
             node.LocalAddress,
             remote,
             Channel,
             association,
-            maxMessageBytes,
+            node.Settings.Session.MaxMessageBytes,
             nowUs,
             node.FastPath,
             CreateGuard(),

@@ -41,7 +41,11 @@ internal sealed class ConfigReader(Config config, string path)
             if (HostPort.ParseOrGetError(text, out var host, out var port) is { } error)
                 throw InvalidSetting(key, $"\"{text}\"", error);
             if (members.Contains((host, port)))
-                throw InvalidSetting(key, $"\"{text}\"", $"Two members have the address {host}:{port}. List each one once.");
+                throw InvalidSetting(
+                    key,
+                    $"\"{text}\"",
+                    $"Two members have the address {host}:{port}. Each member must have a unique address."
+                );
             members.Add((host, port));
         }
         return members;

@@ -184,7 +184,7 @@ internal sealed class UdpSettings
     /// The number of bytes by which a message may exceed the maximum frame size. The margin covers the envelope that Akka adds
     /// after its own size check.
     /// </summary>
-    public const int FrameSlackBytes = 64;
+    private const int FrameSlackBytes = 64;
 
     /// <summary>Creates the session settings for a peer.</summary>
     /// <param name="peer">The IP address of the peer.</param>
