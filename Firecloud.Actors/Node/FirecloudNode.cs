@@ -194,17 +194,20 @@ public sealed class FirecloudNode : IExtension, IStore
     {
         var settings = NodeSettings.From(user);
         SecuritySettings.ThrowIfMisplaced(user);
-        var address = ConfigurationFactory.ParseString(
+        // A frame must hold the two values of a compare-and-set, in addition to the rest of its batch.
+        var maxFrameBytes = Math.Max(4 << 20, 2 * settings.Limits.MaxValueBytes + (2 << 20));
+        var derived = ConfigurationFactory.ParseString(
             $$"""
             akka.remote.firecloud-udp {
               hostname = "{{settings.Address.Host}}"
               port = {{settings.Address.Port}}
               members = {{Hocon.List(settings.Configuration.Members)}}
+              advanced.maximum-frame-size = {{maxFrameBytes}}
             }
             """
         );
         // The defaults of the firecloud section are omitted, because they would hide the security settings of a later fallback.
-        var config = user.WithFallback(address).WithFallback(AkkaOverUdp.Config);
+        var config = user.WithFallback(derived).WithFallback(AkkaOverUdp.Config);
         // Validate the transport settings now, because the error is clearer here than when the actor system fails to start.
         _ = new UdpSettings(config);
         return config;

@@ -25,6 +25,7 @@ internal static partial class ConfigCommand
         "akka.remote.firecloud-udp.hostname",
         "akka.remote.firecloud-udp.port",
         "akka.remote.firecloud-udp.members",
+        "akka.remote.firecloud-udp.advanced.maximum-frame-size",
     ];
 
     public static Command Create()
@@ -56,8 +57,7 @@ internal static partial class ConfigCommand
         foreach (var (path, value) in GetLeafSettings(effective).OrderBy(s => s.Path, StringComparer.Ordinal))
         {
             var source = pathsBySource.Find(l => l.Paths.Contains(path)).Source ?? DefaultSource;
-            // Omit the default host name, port and member list of the transport. The node always replaces them with values
-            // derived from firecloud.members.
+            // Omit the defaults that the node replaces with values derived from other settings.
             if (source == DefaultSource && DerivedSettings.Contains(path))
                 continue;
             yield return $"{$"{path} = {FormatValue(path, value)}", -70} # {source}";

@@ -74,6 +74,8 @@ internal static class ConfigurationPage
 
             ### Advanced transport settings
 
+            Nodes and clients replace the defaults of the first six settings with the stricter values in `akka.conf`.
+
             {{FormatTable($"{UdpSettings.Section}.advanced")}}
 
             """;
