@@ -6,8 +6,6 @@ namespace Firecloud.Tests.Docs;
 /// <summary>Generates docs/reference/configuration.md from the comments in the configuration files.</summary>
 internal static class ConfigurationPage
 {
-    public const string RewriteCommand = "FIRECLOUD_REWRITE=1 dotnet test Firecloud.Tests --filter ConfigurationReferenceTests";
-
     private static readonly string[] Files =
     [
         "Firecloud.Transport/secrets.conf",
@@ -19,9 +17,8 @@ internal static class ConfigurationPage
         $$"""
             # Configuration
 
-            This page is generated from `reference.conf`, `secrets.conf` and `udp-transport.conf`. Do not edit it.
-
-            <!-- Regenerate with: {{RewriteCommand}} -->
+            This page is generated from `reference.conf`, `secrets.conf` and `udp-transport.conf` by
+            `ConfigurationReferenceTests`. Do not edit it.
 
             ## Configuration sources
 

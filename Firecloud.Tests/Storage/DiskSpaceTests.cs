@@ -1,6 +1,5 @@
 // Tests the reserve file, which preallocates disk space so that the store can release it when the disk is almost full.
 using Firecloud.Storage;
-using Firecloud.TestSupport.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;
