@@ -79,6 +79,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             case MembershipChangeRunner.OperationCompleted completed:
                 _changes.OnOperationCompleted(completed);
                 break;
+            case RangePage page:
+                _changes.OnPage(page);
+                break;
             case Tick:
                 if (_node.Configuration.Placement.HasOtherCells)
                     _cellLog.OnTick(_node.Time.MonotonicMs(), BuildScaleOutStatus);
@@ -119,12 +122,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 if (Caller.Identify(_node, Context.System, Sender, frame)?.Principal.Level == AccessLevel.Admin)
                     _changes.OnMapUpdate(update, Sender);
                 break;
-            case ScanResponse page:
+            case RangePage page:
                 _changes.OnPage(page);
-                break;
-            case AdminReply:
-                // An AdminReply means that a member could not return a page of keys during a membership change. Ignore the
-                // reply, because the request for that page is retried.
                 break;
             case ConfigurationRequest:
                 // Every client may read the configuration, because it must connect before it can receive a refusal.

@@ -1,4 +1,4 @@
-// This class hosts the Reconfigurator state machine and delivers its output. Reads and writes go to the local gateway, and scan
+// This class hosts the Reconfigurator state machine and delivers its output. Reads and writes go to the local gateway, and page
 // requests go to the replicas. Each committed configuration is broadcast to all members.
 using Akka.Actor;
 using Firecloud.Actors.Shared;
@@ -24,7 +24,7 @@ namespace Firecloud.Actors.Master;
 /// <param name="system">The actor system, through which the members of other cells are contacted.</param>
 internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, ActorSystem system)
 {
-    private readonly Reconfigurator _reconfigurator = new(node.Self, node.Record)
+    private readonly Reconfigurator _reconfigurator = new(node.Self, node.Record, Random.Shared)
     {
         MinMoveDurationMs = node.Settings.Proposer.TombstonePurgeDelayMs,
     };
@@ -91,7 +91,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     }
 
     /// <summary>Handles a page of keys that a member returned for re-replication.</summary>
-    public void OnPage(ScanResponse page)
+    public void OnPage(RangePage page)
     {
         _reconfigurator.OnPage(page);
         SendPending();
@@ -212,9 +212,9 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
         }
         if (_reconfigurator.ReReplication is { } reReplication)
         {
-            foreach (var (member, request) in reReplication.ScanRequests)
-                _node.Peers[member].Scans.Tell(_node.Encode(request), self);
-            reReplication.ScanRequests.Clear();
+            foreach (var (member, request) in reReplication.PageRequests)
+                _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Encode(request), self);
+            reReplication.PageRequests.Clear();
         }
         if (_reconfigurator.TakeBroadcast() is { } chosen)
             Broadcast(chosen);

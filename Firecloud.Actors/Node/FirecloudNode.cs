@@ -27,7 +27,6 @@ public sealed class FirecloudNode : IExtension, IStore
 {
     private static readonly TimeSpan StartTimeout = TimeSpan.FromMinutes(1);
 
-    private readonly IActorRefProvider _provider;
     private readonly IActorRef _supervisor;
     private readonly IActorRef _coordinator;
     private readonly MemberControlPlane _control;
@@ -59,8 +58,6 @@ public sealed class FirecloudNode : IExtension, IStore
             store.Dispose();
             throw new StoreRefusedException(error);
         }
-        _provider = system.Provider;
-        ScanLimiter = KeyScan.CreateLimiter(system.Time());
         var log = Logging.GetLogger(system, typeof(FirecloudNode));
         Reloader = new SettingsReloader(system.Settings.Config, settings, log, TimeProvider.System);
         Reloader.Register((security, _) => () => settings.Access.ReplaceUsers(security));
@@ -127,14 +124,8 @@ public sealed class FirecloudNode : IExtension, IStore
         set => _context.IsWarmingUp = value;
     }
 
-    /// <summary>Gets the node's wall-clock time, in Unix milliseconds.</summary>
-    internal long UnixMs => _context.Time.UnixMs();
-
     /// <summary>Gets the clock of the node.</summary>
     internal TimeProvider Time => _context.Time;
-
-    /// <summary>Gets the limiter of the key scans that this node runs.</summary>
-    internal FairSemaphore ScanLimiter { get; }
 
     /// <summary>Gets the diagnostic counters of the node.</summary>
     internal NodeCounters Counters => _context.Counters;
@@ -321,32 +312,6 @@ public sealed class FirecloudNode : IExtension, IStore
     {
         _context.Peers[_context.Self].PubSub.Tell(survey, ActorRefs.NoSender);
         return survey.Completion.Task.WaitAsync(cancellationToken);
-    }
-
-    /// <summary>Requests a page of keys from the replica of a member, which may be the local member.</summary>
-    /// <param name="member">The index of the member to query.</param>
-    /// <param name="request">The scan request, which specifies where the page starts.</param>
-    /// <param name="timeout">The maximum time to wait for the response.</param>
-    /// <returns>The page, or null if the member cannot serve the scan or the response does not match the request.</returns>
-    /// <exception cref="AskTimeoutException">The member did not respond in time.</exception>
-    internal async Task<ScanResponse?> ScanPageAsync(int member, ScanRequest request, TimeSpan timeout)
-    {
-        var frame = await _context.Peers[member].Scans.Ask<Frame>(_context.Encode(request), timeout).ConfigureAwait(false);
-        var isMatchingPage =
-            _context.TryDecode(frame, out var message)
-            && message is ScanResponse page
-            && page.From == member
-            && page.Nonce == request.Nonce;
-        return isMatchingPage ? (ScanResponse)message : null;
-    }
-
-    /// <summary>Returns an actor of any other node.</summary>
-    /// <param name="member">The address of the node.</param>
-    /// <param name="actor">The name of the actor, from <see cref="ActorNames"/>.</param>
-    internal IActorRef Resolve(Member member, string actor)
-    {
-        var address = _provider.DefaultAddress.WithHost(member.Host).WithPort(member.Port);
-        return _provider.ResolveActorRef(new RootActorPath(address) / "user" / ActorNames.Node / actor);
     }
 
     /// <summary>Runs the startup checks on the data directory without changing it.</summary>

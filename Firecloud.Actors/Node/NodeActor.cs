@@ -33,7 +33,6 @@ internal sealed class NodeActor : UntypedActor
     private readonly Func<ClusterMap, bool>? _tryRelease;
     private NodeContext _node;
     private IActorRef _master = ActorRefs.Nobody;
-    private IActorRef _scans = ActorRefs.Nobody;
     private IActorRef _watch = ActorRefs.Nobody;
     private IActorRef _slotCleaner = ActorRefs.Nobody;
     private IActorRef _events = ActorRefs.Nobody;
@@ -124,8 +123,6 @@ internal sealed class NodeActor : UntypedActor
                 .WithDispatcher(FrameFastPath.InlineDispatcherId),
             ActorNames.Clients
         );
-        _scans = Context.ActorOf(Props.Create(() => new ScanActor(_node, replica)), ActorNames.Scans);
-        var scans = _scans;
         _node.SetPeerResolver(configuration => [.. configuration.Members.Select(CreatePeer)]);
         _coordinatorCreated.TrySetResult(coordinator);
         _membership = Context.ActorOf(
@@ -144,13 +141,13 @@ internal sealed class NodeActor : UntypedActor
 
         Peer CreatePeer(Firecloud.Protocol.Model.Member member, int slot) =>
             slot == _node.Self
-                ? new Peer(replica, coordinator, ActorRefs.Nobody, scans, watch) { Ranges = ranges, PubSub = pubSub }
+                ? new Peer(replica, coordinator, ActorRefs.Nobody, master, watch) { Ranges = ranges, PubSub = pubSub }
             : member == Firecloud.Protocol.Model.Member.Vacant ? Peer.Vacant
             : new Peer(
                 ResolveFastPath(member, "replica"),
                 ResolveFastPath(member, "coordinator"),
                 ResolveRemote(member, "links"),
-                ResolveRemote(member, ActorNames.Scans),
+                ResolveRemote(member, ActorNames.Master),
                 ResolveFastPath(member, "watch")
             )
             {
@@ -229,7 +226,7 @@ internal sealed class NodeActor : UntypedActor
             UpdateTransportMembers();
         ReserveCellAddresses();
         var local = _node.Peers[_node.Self];
-        IActorRef[] actors = [local.Coordinator, local.Ranges, local.PubSub, _membership, _master, _scans, _watch, _events];
+        IActorRef[] actors = [local.Coordinator, local.Ranges, local.PubSub, _membership, _master, _watch, _events];
         foreach (var actor in actors)
             actor.Tell(installed, Self);
     }

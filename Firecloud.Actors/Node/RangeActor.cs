@@ -123,7 +123,11 @@ internal sealed class RangeActor : UntypedActor, IWithTimers
         var replyTo = new ReplyTarget(Sender);
         var needsAdmin = request.ReadsReservedKeys || request.WithStatistics || !request.MissingShards.IsEmpty;
         var scope = request.ReadsReservedKeys ? RangeScope.Reserved : caller.Principal.Scope;
-        if ((needsAdmin ? caller.GetDenial(AccessLevel.Admin) : caller.GetDenial(request.Interval)) is { } error)
+        var error =
+            request.InLeafOrder ? "Clients cannot read in leaf order. Read in key order instead."
+            : needsAdmin ? caller.GetDenial(AccessLevel.Admin)
+            : caller.GetDenial(request.Interval);
+        if (error is not null)
         {
             _denials.Log(_node, caller, "Range", request.Interval.Start);
             _reader.Responses.Add((replyTo, RangeResponse.Refused(OperationResult.Refused(RefusalCode.PermissionDenied, error))));

@@ -38,7 +38,6 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private readonly IReadOnlyList<string> _movedAsideDirectories;
     private NodeContext _node;
     private AdaptiveTicker _ticker = null!;
-    private string? _notVotingReason;
     private long _lastDiskCheckMs;
     private int _diskCheckCount;
     private (long SizeBytes, long PendingCompactionBytes) _size;
@@ -173,9 +172,6 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             case AdminRequest { Command: AdminCommand.ForceRecovery }:
                 Sender.Tell(ForceRecovery());
                 break;
-            case ScanRequest request:
-                _replica.OnScanRequest(request, new ReplyTarget(Sender));
-                break;
             default:
                 Unhandled(message);
                 return;
@@ -254,7 +250,6 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     {
         if (membership.StoreId != _store.Identity.Id || membership.Epoch != _replica.Epoch)
             return; // Ignore a membership view that was computed for a previous store or for another configuration epoch.
-        _notVotingReason = AdminDetails.Remove(membership.NotVotingReason);
         var view = new ReplicaView(membership.State, membership.Reachable, membership.Voting, membership.Full)
         {
             ClusterId = membership.ClusterId,
@@ -399,6 +394,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             ReplicaReceiver.Coordinator => peer.Coordinator,
             ReplicaReceiver.Watcher => peer.Watch,
             ReplicaReceiver.RangeReader => peer.Ranges,
+            ReplicaReceiver.Reconfigurator => peer.Master,
             _ => peer.Replica,
         };
         return (recipient, outgoing.Member == _node.Self ? outgoing.Message : _node.Encode(outgoing.Message));
@@ -420,14 +416,6 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                     ? new ConfigurationInstalled(installed.Record, StoreOpened.From(_store))
                     : new LocalMemberRemoved(installed.Record);
                 return (_parent, parentMessage);
-            case ScanPageResult scan:
-                object response = scan.Page is { } page
-                    ? page
-                    : new AdminReply(
-                        false,
-                        $"{_node.GetMemberAddress(_node.Self)} cannot serve the scan because it is not voting. {_notVotingReason}"
-                    );
-                return (scan.ReplyTo.GetAddress<IActorRef>(), response);
             default:
                 return (_parent, notification);
         }

@@ -17,9 +17,9 @@ namespace Firecloud.Actors.Shared;
 /// <param name="Replica">The member's replica actor.</param>
 /// <param name="Coordinator">The member's coordinator actor.</param>
 /// <param name="Membership">The member's membership actor, which exchanges heartbeats.</param>
-/// <param name="Scans">The member's scan actor, which returns pages of stored keys.</param>
+/// <param name="Master">The member's master actor, which carries out membership changes.</param>
 /// <param name="Watch">The member's watch actor, which notifies clients of changed keys.</param>
-internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef Membership, IActorRef Scans, IActorRef Watch)
+internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef Membership, IActorRef Master, IActorRef Watch)
 {
     /// <summary>Gets the member's range actor, which reads ranges of keys for clients.</summary>
     public IActorRef Ranges { get; init; } = ActorRefs.Nobody;

@@ -21,8 +21,9 @@ namespace Firecloud.Protocol.Cluster;
 /// <summary>Changes the cluster's membership and votes, one step at a time.</summary>
 /// <param name="self">The member slot of the local node.</param>
 /// <param name="record">The configuration record that the local node has installed.</param>
+/// <param name="random">The source of nonces, which must differ between runs of the node.</param>
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
-internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules? rules = null)
+internal sealed class Reconfigurator(int self, ConfigurationRecord record, Random random, Rules? rules = null)
 {
     private const int RequestTimeoutMs = 2000;
 
@@ -44,8 +45,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     /// <summary>Gets the requests that the hosting actor must submit to the local gateway.</summary>
     public List<PendingRequest> Requests { get; } = [];
 
-    /// <summary>Gets the scan requests that the hosting actor must send to the members' replicas.</summary>
-    public IReadOnlyList<(int Member, ScanRequest Request)> ScanRequests => ReReplication?.ScanRequests ?? [];
+    /// <summary>Gets the page requests that the hosting actor must send to the members' replicas.</summary>
+    public IReadOnlyList<(int Member, RangePageRequest Request)> PageRequests => ReReplication?.PageRequests ?? [];
 
     /// <summary>
     /// Gets the newest committed configuration record that the local node has not installed yet, or null if there is none.
@@ -122,8 +123,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         return PendingUpdate;
     }
 
-    /// <summary>Passes a scan page to the running re-replication.</summary>
-    public void OnPage(ScanResponse page)
+    /// <summary>Passes a page to the running re-replication.</summary>
+    public void OnPage(RangePage page)
     {
         if (_reReplication is null)
             return;
@@ -211,7 +212,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
             step.Record is null && newest.Configuration.Placement is { IsExporting: true, IsSuspended: false } cell ? cell : null;
         if ((step.RequiresReReplication || exporting is not null) && _reReplication is null)
         {
-            _reReplication = new ReReplication(newest.Configuration, _rules) { GetsAdded = CollectRequests };
+            _reReplication = new ReReplication(newest.Configuration, self, random, _rules) { GetsAdded = CollectRequests };
             _reReplicationStartedMs = _nowMs;
             _reReplication.OnTick(_nowMs, _activeMembers);
             CollectRequests(_reReplication);

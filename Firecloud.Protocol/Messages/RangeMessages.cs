@@ -1,4 +1,4 @@
-// Messages for reading a range of keys in byte order (see range reads in docs/internals/protocol.md). A client sends a
+// Messages for reading a range of keys (see range reads in docs/internals/protocol.md). A client sends a
 // RangeRequest to any node. That node sends RangePageRequests to a quorum of replicas and merges their pages.
 using Firecloud.Protocol.Model;
 
@@ -12,6 +12,12 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
 {
     /// <summary>Gets a value indicating whether the keys are read in descending order, starting at the interval's end.</summary>
     public bool IsReverse { get; init; }
+
+    /// <summary>
+    /// Gets a value indicating whether the keys are read in <see cref="LeafOrder"/>, so that the intervals consist of positions.
+    /// Clients cannot request this order, because the remaining interval can reveal a key that they may not read.
+    /// </summary>
+    public bool InLeafOrder { get; init; }
 
     /// <summary>Gets a value indicating whether the response includes the values.</summary>
     public bool WithValues { get; init; }
@@ -104,7 +110,14 @@ internal sealed record RangePageRequest(
     bool IsReverse,
     int MaxRecords,
     RangePageContent Content
-);
+)
+{
+    /// <summary>Gets a value indicating whether the interval consists of positions in <see cref="LeafOrder"/>.</summary>
+    public bool InLeafOrder { get; init; }
+
+    /// <summary>Gets a value indicating whether the page goes to the reconfigurator instead of the range reader.</summary>
+    public bool IsForReReplication { get; init; }
+}
 
 /// <summary>Specifies what a replica includes in a <see cref="RangePage"/>.</summary>
 internal enum RangePageContent : byte
@@ -131,10 +144,40 @@ internal sealed record RangePage(
     uint Epoch,
     ulong Nonce,
     CrashVector CrashVector,
-    IReadOnlyList<ScanEntry> Entries,
+    IReadOnlyList<PageEntry> Entries,
     bool HasMore
 )
 {
     /// <summary>Gets the totals of the responder's store at the same moment.</summary>
     public KeyTotals Totals { get; init; }
+}
+
+/// <summary>The record of one key in a <see cref="RangePage"/>.</summary>
+/// <param name="Key">The key of the record.</param>
+/// <param name="Version">The version of the record.</param>
+/// <param name="Modified">
+/// The version of the last write that a client requested. Internal rewrites do not change this version.
+/// </param>
+/// <param name="IsUnaccepted">
+/// True if the record was copied from another replica instead of being stored by an Accept request. Such a record does not count
+/// towards a quorum.
+/// </param>
+/// <param name="IsTombstone">True if the record marks the key as deleted.</param>
+/// <param name="ExpiresAt">The expiration time of the value in Unix milliseconds, or 0 if the value never expires.</param>
+/// <param name="Value">The value, or null if the record is a tombstone or values were not requested.</param>
+internal readonly record struct PageEntry(
+    Key Key,
+    RecordVersion Version,
+    RecordVersion Modified,
+    bool IsUnaccepted,
+    bool IsTombstone,
+    long ExpiresAt,
+    byte[]? Value
+)
+{
+    /// <summary>Gets the duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
+    public long LeaseMs { get; init; }
+
+    /// <summary>Gets the data type of the value, which is known even if the value was not requested.</summary>
+    public ValueKind ValueKind { get; init; }
 }

@@ -7,20 +7,24 @@ namespace Firecloud.Protocol.Ranges;
 internal static class CellMerge
 {
     /// <summary>Merges the responses up to the end of the shortest one, and applies the limits of the request.</summary>
-    /// <param name="request">The client's request.</param>
-    /// <param name="scope">The keys that the client may read.</param>
+    /// <param name="read">The client's read.</param>
+    /// <param name="part">The first part of the read's interval, which the cells were asked for.</param>
     /// <param name="responses">At least one response, none of which is a refusal.</param>
-    public static RangeResponse Merge(RangeRequest request, RangeScope scope, IReadOnlyList<RangeResponse> responses)
+    public static RangeResponse Merge(RangeRead read, KeyInterval part, IReadOnlyList<RangeResponse> responses)
     {
+        var (request, order) = (read.Request, read.Order);
         KeyInterval? remaining = null;
         foreach (var unread in responses.Select(response => response.Remaining).OfType<KeyInterval>())
         {
-            // All unread parts extend to the end of the read, so the shortest response has the part that contains the others.
+            // All unread intervals end with the part, so the shortest response has the interval that contains the others.
             if (remaining is null || unread.Intersect(remaining) != unread)
                 remaining = unread;
         }
-        var candidates = responses.SelectMany(r => r.Entries).Where(e => remaining?.Contains(e.Key.Span) != true).ToList();
-        candidates.Sort((left, right) => Compare(left, right, request.IsReverse));
+        // In leaf order, the shards of other cells can follow the part.
+        if (request.InLeafOrder && request.Interval.After(part, isReverse: false) is { } rest)
+            remaining = rest with { Start = (remaining ?? rest).Start };
+        var candidates = responses.SelectMany(r => r.Entries).Where(e => !order.Contains(remaining, e.Key)).ToList();
+        candidates.Sort((left, right) => Compare(left, right, order));
         var (entries, bytes) = (new List<RangeEntry>(Math.Min(candidates.Count, request.Limit)), 0L);
         foreach (var entry in candidates)
         {
@@ -30,22 +34,20 @@ internal static class CellMerge
             bytes += RangeRead.GetSize(entry);
             if (entries.Count == request.Limit || (bytes > 2 * RangeRead.MaxResponseBytes && entries.Count > 0))
             {
-                remaining = request.Interval.After(entries[^1].Key.Span, request.IsReverse);
+                remaining = order.After(request.Interval, entries[^1].Key);
                 break;
             }
             entries.Add(entry);
         }
-        return new RangeResponse(entries, scope.GetFirstPart(remaining, request.IsReverse) is null ? null : remaining)
+        return new RangeResponse(entries, read.NullIfExhausted(remaining))
         {
             Statistics = responses.Select(response => response.Statistics).Aggregate(Add),
         };
     }
 
     // Sorts the entries in read order, and the entries of one key by descending version.
-    private static int Compare(in RangeEntry left, in RangeEntry right, bool isReverse) =>
-        left.Key.Span.SequenceCompareTo(right.Key.Span) is not 0 and var order
-            ? (isReverse ? -order : order)
-            : right.Version.CompareTo(left.Version);
+    private static int Compare(in RangeEntry left, in RangeEntry right, RangeOrder order) =>
+        order.Compare(left.Key, right.Key) is not 0 and var result ? result : right.Version.CompareTo(left.Version);
 
     private static RangeStatistics? Add(RangeStatistics? left, RangeStatistics? right) =>
         left is null || right is null

@@ -2,7 +2,8 @@
 // The class performs no I/O. It is hosted together with the node's RangeReader.
 //
 // An attempt asks every cell that has data according to the newest known map. The map is only a hint, because the roles in the
-// responses must cover every shard. If they do not, the read starts another attempt.
+// responses must cover every shard. If they do not, the read starts another attempt. In leaf order, an attempt covers only
+// the first shards that have the same location, so it asks one cell, or two during a move.
 //
 // Requests and responses may be delayed, duplicated or lost.
 using Firecloud.Protocol.Fairness;
@@ -104,6 +105,18 @@ internal sealed class CrossCellReader(
     private static IReadOnlyList<Member> GetMembers(CellView view, int cell) =>
         cell == view.Placement.Cell ? LocalMember : view.Responsive.GetValueOrDefault(cell, []);
 
+    private static Part GetFirstPart(RangeRequest request, ClusterMap map)
+    {
+        if (!request.InLeafOrder)
+            return new Part(0, map.Shards.Count, request.Interval);
+        var leaves = LeafOrder.GetLeaves(request.Interval, map.Shards.Count);
+        var (first, last) = (LeafOrder.GetShard(leaves.First), LeafOrder.GetShard(leaves.End - 1));
+        var (location, end) = (map.Shards[first], first + 1);
+        while (end <= last && map.Shards[end].Cell == location.Cell && map.Shards[end].Source?.Cell == location.Source?.Cell)
+            end++;
+        return new Part(first, end, request.Interval.Intersect(LeafOrder.GetInterval(leaves.First, LeafOrder.CountLeaves(end)))!);
+    }
+
     private bool IsOwn((ReplyTarget ReplyTo, CellRangeResponse Response) output) => output.ReplyTo.GetAddress<object>() == this;
 
     private void Add(Read read, long nowMs)
@@ -166,8 +179,11 @@ internal sealed class CrossCellReader(
     {
         EndAttempt(read);
         var (origin, request) = (read.Origin, read.Origin.Request);
-        KeyInterval[] scope = [.. origin.Scope.GetParts(request.Interval)];
-        var needed = map.Shards.Where((_, shard) => !request.MissingShards.Contains(shard)).ToList();
+        KeyInterval[] scope = [.. origin.Scope.GetParts(request.InLeafOrder ? KeyInterval.All : request.Interval)];
+        var (first, end, interval) = read.Part = GetFirstPart(request, map);
+        var needed = map
+            .Shards.Where((_, shard) => shard >= first && shard < end && !request.MissingShards.Contains(shard))
+            .ToList();
         var cells = needed.Concat(needed.Select(shard => shard.Source).OfType<ShardLocation>()).CountBy(s => s.Cell);
         foreach (var (cell, shards) in cells)
         {
@@ -175,7 +191,17 @@ internal sealed class CrossCellReader(
             var share = Math.Min(1, 1.25 * shards / needed.Count);
             var limit = Math.Min(request.Limit, (int)(share * Math.Min(request.Limit, RangeRead.MaxRecords)) + ExtraKeys);
             var maxBytes = Math.Max(MinCellBytes, (int)(share * RangeRead.MaxResponseBytes));
-            var cellRequest = new CellRangeRequest(0, request with { Limit = limit }, scope, origin.Flow.Principal, maxBytes);
+            var cellRequest = new CellRangeRequest(
+                0,
+                request with
+                {
+                    Interval = interval,
+                    Limit = limit,
+                },
+                scope,
+                origin.Flow.Principal,
+                maxBytes
+            );
             read.Calls.Add(new CellCall(map.FindCell(cell)!, cellRequest, nowMs, _lastCallMs.GetValueOrDefault(cell)));
         }
     }
@@ -201,14 +227,14 @@ internal sealed class CrossCellReader(
         var responses = read.Calls.ConvertAll(call => call.Response!);
         read.Gap = ShardCoverage.FindGap(
             responses.SelectMany(response => response.Claims),
-            0,
-            local.Shards,
+            read.Part.FirstShard,
+            read.Part.EndShard,
             _rules,
             read.Origin.Request.MissingShards
         );
         if (read.Gap is null)
         {
-            End(read, CellMerge.Merge(read.Origin.Request, read.Origin.Scope, responses.ConvertAll(r => r.Response)));
+            End(read, CellMerge.Merge(read.Origin, read.Part.Interval, responses.ConvertAll(r => r.Response)));
             return;
         }
         EndAttempt(read);
@@ -254,12 +280,17 @@ internal sealed class CrossCellReader(
         public int Running { get; set; }
     }
 
+    // The interval that an attempt reads, and the shards that can have keys in it. The end is exclusive.
+    private readonly record struct Part(int FirstShard, int EndShard, KeyInterval Interval);
+
     private sealed class Read(RangeRead origin)
     {
         public RangeRead Origin => origin;
 
         // The calls of the current attempt. The list is empty between two attempts.
         public List<CellCall> Calls { get; } = [];
+
+        public Part Part { get; set; }
 
         public List<ulong> Nonces { get; } = [];
 

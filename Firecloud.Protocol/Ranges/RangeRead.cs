@@ -12,7 +12,15 @@ namespace Firecloud.Protocol.Ranges;
 /// <param name="replyTo">The destination of the response.</param>
 /// <param name="flow">The flow to which the read and its gets are charged.</param>
 /// <param name="arrivedMs">The time at which the request arrived, on a monotonic clock in milliseconds.</param>
-internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long arrivedMs)
+/// <param name="shards">The number of shards in the cluster.</param>
+internal sealed class RangeRead(
+    RangeRequest request,
+    RangeScope scope,
+    ReplyTarget replyTo,
+    Flow flow,
+    long arrivedMs,
+    int shards
+)
 {
     // A response is sent when any limit is reached, so that its cost is bounded even if the range holds only tombstones.
     public const int MaxRecords = 4096;
@@ -23,11 +31,14 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     private const int MaxRounds = 16;
     private const int EntryOverheadBytes = 24;
 
+    // Bounds the work for a page in leaf order if the leaves are empty.
+    private const int MaxLeavesPerRound = 4096;
+
     private readonly List<RangeEntry> _entries = [];
-    private KeyInterval? _remaining = scope.GetFirstPart(request.Interval, request.IsReverse) is null ? null : request.Interval;
+    private KeyInterval? _remaining = GetFirstPart(request.Interval, request, scope, shards) is null ? null : request.Interval;
     private RangeStatistics? _statistics;
     private int _rounds;
-    private int _maxPageRecords = ScanServer.MaxRangeEntries;
+    private int _maxPageRecords = RangePageServer.MaxEntries;
     private int _requestedRecords;
     private long _bytes;
 
@@ -38,6 +49,8 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     public RangeRequest Request => request;
 
     public RangeScope Scope => scope;
+
+    public RangeOrder Order => new(request.IsReverse, request.InLeafOrder, shards);
 
     /// <summary>Gets the operation that reads an undecided key.</summary>
     public Operation KeyRead => field ??= Operation.Get with { ReturnsExpiry = true, MissingShards = request.MissingShards };
@@ -81,13 +94,18 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
 
     public RangeResponse CreateResponse() => new(_entries, _remaining) { Statistics = _statistics };
 
+    /// <summary>Returns an unread interval, or null if it cannot contain a key of the scope.</summary>
+    public KeyInterval? NullIfExhausted(KeyInterval? unread) =>
+        GetFirstPart(unread, request, scope, shards) is null ? null : unread;
+
     public RangePageRequest CreatePageRequest(int self, ulong nonce)
     {
         // A small limit needs only a small page. The pages grow if tombstones have prevented earlier rounds from filling it.
         var wanted = (long)(request.Limit - _entries.Count) << (3 * Math.Min(_rounds, 4));
         var maxRecords = (int)Math.Min(wanted, Math.Min(_maxPageRecords, MaxRecords - _requestedRecords));
         var content = request.WithValues ? RangePageContent.Values : RangePageContent.Keys;
-        return new(self, nonce, scope.GetFirstPart(_remaining, request.IsReverse)!, request.IsReverse, maxRecords, content);
+        var interval = GetFirstPart(_remaining, request, scope, shards)!;
+        return new(self, nonce, interval, request.IsReverse, maxRecords, content) { InLeafOrder = request.InLeafOrder };
     }
 
     /// <summary>Takes the keys of a round that has a quorum. Call <see cref="CompleteRound"/> after all gets.</summary>
@@ -99,6 +117,9 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
     public List<(int Index, Key Key)> OnMerged(RangeRound round, (List<ScannedKey>, Key?) merged, Rules rules, long wallMs)
     {
         var (keys, last) = merged;
+        // The keys of a scope are not adjacent in leaf order, so the pages also contain other keys.
+        if (request.InLeafOrder)
+            keys.RemoveAll(found => !scope.Contains(found.Key));
         Configuration = round.Configuration;
         _statistics = request.WithStatistics ? round.GetStatistics() : null;
         _requestedRecords += round.Request.MaxRecords;
@@ -109,7 +130,7 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
         for (; i < _merged.Length && gets.Count < MaxGetsPerRound; i++)
         {
             var found = keys[i];
-            if (request.MissingShards.Contains(found.Key, Configuration.Shards))
+            if (request.MissingShards.Contains(found.Key, shards))
                 continue;
             var isValueMissing = request.WithValues && found.Value is null;
             if (rules.Ranges.IsUndecided(found) || rules.Ranges.MayHaveExpired(found, wallMs) || isValueMissing)
@@ -118,10 +139,10 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
                 _merged[i] = new(found.Key, found.Version, found.ValueKind, found.Value, found.ExpiresAt, found.LeaseMs);
         }
         _remainingAfterMerged = (i < keys.Count ? keys[i - 1].Key : last) is { } key
-            ? _remaining!.After(key.Span, request.IsReverse)
+            ? Order.After(_remaining!, key)
             : _remaining!.After(round.Request.Interval, request.IsReverse);
         // The rest of the page is discarded, so the next page is no longer than the part that was used.
-        _maxPageRecords = gets.Count == MaxGetsPerRound ? i : Math.Min(2 * _maxPageRecords, ScanServer.MaxRangeEntries);
+        _maxPageRecords = gets.Count == MaxGetsPerRound ? i : Math.Min(2 * _maxPageRecords, RangePageServer.MaxEntries);
         PendingGets = gets.Count;
         return gets;
     }
@@ -147,13 +168,22 @@ internal sealed class RangeRead(RangeRequest request, RangeScope scope, ReplyTar
             _bytes += GetSize(entry);
             if (_bytes > 2 * MaxBytes && _entries.Count > 0)
             {
-                remaining = _remaining!.After(_entries[^1].Key.Span, request.IsReverse);
+                remaining = Order.After(_remaining!, _entries[^1].Key);
                 break;
             }
             _entries.Add(entry);
         }
-        _remaining = scope.GetFirstPart(remaining, request.IsReverse) is null ? null : remaining;
+        _remaining = NullIfExhausted(remaining);
         _merged = [];
         _rounds++;
+    }
+
+    // Returns the part of an unread interval that the next round requests, or null if no round is needed.
+    private static KeyInterval? GetFirstPart(KeyInterval? unread, RangeRequest request, RangeScope scope, int shards)
+    {
+        if (unread is null || !request.InLeafOrder)
+            return scope.GetFirstPart(unread, request.IsReverse);
+        var (first, end) = LeafOrder.GetLeaves(unread, shards);
+        return unread.Intersect(LeafOrder.GetInterval(first, Math.Min(end, first + MaxLeavesPerRound)));
     }
 }

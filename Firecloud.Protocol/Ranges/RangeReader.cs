@@ -81,10 +81,10 @@ internal sealed class RangeReader(
     /// </summary>
     public Queue<RangeRead> CrossCellReads { get; } = [];
 
-    public int Shards => _configuration.Shards;
-
     /// <summary>Gets a value indicating whether no read is in progress, so that the host does not need to tick.</summary>
     public bool IsIdle => _reads.Count == 0;
+
+    private int Shards => _configuration.Shards;
 
     private bool HasQuorum => _rules.Quorums.IsQuorum(_configuration.Votes, _usable);
 
@@ -95,7 +95,7 @@ internal sealed class RangeReader(
     /// <param name="flow">The flow to which the read is charged. The read ends early if the flow is closed.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public void OnRequest(RangeRequest request, RangeScope scope, ReplyTarget replyTo, Flow flow, long nowMs) =>
-        Start(new RangeRead(LimitTimeout(request), scope, replyTo, flow, nowMs), nowMs);
+        Start(new RangeRead(LimitTimeout(request), scope, replyTo, flow, nowMs, Shards), nowMs);
 
     /// <summary>Starts a read of only the keys that the local cell stores.</summary>
     /// <param name="request">The request of a node, which has authorized the read.</param>
@@ -105,7 +105,7 @@ internal sealed class RangeReader(
     public void OnCellRequest(CellRangeRequest request, ReplyTarget replyTo, Flow flow, long nowMs)
     {
         var scope = RangeScope.FromIntervals(request.Scope);
-        Start(new RangeRead(LimitTimeout(request.Request), scope, replyTo, flow, nowMs) { CellRequest = request }, nowMs);
+        Start(new RangeRead(LimitTimeout(request.Request), scope, replyTo, flow, nowMs, Shards) { CellRequest = request }, nowMs);
     }
 
     /// <summary>Ends a read and emits its response.</summary>
@@ -254,10 +254,15 @@ internal sealed class RangeReader(
     private OperationResult? GetRefusal(RangeRequest request, int clientReads)
     {
         // A bound that continues a read after the longest possible key is one byte longer than that key. The limit does not apply
-        // to commit slots.
-        var length = request.ReadsReservedKeys ? 0 : Math.Max(request.Interval.Start.Length, request.Interval.End?.Length ?? 0);
+        // to commit slots, after which a read in leaf order can also continue.
+        var length =
+            request.ReadsReservedKeys || request.InLeafOrder
+                ? 0
+                : Math.Max(request.Interval.Start.Length, request.Interval.End?.Length ?? 0);
         var error =
             request.Limit < 1 ? $"The limit is {request.Limit}, but it must be at least 1."
+            : request.InLeafOrder && (request.IsReverse || request.WithStatistics || !request.MissingShards.IsEmpty)
+                ? "A read in leaf order cannot be reversed, return statistics or omit shards. Read in key order instead."
             : length > maxKeyBytes + 1
                 ? $"A prefix or bound of the range has {length} bytes, but keys have at most {maxKeyBytes} (firecloud.limits.key)."
             : request.Interval.ValidationError;

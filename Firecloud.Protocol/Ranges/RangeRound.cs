@@ -1,17 +1,17 @@
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Ranges;
 
-/// <summary>One step of a range read, which collects a page from each member of a quorum and merges the pages.</summary>
+/// <summary>Collects one page from each member of a quorum and merges the pages, for a range read or a re-replication.</summary>
 /// <param name="request">The request that the members receive.</param>
 /// <param name="configuration">The cluster configuration.</param>
 /// <param name="rules">The protocol rules.</param>
 internal sealed class RangeRound(RangePageRequest request, Configuration configuration, Rules rules)
 {
     private readonly RangePage?[] _pages = new RangePage?[configuration.Members.Count];
+    private readonly RangeOrder _order = new(request.IsReverse, request.InLeafOrder, configuration.Shards);
     private Tally _tally;
 
     public RangePageRequest Request => request;
@@ -24,7 +24,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     /// <summary>Gets or sets the time at which the request is sent to all members whose pages are missing.</summary>
     public long RetryAtMs { get; set; }
 
-    /// <summary>Gets or sets the members to which the request was first sent.</summary>
+    /// <summary>Gets or sets the members that were chosen to receive the request.</summary>
     public MemberSet Selected { get; set; }
 
     /// <summary>
@@ -32,6 +32,9 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     /// left many keys undecided.
     /// </summary>
     public MemberSet Consulted { get; set; }
+
+    /// <summary>Gets the members that have returned a valid page.</summary>
+    public MemberSet Responded => _tally.Responded;
 
     /// <summary>Gets the members whose pages count. A page does not count if its sender has since lost its state.</summary>
     public MemberSet Counted { get; private set; }
@@ -101,8 +104,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
         return first;
     }
 
-    private bool Precedes(Key left, Key right) =>
-        left.Span.SequenceCompareTo(right.Span) is var order && (request.IsReverse ? order > 0 : order < 0);
+    private bool Precedes(Key left, Key right) => _order.Compare(left, right) < 0;
 
     private bool IsWellFormed(RangePage page)
     {
@@ -116,6 +118,6 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
             if (!Precedes(entries[i - 1].Key, entries[i].Key))
                 return false;
         }
-        return request.Interval.Contains(entries[0].Key.Span) && request.Interval.Contains(entries[^1].Key.Span);
+        return _order.Contains(request.Interval, entries[0].Key) && _order.Contains(request.Interval, entries[^1].Key);
     }
 }

@@ -8,8 +8,8 @@ namespace Firecloud.Protocol.Replicas;
 /// </summary>
 internal sealed class RangePageQueue
 {
-    /// <summary>The number of requests that are kept for each member. It exceeds the number of a reader's rounds.</summary>
-    public const int MaxPerMember = 4;
+    /// <summary>The number of requests that are kept for each reader. It exceeds the number of a reader's rounds.</summary>
+    public const int MaxPerReader = 4;
 
     private readonly List<RangePageRequest> _requests = [];
 
@@ -17,14 +17,18 @@ internal sealed class RangePageQueue
 
     public void Add(RangePageRequest request)
     {
-        if (_requests.FindIndex(other => other.From == request.From && other.Nonce == request.Nonce) is >= 0 and var index)
+        if (_requests.FindIndex(other => IsOfSameReader(other) && other.Nonce == request.Nonce) is >= 0 and var index)
         {
             _requests[index] = request;
             return;
         }
-        if (_requests.Count(other => other.From == request.From) == MaxPerMember)
-            _requests.RemoveAt(_requests.FindIndex(other => other.From == request.From));
+        if (_requests.Count(IsOfSameReader) == MaxPerReader)
+            _requests.RemoveAt(_requests.FindIndex(IsOfSameReader));
         _requests.Add(request);
+
+        // The reads of a member's clients must not displace the request of its re-replication.
+        bool IsOfSameReader(RangePageRequest other) =>
+            other.From == request.From && other.IsForReReplication == request.IsForReReplication;
     }
 
     /// <summary>Removes and returns the oldest request, or returns null if there is none.</summary>

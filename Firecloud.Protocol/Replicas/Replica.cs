@@ -211,17 +211,6 @@ internal sealed class Replica
     /// <summary>Handles a change log poll from a node that has watchers. The node can be the local node.</summary>
     public void OnChangesRequest(ChangesRequest request) => _changeLog.OnRequest(request);
 
-    /// <summary>
-    /// Handles a request for one page of a scan. The result is delivered as a <see cref="ScanPageResult"/> message.
-    /// </summary>
-    /// <param name="request">The scan request, which specifies the start position.</param>
-    /// <param name="replyTo">The destination of the page, which is returned with the result.</param>
-    public void OnScanRequest(ScanRequest request, ReplyTarget replyTo)
-    {
-        var page = CanVote ? ScanServer.ReadPage(_store, _configuration, _self, request, _limits.FrameSize, _rules) : null;
-        _afterSync.Add(ReplicaReceiver.Host, _self, new ScanPageResult(replyTo, page));
-    }
-
     /// <summary>Queues any member's request for a page of a range. Each <see cref="Flush"/> serves one request.</summary>
     public void OnRangePageRequest(RangePageRequest request) => _pageQueue.Add(request);
 
@@ -229,7 +218,12 @@ internal sealed class Replica
     {
         if (_pageQueue.Take() is not { } request || !CanVote)
             return;
-        var page = ScanServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules);
+        var page = RangePageServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules);
+        if (request.IsForReReplication)
+        {
+            _afterSync.Add(ReplicaReceiver.Reconfigurator, request.From, page);
+            return;
+        }
         var mustWait =
             (_store.IsDirty || _isSyncing)
             && page.Entries.Any(entry => !_store.IsSynced(entry.Key.Shard(_configuration.Shards), entry.Key));

@@ -78,6 +78,9 @@ internal enum ReplicaReceiver : byte
 
     /// <summary>The component that serves the range reads of a member's clients.</summary>
     RangeReader,
+
+    /// <summary>The component that runs a member's re-replication.</summary>
+    Reconfigurator,
 }
 
 /// <summary>A message from a replica, together with its destination.</summary>
@@ -181,8 +184,3 @@ internal sealed record RecoveryCompleted(long Records, long Incarnation);
 /// <summary>Notifies the hosting actor that the replica has synced and installed a new configuration.</summary>
 /// <param name="Record">The committed configuration record.</param>
 internal sealed record ReplicaConfigurationInstalled(ConfigurationRecord Record);
-
-/// <summary>Delivers one page of a scan to the hosting actor.</summary>
-/// <param name="ReplyTo">The reply target that the hosting actor passed with the request.</param>
-/// <param name="Page">The page, or null if this replica does not vote.</param>
-internal sealed record ScanPageResult(ReplyTarget ReplyTo, ScanResponse? Page);

@@ -9,12 +9,6 @@ internal static class ActorNames
     /// <summary>The name of the actor that receives client requests.</summary>
     public const string Clients = "clients";
 
-    /// <summary>
-    /// The name of the actor that serves scans for backups. Clients cannot address this actor, because only operators may read
-    /// all keys.
-    /// </summary>
-    public const string Scans = "scans";
-
     /// <summary>The name of the actor that serves range reads. Only peers with the members' secret can reach it.</summary>
     public const string Ranges = "ranges";
 

@@ -153,7 +153,6 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 or MessageKind.HeartbeatResponse
                 or (>= MessageKind.IncarnationRequest and <= MessageKind.RecordsResponse)
                 or MessageKind.RefreshRequest
-                or MessageKind.ScanResponse
                 or MessageKind.RangePageRequest
                 or MessageKind.RangePage
                 or MessageKind.ChangesRequest
@@ -276,14 +275,6 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             case AdminReply m:
                 WriteHeader(MessageKind.AdminReply);
                 NodeCodec.Write(writer, m);
-                break;
-            case ScanRequest m:
-                WriteHeader(MessageKind.ScanRequest);
-                ScanCodec.Write(writer, m);
-                break;
-            case ScanResponse m:
-                WriteHeader(MessageKind.ScanResponse);
-                ScanCodec.Write(writer, m);
                 break;
             case RangeRequest m:
                 WriteHeader(MessageKind.RangeRequest);
@@ -426,8 +417,6 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.RefreshRequest => AntiEntropyCodec.ReadRefreshRequest(ref reader),
             MessageKind.AdminRequest => NodeCodec.ReadAdminRequest(ref reader),
             MessageKind.AdminReply => NodeCodec.ReadAdminReply(ref reader),
-            MessageKind.ScanRequest => ScanCodec.ReadRequest(ref reader),
-            MessageKind.ScanResponse => ScanCodec.ReadResponse(ref reader),
             MessageKind.MemberRequest => NodeCodec.ReadMemberRequest(ref reader),
             MessageKind.RangeRequest => RangeCodec.ReadRequest(ref reader),
             MessageKind.RangeResponse => RangeCodec.ReadResponse(ref reader),

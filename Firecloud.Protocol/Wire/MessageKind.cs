@@ -118,14 +118,6 @@ internal enum MessageKind : byte
     AdminReply = 26,
 
     /// <summary>
-    /// A request for one page of a replica's records. See <see cref="Firecloud.Protocol.Messages.ScanRequest"/>.
-    /// </summary>
-    ScanRequest = 27,
-
-    /// <summary>One page of a replica's records. See <see cref="Firecloud.Protocol.Messages.ScanResponse"/>.</summary>
-    ScanResponse = 28,
-
-    /// <summary>
     /// A replica's request that a shard owner rewrite, purge or expire keys. See
     /// <see cref="Firecloud.Protocol.Messages.RefreshRequest"/>.
     /// </summary>
@@ -181,10 +173,10 @@ internal enum MessageKind : byte
     /// <summary>A request to forward to another member. See <see cref="Firecloud.Protocol.Messages.ForwardRequest"/>.</summary>
     ForwardRequest = 42,
 
-    /// <summary>A request for a replica's records in key order. See <see cref="Messages.RangePageRequest"/>.</summary>
+    /// <summary>A request for a replica's records in a range. See <see cref="Messages.RangePageRequest"/>.</summary>
     RangePageRequest = 43,
 
-    /// <summary>One page of a replica's records in key order. See <see cref="Messages.RangePage"/>.</summary>
+    /// <summary>One page of a replica's records in a range. See <see cref="Messages.RangePage"/>.</summary>
     RangePage = 44,
 
     /// <summary>The principals that are active at a member. See <see cref="Messages.ActivityReport"/>.</summary>

@@ -6,17 +6,28 @@ namespace Firecloud.Protocol.Wire;
 /// <summary>Encodes and decodes the messages of range reads.</summary>
 internal static class RangeCodec
 {
-    // The flags of a request.
+    private const int MinEntryBytes = 15;
+
+    // The flags of a request and of a page request.
     private const byte IsReverse = 1;
     private const byte WithValues = 2;
     private const byte WithStatistics = 4;
     private const byte ReadsReservedKeys = 8;
     private const byte HasMissingShards = 16;
+    private const byte InLeafOrder = 32;
+    private const byte IsForReReplication = 64;
 
     // The flags of a response.
     private const byte HasRemaining = 1;
     private const byte IsRefused = 2;
     private const byte HasStatistics = 4;
+
+    // The flags of an entry.
+    private const byte HasValue = 1;
+    private const byte IsTombstone = 2;
+    private const byte IsUnaccepted = 4;
+    private const byte ModifiedDiffers = 8;
+    private const byte HasExpiry = 16;
 
     public static void Write(ByteWriter writer, RangeRequest request)
     {
@@ -28,7 +39,8 @@ internal static class RangeCodec
             | (request.WithValues ? WithValues : 0)
             | (request.WithStatistics ? WithStatistics : 0)
             | (request.ReadsReservedKeys ? ReadsReservedKeys : 0)
-            | (request.MissingShards.IsEmpty ? 0 : HasMissingShards);
+            | (request.MissingShards.IsEmpty ? 0 : HasMissingShards)
+            | (request.InLeafOrder ? InLeafOrder : 0);
         writer.WriteByte((byte)flags);
         if (request.MissingShards.Bits is { } bits)
             writer.WriteBytes(bits);
@@ -37,10 +49,13 @@ internal static class RangeCodec
     public static RangeRequest ReadRequest(ref ByteReader reader)
     {
         var request = new RangeRequest(ReadInterval(ref reader), reader.ReadInt32(), reader.ReadInt32());
-        var flags = reader.ReadFlags(IsReverse | WithValues | WithStatistics | ReadsReservedKeys | HasMissingShards);
+        var flags = reader.ReadFlags(
+            IsReverse | WithValues | WithStatistics | ReadsReservedKeys | HasMissingShards | InLeafOrder
+        );
         return request with
         {
             IsReverse = (flags & IsReverse) != 0,
+            InLeafOrder = (flags & InLeafOrder) != 0,
             WithValues = (flags & WithValues) != 0,
             WithStatistics = (flags & WithStatistics) != 0,
             ReadsReservedKeys = (flags & ReadsReservedKeys) != 0,
@@ -75,9 +90,9 @@ internal static class RangeCodec
         writer.WriteInt32(response.Entries.Count);
         foreach (var entry in response.Entries)
         {
-            ScanCodec.Write(
+            Write(
                 writer,
-                new ScanEntry(entry.Key, entry.Version, entry.Version, false, false, entry.ExpiresAt, entry.Value)
+                new PageEntry(entry.Key, entry.Version, entry.Version, false, false, entry.ExpiresAt, entry.Value)
                 {
                     LeaseMs = entry.LeaseMs,
                     ValueKind = entry.ValueKind,
@@ -106,10 +121,10 @@ internal static class RangeCodec
                 )
                 : null;
         var remaining = (flags & HasRemaining) != 0 ? ReadInterval(ref reader) : null;
-        var entries = new RangeEntry[reader.ReadCount(ScanCodec.MinEntryBytes)];
+        var entries = new RangeEntry[reader.ReadCount(MinEntryBytes)];
         for (var i = 0; i < entries.Length; i++)
         {
-            var entry = ScanCodec.ReadEntry(ref reader);
+            var entry = ReadEntry(ref reader);
             entries[i] = new RangeEntry(entry.Key, entry.Modified, entry.ValueKind, entry.Value, entry.ExpiresAt, entry.LeaseMs);
         }
         return new RangeResponse(entries, remaining) { Statistics = statistics };
@@ -165,20 +180,26 @@ internal static class RangeCodec
         writer.WriteMember(request.From);
         writer.WriteFixed64(request.Nonce);
         Write(writer, request.Interval);
-        writer.WriteByte(request.IsReverse ? IsReverse : (byte)0);
+        var flags =
+            (request.IsReverse ? IsReverse : 0)
+            | (request.InLeafOrder ? InLeafOrder : 0)
+            | (request.IsForReReplication ? IsForReReplication : 0);
+        writer.WriteByte((byte)flags);
         writer.WriteInt32(request.MaxRecords);
         writer.WriteByte((byte)request.Content);
     }
 
-    public static RangePageRequest ReadPageRequest(ref ByteReader reader) =>
-        new(
-            reader.ReadMember(),
-            reader.ReadFixed64(),
-            ReadInterval(ref reader),
-            reader.ReadFlags(IsReverse) != 0,
-            reader.ReadInt32(),
-            (RangePageContent)reader.ReadEnum((byte)RangePageContent.KeysOfValuePage)
-        );
+    public static RangePageRequest ReadPageRequest(ref ByteReader reader)
+    {
+        var (from, nonce, interval) = (reader.ReadMember(), reader.ReadFixed64(), ReadInterval(ref reader));
+        var (flags, maxRecords) = (reader.ReadFlags(IsReverse | InLeafOrder | IsForReReplication), reader.ReadInt32());
+        var content = (RangePageContent)reader.ReadEnum((byte)RangePageContent.KeysOfValuePage);
+        return new RangePageRequest(from, nonce, interval, (flags & IsReverse) != 0, maxRecords, content)
+        {
+            InLeafOrder = (flags & InLeafOrder) != 0,
+            IsForReReplication = (flags & IsForReReplication) != 0,
+        };
+    }
 
     public static void Write(ByteWriter writer, RangePage page)
     {
@@ -186,7 +207,7 @@ internal static class RangeCodec
         writer.WriteVarint(page.Epoch);
         writer.WriteFixed64(page.Nonce);
         ReplicaCodec.Write(writer, page.CrashVector);
-        ScanCodec.Write(writer, page.Entries);
+        Write(writer, page.Entries);
         writer.WriteByte(page.HasMore ? (byte)1 : (byte)0);
         page.Totals.Write(writer);
     }
@@ -197,12 +218,70 @@ internal static class RangeCodec
             reader.ReadEpoch(),
             reader.ReadFixed64(),
             ReplicaCodec.ReadCrashVector(ref reader),
-            ScanCodec.ReadEntries(ref reader),
+            ReadEntries(ref reader),
             reader.ReadFlags(1) != 0
         )
         {
             Totals = KeyTotals.Read(ref reader),
         };
+
+    private static void Write(ByteWriter writer, IReadOnlyList<PageEntry> entries)
+    {
+        writer.WriteInt32(entries.Count);
+        foreach (var entry in entries)
+            Write(writer, entry);
+    }
+
+    private static PageEntry[] ReadEntries(ref ByteReader reader)
+    {
+        var entries = new PageEntry[reader.ReadCount(MinEntryBytes)];
+        for (var i = 0; i < entries.Length; i++)
+            entries[i] = ReadEntry(ref reader);
+        return entries;
+    }
+
+    private static void Write(ByteWriter writer, in PageEntry entry)
+    {
+        var modifiedDiffers = entry.Modified != entry.Version;
+        var flags =
+            (entry.Value is null ? 0 : HasValue)
+            | (entry.IsTombstone ? IsTombstone : 0)
+            | (entry.IsUnaccepted ? IsUnaccepted : 0)
+            | (modifiedDiffers ? ModifiedDiffers : 0)
+            | (entry.ExpiresAt == 0 ? 0 : HasExpiry)
+            | ValueKindBits.ToFlags(entry.ValueKind);
+        writer.WriteKey(entry.Key);
+        writer.WriteByte((byte)flags);
+        writer.WriteVersion(entry.Version);
+        if (modifiedDiffers)
+            writer.WriteVersion(entry.Modified);
+        if (entry.ExpiresAt != 0)
+            writer.WriteExpiry(entry.ExpiresAt, entry.LeaseMs);
+        if (entry.Value is not null)
+            writer.WriteBytes(entry.Value);
+    }
+
+    private static PageEntry ReadEntry(ref ByteReader reader)
+    {
+        var (key, flags, version) = (
+            reader.ReadKey(),
+            reader.ReadFlags(HasValue | IsTombstone | IsUnaccepted | ModifiedDiffers | HasExpiry | ValueKindBits.Mask),
+            reader.ReadVersion()
+        );
+        if (version.IsNone)
+            throw new MalformedBytesException("A range page contains an entry without a version.");
+        if ((flags & (HasValue | IsTombstone)) == (HasValue | IsTombstone))
+            throw new MalformedBytesException("A range page contains a tombstone that has a value.");
+        var modified = (flags & ModifiedDiffers) != 0 ? reader.ReadVersion() : version;
+        var leaseMs = 0L;
+        var expiresAt = (flags & HasExpiry) != 0 ? reader.ReadExpiry(out leaseMs) : 0;
+        var value = (flags & HasValue) != 0 ? reader.ReadBytes() : null;
+        return new PageEntry(key, version, modified, (flags & IsUnaccepted) != 0, (flags & IsTombstone) != 0, expiresAt, value)
+        {
+            LeaseMs = leaseMs,
+            ValueKind = ValueKindBits.FromFlags(flags),
+        };
+    }
 
     private static void Write(ByteWriter writer, KeyInterval interval)
     {

@@ -8,6 +8,13 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Server.Shared;
 
+/// <summary>The exception that is thrown when the node refuses a range read.</summary>
+/// <param name="result">The refusal.</param>
+internal sealed class RangeRefusedException(in OperationResult result) : Exception(result.Message)
+{
+    public OperationResult Result { get; } = result;
+}
+
 /// <summary>Reads, counts and deletes ranges of keys for one user. Keys that the user may not access are skipped.</summary>
 /// <param name="node">The local node.</param>
 /// <param name="user">The user, whose access level the caller has already checked.</param>
@@ -22,6 +29,12 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     private const int MinResponses = 2;
     private const int MaxCountDelayMs = 128;
 
+    // A response in leaf order ends where the shards of another cell begin, so it can be short.
+    private const int ExtraLeafResponses = 6;
+
+    // A few keys beyond the requested count usually complete the last leaf, which saves a request.
+    private const int ExtraLeafKeys = 8;
+
     public Principal User => user;
 
     public Flow Flow { get; } = flow ?? new Flow(user.Name);
@@ -34,7 +47,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <param name="limit">The maximum number of keys in all pages together, at least 1.</param>
     /// <param name="isReverse">True to read in descending order.</param>
     /// <param name="withValues">True to read the values.</param>
-    /// <exception cref="KeyScanException">The node refused to read a page.</exception>
+    /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
     public IAsyncEnumerable<RangeResponse> ReadPagesAsync(
         KeyInterval interval,
         long limit,
@@ -43,7 +56,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     ) => ReadResponsesAsync(interval, limit, NoLimit, isReverse, withValues).Select(ThrowIfRefused);
 
     /// <summary>Reads the first keys of a range. Fewer keys than the limit are returned only if the range has no more.</summary>
-    /// <exception cref="KeyScanException">The node refused to read a page.</exception>
+    /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
     public async Task<List<RangeEntry>> ReadKeysAsync(KeyInterval interval, int limit, bool isReverse = false)
     {
         var entries = new List<RangeEntry>();
@@ -56,8 +69,44 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         return entries;
     }
 
+    /// <summary>Reads whole leaves in <see cref="LeafOrder"/>, so that a read from the next leaf repeats no key.</summary>
+    /// <remarks>
+    /// The read can end early to bound its work, or before an unavailable cell. It never does so for a user with key prefixes,
+    /// because the result must not depend on the keys of other users.
+    /// </remarks>
+    /// <param name="first">The first leaf to read.</param>
+    /// <param name="end">The leaf before which the read ends at the latest.</param>
+    /// <param name="count">The read ends with the leaf in which it reaches this number of keys.</param>
+    /// <returns>The keys, and the first leaf that was not read.</returns>
+    /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
+    public async Task<(List<RangeEntry> Entries, long End)> ReadLeavesAsync(long first, long end, int count)
+    {
+        var (entries, shards) = (new List<RangeEntry>(), node.Configuration.Shards);
+        var responses = GetMaxResponses(count) + ExtraLeafResponses;
+        for (var remaining = LeafOrder.GetInterval(first, end); remaining is not null; responses--)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            var leaf = LeafOrder.GetLeaves(remaining, shards).First;
+            var canEndEarly = user.Prefixes.Count == 0 && leaf > first;
+            if (canEndEarly && responses <= 0)
+                return EndBefore(leaf);
+            var limit = entries.Count < count ? count - entries.Count + ExtraLeafKeys : int.MaxValue;
+            var request = new RangeRequest(remaining, limit, node.Settings.RequestTimeoutMs) { InLeafOrder = true };
+            var page = await node.ReadRangeAsync(request, user, cancellationToken, Flow);
+            if (canEndEarly && page.Refusal is not null)
+                return EndBefore(leaf);
+            entries.AddRange(ThrowIfRefused(page).Entries);
+            if (entries.Count >= count)
+                end = LeafOrder.GetLeaf(entries[count - 1].Key, shards) + 1;
+            remaining = page.Remaining?.Intersect(LeafOrder.GetInterval(first, end));
+        }
+        return EndBefore(end);
+
+        (List<RangeEntry>, long) EndBefore(long next) => (entries.FindAll(e => LeafOrder.GetLeaf(e.Key, shards) < next), next);
+    }
+
     /// <summary>Counts the keys of a range up to a limit, and returns the part of the range that was not counted.</summary>
-    /// <exception cref="KeyScanException">The node refused to read a page.</exception>
+    /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
     public async Task<(long Count, KeyInterval? Remaining)> CountAsync(KeyInterval interval, long limit, bool isReverse)
     {
         var (count, remaining) = (0L, default(KeyInterval));
@@ -71,7 +120,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <param name="waitsForReplicas">
     /// True to repeat the read for a short time until the replicas agree. Under continuous writes, they may never agree.
     /// </param>
-    /// <exception cref="KeyScanException">A cell did not respond.</exception>
+    /// <exception cref="RangeRefusedException">A cell did not respond.</exception>
     public async Task<(long Keys, long Expiring)> CountAllAsync(int timeoutMs, bool waitsForReplicas)
     {
         for (var delayMs = 1; ; delayMs *= 2)
@@ -95,7 +144,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     }
 
     private static RangeResponse ThrowIfRefused(RangeResponse page) =>
-        page.Refusal is { } refusal ? throw new KeyScanException(refusal) : page;
+        page.Refusal is { } refusal ? throw new RangeRefusedException(refusal) : page;
 
     // Returns how many responses an operation may request from the node. The work for one response is bounded, so the work of
     // the operation is proportional to its limit even if the range holds only tombstones.

@@ -65,7 +65,7 @@ internal sealed class RangeEndpoints(FirecloudNode node)
             else
                 await ListAsync(context, query, interval, limit, withValues);
         }
-        catch (KeyScanException e)
+        catch (RangeRefusedException e)
         {
             await JsonResponses.WriteErrorAsync(context, GetRefusalStatus(e.Result), e.Message);
         }

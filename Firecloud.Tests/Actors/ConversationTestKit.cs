@@ -53,11 +53,10 @@ public abstract class ConversationTestKit : TestKit
         : base(Settings, output: output)
     {
         ((SleepingScheduler)Sys.Scheduler).Time = Time;
-        (Replicas, Coordinators, MembershipActors, Scans) = (
+        (Replicas, Coordinators, MembershipActors) = (
             CreateProbes("replica"),
             CreateProbes("coordinator"),
-            CreateProbes("links"),
-            CreateProbes("scans")
+            CreateProbes("links")
         );
         (Parent, Client) = (CreateProbe("parent"), CreateProbe("client"));
     }
@@ -72,8 +71,6 @@ public abstract class ConversationTestKit : TestKit
     private protected PeerProbe[] Coordinators { get; }
 
     private protected PeerProbe[] MembershipActors { get; }
-
-    private protected PeerProbe[] Scans { get; }
 
     /// <summary>Gets the probe that acts as the supervisor of the actor under test.</summary>
     private protected PeerProbe Parent { get; }
@@ -100,7 +97,7 @@ public abstract class ConversationTestKit : TestKit
                     Replicas[i].Ref,
                     Coordinators[i].Ref,
                     MembershipActors[i].Ref,
-                    Scans[i].Ref,
+                    ActorRefs.Nobody,
                     ActorRefs.Nobody
                 )),
         ];

@@ -1,6 +1,5 @@
 // Tests the semaphore with each of the share rules that the product uses.
 using System.Net;
-using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Fairness;
@@ -37,7 +36,7 @@ public sealed class FairSemaphoreTests
     [Fact]
     public async Task Principals_alternate_when_they_hold_equal_amounts()
     {
-        var limiter = KeyScan.CreateLimiter(_time);
+        var limiter = new FairSemaphore(1, _time, (amount, _, free) => amount <= free);
         Assert.True(limiter.TryAcquire("eve", limiter.Capacity));
         var (first, second) = (AcquireAsync(limiter, "ann", 1), AcquireAsync(limiter, "ann", 1));
         var other = AcquireAsync(limiter, "bob", 1);

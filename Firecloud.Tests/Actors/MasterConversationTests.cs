@@ -126,7 +126,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     }
 
     [Fact]
-    public void Master_resends_a_pending_scan_request_after_the_vote_weights_change()
+    public void Master_resends_a_pending_page_request_after_the_vote_weights_change()
     {
         StartMasterActor(Master);
 
@@ -135,13 +135,13 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         Install(Membership.Next(Membership.Configuration.Members, [1, 1, 1, 1]));
         SetReachable(0, 1, 2, 3);
         RespondToRead();
-        Assert.All(Scans, scans => Assert.Equal(2u, scans.ExpectMsg<ScanRequest>().Epoch));
+        Assert.All(Replicas, replica => Assert.True(replica.ExpectMsg<RangePageRequest>().IsForReReplication));
 
         Advance(milliseconds: 499);
-        ExpectNoMsgAt(Scans);
+        ExpectNoMsgAt(Replicas);
 
         Advance(milliseconds: 1);
-        Assert.All(Scans, scans => Assert.Equal(2u, scans.ExpectMsg<ScanRequest>().Epoch));
+        Assert.All(Replicas, replica => Assert.True(replica.ExpectMsg<RangePageRequest>().IsForReReplication));
     }
 
     private void StartMasterActor(int member)

@@ -149,10 +149,12 @@ public sealed class RecordRoundTripTests : IDisposable
             return BackupRecord.From(new RangeEntry(Make.Key, got.Version, got.ValueKind, got.Value, got.ExpiresAt, got.LeaseMs));
         }
         var request = new RangeRequest(KeyInterval.ForPrefix(Make.Key.Bytes), 1, 1000) { WithValues = true };
-        var read = new RangeRead(request, RangeScope.Unrestricted, default!, Flow.Local, 0);
+        var read = new RangeRead(request, RangeScope.Unrestricted, default!, Flow.Local, 0, replicas.Configuration.Shards);
         var round = new RangeRound(read.CreatePageRequest(0, 0), replicas.Configuration, Rules.Protocol);
         foreach (var (member, store) in replicas.Stores.Index())
-            round.Add(RoundTripThroughCodec(ScanServer.ReadPage(store, replicas.Configuration, member, round.Request, 4096)));
+            round.Add(
+                RoundTripThroughCodec(RangePageServer.ReadPage(store, replicas.Configuration, member, round.Request, 4096))
+            );
         Assert.Empty(read.OnMerged(round, round.Merge(), Rules.Protocol, wallMs: 0));
         read.CompleteRound();
         return BackupRecord.From(Assert.Single(RoundTripThroughCodec(read.CreateResponse()).Entries));

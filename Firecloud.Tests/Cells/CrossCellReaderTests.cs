@@ -65,6 +65,23 @@ public sealed class CrossCellReaderTests
         Assert.Equal(2, _reader.Requests.Count);
     }
 
+    [Theory, InlineData(1, 7), InlineData(1, 1000), InlineData(2, 7), InlineData(2, 1000)]
+    public void Read_in_leaf_order_returns_each_key_once_and_asks_only_the_cells_of_its_shard(int step, int limit)
+    {
+        Arrange(step, step);
+        var found = new List<string>();
+        for (var remaining = KeyInterval.All; remaining is not null; )
+        {
+            Start(All with { Interval = remaining, Limit = limit, InLeafOrder = true });
+            var shard = LeafOrder.GetShard(LeafOrder.GetLeaves(remaining, Shards).First);
+            Assert.Equal(shard == Moving ? 1 : 0, _reader.Requests.Count);
+            var response = Finish();
+            found.AddRange(GetKeys(response));
+            remaining = response.Remaining;
+        }
+        Assert.Equal(Keys.OrderBy(key => LeafOrder.GetLeaf(new Key(key), Shards)), found);
+    }
+
     [Fact]
     public void Read_stays_in_the_local_cell_when_that_cell_serves_every_shard()
     {
@@ -335,7 +352,8 @@ public sealed class CrossCellReaderTests
         var requests = _readers[cell].PageRequests.ToArray();
         _readers[cell].PageRequests.Clear();
         foreach (var (_, request) in requests)
-            _readers[cell].OnPage(ScanServer.ReadPage(_stores[cell], _configurations[cell], 0, request, 48 << 10), _nowMs, 0);
+            _readers[cell]
+                .OnPage(RangePageServer.ReadPage(_stores[cell], _configurations[cell], 0, request, 48 << 10), _nowMs, 0);
     }
 
     private void DeliverRequests()

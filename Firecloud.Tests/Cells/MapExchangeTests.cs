@@ -250,7 +250,12 @@ public sealed class MapExchangeTests
     private sealed class TestCell(ConfigurationRecord initial)
     {
         public (Reconfigurator Reconfigurator, MapExchange Exchange)[] Members { get; } =
-        [.. Enumerable.Range(0, 4).Select(i => new Reconfigurator(i, initial)).Select(r => (r, new MapExchange(r, boot: 1)))];
+        [
+            .. Enumerable
+                .Range(0, 4)
+                .Select(i => new Reconfigurator(i, initial, new Random(i)))
+                .Select(r => (r, new MapExchange(r, boot: 1))),
+        ];
 
         public ConfigurationRecord Record { get; set; } = initial;
 

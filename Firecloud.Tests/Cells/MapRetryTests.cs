@@ -15,7 +15,7 @@ public sealed class MapRetryTests
         Home.WithPlacement(new(0, ClusterMap.Create(1, 0, Home).With(Draining)))
     );
 
-    private readonly Reconfigurator _reconfigurator = new(0, First);
+    private readonly Reconfigurator _reconfigurator = new(0, First, new Random(1));
 
     [Fact]
     public void MapExchange_waits_before_it_retries_the_removal_of_a_cell_when_the_update_is_refused()

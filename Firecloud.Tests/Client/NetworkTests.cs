@@ -91,7 +91,7 @@ public sealed class NetworkTests
         var statusRequest = new Codec(2, 1).Encode(new StatusRequest());
         byte[][] requests =
         [
-            [Codec.Format, (byte)MessageKind.ScanRequest, .. new byte[8]],
+            [Codec.Format, (byte)MessageKind.RangePageRequest, .. new byte[8]],
             [Codec.Format, (byte)MessageKind.AdminRequest, .. new byte[8]],
             new Codec(2, 1).Encode(new StatusRequest(), clusterId: 1),
             .. Enumerable.Repeat<byte[]>([.. statusRequest, .. new byte[100]], 64),

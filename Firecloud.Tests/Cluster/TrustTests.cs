@@ -26,17 +26,7 @@ public sealed class TrustTests
     private const string ClientSecret = TestSecrets.Clients;
     private const string Settings =
         $"firecloud.security.secrets = [\"{MemberSecret}\"]\nfirecloud.security.client-secrets = [\"{ClientSecret}\"]\n";
-    private static readonly string[] Actors =
-    [
-        "replica",
-        "coordinator",
-        "master",
-        "links",
-        "clients",
-        "scans",
-        "ranges",
-        "pubsub",
-    ];
+    private static readonly string[] Actors = ["replica", "coordinator", "master", "links", "clients", "ranges", "pubsub"];
 
     [Fact]
     public async Task Client_secret_allows_key_operations_but_not_admin_commands_or_backups()

@@ -48,16 +48,23 @@ public sealed class HashFloodingTests
     // Regression test: reading one scan page iterated over the entire Merkle tree leaf, which blocked the replica from voting in
     // the meantime.
     [Fact]
-    public void ScanServer_reads_only_about_one_page_of_keys_from_a_large_Merkle_tree_leaf()
+    public void RangePageServer_reads_only_about_one_page_of_keys_from_a_large_Merkle_tree_leaf()
     {
         var (store, listed) = CreateCountingStore(10_000);
         var configuration = Make.Configuration();
-        var leaf = new ScanPosition(0, CollidingKey(0).Leaf, null);
-        var request = new ScanRequest(configuration.Epoch, 1, leaf, WithValues: false, ScanOrder.Leaf);
-        var page = ScanServer.ReadPage(store, configuration, 0, request, 48 << 10);
+        var request = new RangePageRequest(0, 1, KeyInterval.All, false, 1000, RangePageContent.Keys) { InLeafOrder = true };
+        var page = RangePageServer.ReadPage(store, configuration, 0, request, 48 << 10);
         Assert.Equal(64, page.Entries.Count);
         Assert.InRange(listed(), page.Entries.Count, page.Entries.Count + 40);
-        Assert.Equal(page.Entries[^1].Key, page.UpTo.Key);
+        Assert.True(page.HasMore);
+
+        var rest = new RangeOrder(IsReverse: false, IsByLeaf: true, Shards: 1).After(request.Interval, page.Entries[^1].Key)!;
+        var next = RangePageServer.ReadPage(store, configuration, 0, request with { Interval = rest }, 48 << 10);
+        Assert.InRange(listed(), 128, 128 + 80);
+        Assert.Equal(
+            Enumerable.Range(0, 10_000).Select(CollidingKey).Order(Key.ByBytes).Take(128),
+            page.Entries.Concat(next.Entries).Select(entry => entry.Key)
+        );
     }
 
     // Colliding hashes would turn each lookup in the leaf into a linear search. The test counts distinct hashes, which is more

@@ -72,7 +72,7 @@ internal sealed class RangeHarness
         RangePage[] pages =
         [
             .. Reader.PageRequests.Select(r =>
-                ScanServer.ReadPage(Stores[r.Member], Configuration, r.Member, r.Request, 48 << 10)
+                RangePageServer.ReadPage(Stores[r.Member], Configuration, r.Member, r.Request, 48 << 10)
             ),
         ];
         Reader.PageRequests.Clear();

@@ -1,5 +1,7 @@
 // Tests which keys a range read returns for given contents of the replicas, and how much work one response may cost.
 using CsCheck;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.TestSupport.Data;
@@ -115,6 +117,39 @@ public class RangeMergeTests
         var responses = _harness.ReadAll(Request() with { Interval = KeyInterval.All, IsReverse = isReverse }, scope);
         Assert.Equal(isReverse ? "c1=v a1=v \0a=v" : "\0a=v a1=v c1=v", Describe(Assert.Single(responses).Entries));
         Assert.Equal(2 * 3, _harness.RecordsRead);
+    }
+
+    [Theory, InlineData(1), InlineData(7), InlineData(1000)]
+    public void Read_in_leaf_order_returns_each_key_of_its_scope_once_and_gets_no_other_key(int limit)
+    {
+        string[] keys = [.. Enumerable.Range(100, 200).Select(i => $"k{i}".PadRight(MaxKeyBytes, 'x'))];
+        foreach (var key in keys)
+        {
+            _harness.Store(key, "v");
+            _harness.Store($"h{key[1..]}", "undecided", 1, 0);
+            _harness.Store($"\0firecloud\0{key}", "v");
+        }
+        var request = Request(limit) with { Interval = KeyInterval.All, InLeafOrder = true };
+        var responses = _harness.ReadAll(request, new RangeScope([Make.Bytes("k"), Make.Bytes("\0")]));
+        Assert.Equal(keys.OrderBy(key => new Key(key).Leaf), responses.SelectMany(r => r.Entries).Select(e => $"{e.Key}"));
+        Assert.Empty(_harness.KeysOfGets);
+    }
+
+    [Fact]
+    public void Read_in_leaf_order_examines_only_as_many_records_as_it_returns()
+    {
+        for (var i = 0; i < 5000; i++)
+            _harness.Store($"k{i}", "v", 1, 0, Self);
+        _harness.Start(Request(limit: 10) with { Interval = LeafOrder.GetInterval(30, 64), InLeafOrder = true });
+        Assert.Equal((10, 2 * 10), (_harness.Finish().Entries.Count, _harness.RecordsRead));
+    }
+
+    [Fact]
+    public void Round_in_leaf_order_covers_a_bounded_number_of_leaves()
+    {
+        var request = new RangeRequest(KeyInterval.All, 1, TimeoutMs) { InLeafOrder = true };
+        var read = new RangeRead(request, RangeScope.Unrestricted, default!, Flow.Local, 0, shards: 65536);
+        Assert.Equal(LeafOrder.GetInterval(0, 4096), read.CreatePageRequest(Self, 0).Interval);
     }
 
     [Fact]

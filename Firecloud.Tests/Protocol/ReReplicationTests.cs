@@ -1,6 +1,8 @@
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -20,6 +22,12 @@ public class ReReplicationTests
         shards: 1,
         Epoch
     );
+
+    private static readonly StoredRecord Accepted = new(Make.BlindWriteRecord(Make.Version(1, 1), "v"), IsUnaccepted: false);
+
+    private readonly MemoryRecordStore[] _stores = [new(1, 3), new(1, 3), new(1, 3)];
+    private readonly List<Key> _keys = [];
+    private readonly Random _random = new(1);
 
     [Theory]
     [InlineData("vv-", false)]
@@ -58,18 +66,17 @@ public class ReReplicationTests
     public void ReReplication_reads_further_keys_without_waiting_for_a_tick()
     {
         var (reported, completed) = (0, 0);
-        var reReplication = new ReReplication(ThreeMembers) { GetsAdded = _ => reported++ };
+        var reReplication = new ReReplication(ThreeMembers, 0, new Random(1)) { GetsAdded = _ => reported++ };
         reReplication.OnTick(0, activeMembers: [0, 1, 2]);
-        ScanEntry[] entries =
+        PageEntry[] entries =
         [
             .. Enumerable
                 .Range(1000, 1000)
-                .Select(i => new ScanEntry(new Key($"k{i}"), Make.Version(1, 1), Make.Version(1, 1), true, false, 0, null)),
+                .Select(i => new PageEntry(new Key($"k{i}"), Make.Version(1, 1), Make.Version(1, 1), true, false, 0, null)),
         ];
-        foreach (var (member, request) in reReplication.ScanRequests.ToArray())
+        foreach (var (member, request) in reReplication.PageRequests.ToArray())
         {
-            var end = ScanPosition.End(ThreeMembers.Shards);
-            reReplication.OnPage(new(member, Epoch, request.Nonce, new CrashVector(3), request.After, end, entries), 0);
+            reReplication.OnPage(new(member, Epoch, request.Nonce, new CrashVector(3), entries, false), 0);
         }
 
         while (completed < reReplication.Gets.Count)
@@ -82,15 +89,87 @@ public class ReReplicationTests
     [Fact]
     public void ReReplication_uses_a_page_that_arrives_after_its_request_was_repeated()
     {
-        var reReplication = new ReReplication(ThreeMembers);
+        var reReplication = new ReReplication(ThreeMembers, 0, new Random(1));
         for (var now = 0; now <= 3000; now += 50)
             reReplication.OnTick(now, activeMembers: [0, 1, 2]);
-        Assert.Equal(9, reReplication.ScanRequests.Count);
+        Assert.Equal(9, reReplication.PageRequests.Count);
 
-        foreach (var (member, request) in reReplication.ScanRequests[..3])
-            reReplication.OnPage(new(member, Epoch, request.Nonce, new(3), request.After, ScanPosition.End(1), []), 3000);
+        foreach (var (member, request) in reReplication.PageRequests[..3])
+            reReplication.OnPage(new(member, Epoch, request.Nonce, new(3), [], false), 3000);
 
         Assert.True(reReplication.IsDone);
+    }
+
+    [Fact]
+    public void ReReplication_ignores_the_pages_of_an_earlier_re_replication_and_of_an_earlier_round()
+    {
+        Store(3, 0, 1, 2);
+        var (earlier, reReplication) = (Start(), Start());
+        foreach (var (member, request) in earlier.PageRequests)
+            reReplication.OnPage(new(member, Epoch, request.Nonce, new(3), [], false), 0);
+        var firstRound = reReplication.PageRequests.ToArray();
+        Serve(reReplication, rounds: 1);
+        foreach (var (member, request) in firstRound)
+            reReplication.OnPage(new(member, Epoch, request.Nonce, new(3), [], false), 0);
+        Assert.False(reReplication.IsDone);
+    }
+
+    [Fact]
+    public void ReReplication_reports_its_progress()
+    {
+        Store(100, 0, 1, 2);
+        var reReplication = Start();
+        foreach (var expected in new[] { 0.25, 0.5, 0.75, 1 })
+        {
+            Serve(reReplication, rounds: 25);
+            Assert.Equal(expected, reReplication.Progress);
+        }
+    }
+
+    [Fact]
+    public void Progress_neither_decreases_nor_reaches_one_early_when_the_key_count_is_inaccurate()
+    {
+        for (var member = 0; member < 3; member++)
+            Store(10, member);
+        var reReplication = Start();
+        Serve(reReplication, rounds: 15);
+        Assert.Equal(0.99, reReplication.Progress);
+        Store(100, 0, 1, 2);
+        Serve(reReplication, rounds: 4);
+        Assert.Equal(0.99, reReplication.Progress);
+    }
+
+    [Fact]
+    public void ReReplication_requests_a_page_again_if_its_sender_has_since_lost_its_state()
+    {
+        var reReplication = Start();
+        reReplication.OnTick(0, [0, 1]);
+        reReplication.PageRequests.RemoveAt(2);
+        _stores[1].CrashVector = new CrashVector([1, 0, 0]);
+        Serve(reReplication, rounds: 1);
+        Assert.False(reReplication.IsDone);
+
+        _stores[0].CrashVector = _stores[1].CrashVector;
+        reReplication.OnTick(500, [0, 1]);
+        Assert.Equal(0, Assert.Single(reReplication.PageRequests).Member);
+        Serve(reReplication, rounds: 1);
+        Assert.True(reReplication.IsDone);
+    }
+
+    [Fact]
+    public void ReReplication_pauses_without_a_quorum_and_then_reads_each_key_once_including_reserved_keys()
+    {
+        _keys.Add(ReservedKeys.Create("lock"));
+        _stores[0].StoreRecord(0, _keys[0], Accepted);
+        Store(20, 0);
+        var reReplication = Start();
+        reReplication.OnTick(0, [0]);
+        Serve(reReplication, rounds: 30);
+        Assert.Single(reReplication.Gets);
+
+        reReplication.OnTick(0, [0, 2]);
+        Serve(reReplication, rounds: 30);
+        Assert.Equal(_keys, reReplication.Gets.Select(get => get.Key));
     }
 
     [Fact]
@@ -99,13 +178,13 @@ public class ReReplicationTests
         var preferred = ThreeMembers.GetPreferredOwner(0, [0, 1, 2]);
         var others = MemberSet.Of(0, 1, 2).Without(preferred);
         var record = new ConfigurationRecord(ThreeMembers) { Unsettled = [new Votes([2, 1, 1])] };
-        var reconfigurator = new Reconfigurator(ThreeMembers.GetPreferredOwner(0, others), record);
+        var reconfigurator = new Reconfigurator(ThreeMembers.GetPreferredOwner(0, others), record, _random);
         reconfigurator.OnTick(0, others);
         reconfigurator.Requests.Single().Complete(new OperationResult(ResultKind.Done));
         var started = Assert.IsType<ReReplication>(reconfigurator.ReReplication);
 
         reconfigurator.OnTick(1, [0, 1, 2]);
-        Assert.Empty(reconfigurator.ScanRequests);
+        Assert.Empty(reconfigurator.PageRequests);
         reconfigurator.OnTick(2, others);
 
         Assert.Same(started, reconfigurator.ReReplication);
@@ -117,7 +196,7 @@ public class ReReplicationTests
     public void Reconfigurator_remembers_the_old_quorums_until_all_data_is_replicated_again()
     {
         var record = new ConfigurationRecord(ThreeMembers) { Unsettled = [new Votes([2, 1, 1])] };
-        var reconfigurator = new Reconfigurator(self: 0, record) { PollIntervalMs = 1 };
+        var reconfigurator = new Reconfigurator(self: 0, record, _random) { PollIntervalMs = 1 };
         for (var now = 0; now < 10; now++)
         {
             reconfigurator.OnTick(now, activeMembers: [0, 1, 2]);
@@ -128,32 +207,58 @@ public class ReReplicationTests
                 request.Complete(new OperationResult(ResultKind.Done));
             }
         }
-        Assert.Equal(3, reconfigurator.ScanRequests.Count);
-        var end = new ScanPosition(ThreeMembers.Shards, 0, null);
-        foreach (var (member, scanRequest) in reconfigurator.ScanRequests.ToArray())
-            reconfigurator.OnPage(
-                new ScanResponse(member, Epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, [])
-            );
+        Assert.Equal(3, reconfigurator.PageRequests.Count);
+        foreach (var (member, request) in reconfigurator.PageRequests.ToArray())
+            reconfigurator.OnPage(new RangePage(member, Epoch, request.Nonce, new CrashVector(3), [], false));
         reconfigurator.OnTick(100, activeMembers: [0, 1, 2]);
         reconfigurator.Requests.Single().Complete(new OperationResult(ResultKind.Done));
         // Re-replication is complete, so the reconfigurator writes the updated configuration.
         Assert.Contains(reconfigurator.Requests, r => !r.Operation.IsGet);
     }
 
-    // Creates a ReReplication and gives it one scan page from each member. memberStates has one character per member: 'v' for a
+    private ReReplication Start()
+    {
+        var reReplication = new ReReplication(ThreeMembers, 0, _random);
+        reReplication.OnTick(0, activeMembers: [0, 1, 2]);
+        return reReplication;
+    }
+
+    private void Store(int keys, params int[] members)
+    {
+        for (var i = 0; i < keys; i++)
+        {
+            _keys.Add(new Key($"k{_keys.Count:D3}"));
+            foreach (var member in members)
+                _stores[member].StoreRecord(0, _keys[^1], Accepted);
+        }
+    }
+
+    // Responds with pages of one record.
+    private void Serve(ReReplication reReplication, int rounds)
+    {
+        for (; rounds > 0; rounds--)
+        {
+            var requests = reReplication.PageRequests.ToArray();
+            reReplication.PageRequests.Clear();
+            foreach (var (member, request) in requests)
+                reReplication.OnPage(RangePageServer.ReadPage(_stores[member], ThreeMembers, member, request, maxBytes: 1), 0);
+        }
+    }
+
+    // Creates a ReReplication and gives it one page from each member. memberStates has one character per member: 'v' for a
     // value, 'h' for a value copied by repair, 't' for a tombstone and '-' for no record.
     private static ReReplication CreateWithPages(string memberStates, uint epoch)
     {
-        var reReplication = new ReReplication(ThreeMembers);
+        var reReplication = new ReReplication(ThreeMembers, 0, new Random(1));
         reReplication.OnTick(0, activeMembers: [0, 1, 2]);
-        foreach (var (member, scanRequest) in reReplication.ScanRequests.ToArray())
+        foreach (var (member, request) in reReplication.PageRequests.ToArray())
         {
-            ScanEntry[] entries =
+            PageEntry[] entries =
                 memberStates[member] == '-'
                     ? []
                     :
                     [
-                        new ScanEntry(
+                        new PageEntry(
                             new Key("k"),
                             Make.Version(1, 1),
                             Make.Version(1, 1),
@@ -163,11 +268,7 @@ public class ReReplicationTests
                             Value: null
                         ),
                     ];
-            var end = new ScanPosition(ThreeMembers.Shards, 0, null);
-            reReplication.OnPage(
-                new ScanResponse(member, epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, entries),
-                0
-            );
+            reReplication.OnPage(new RangePage(member, epoch, request.Nonce, new CrashVector(3), entries, false), 0);
         }
         return reReplication;
     }

@@ -65,7 +65,10 @@ public class ReconfiguratorTests
                     shards: 1
                 )
             );
-            _reconfigurators = [.. Enumerable.Range(0, 4).Select(i => new Reconfigurator(i, Installed) { PollIntervalMs = 1 })];
+            _reconfigurators =
+            [
+                .. Enumerable.Range(0, 4).Select(i => new Reconfigurator(i, Installed, new Random(i)) { PollIntervalMs = 1 }),
+            ];
         }
 
         public int CrashAfterRequests { get; init; } = int.MaxValue;
@@ -118,13 +121,10 @@ public class ReconfiguratorTests
                     return;
                 request.Complete(result);
             }
-            foreach (var (member, scanRequest) in reconfigurator.ScanRequests.ToArray())
+            foreach (var (member, request) in reconfigurator.PageRequests.ToArray())
             {
-                reconfigurator.ReReplication!.ScanRequests.Clear();
-                var end = new ScanPosition(1, 0, null);
-                reconfigurator.OnPage(
-                    new ScanResponse(member, scanRequest.Epoch, scanRequest.Nonce, new CrashVector(4), scanRequest.After, end, [])
-                );
+                reconfigurator.ReReplication!.PageRequests.Clear();
+                reconfigurator.OnPage(new(member, Installed.Configuration.Epoch, request.Nonce, new(4), [], HasMore: false));
             }
             if (reconfigurator.PendingUpdate is not { } update)
                 return;

@@ -59,6 +59,15 @@ public class ReplicaTests
     }
 
     [Fact]
+    public void Page_of_a_re_replication_waits_for_a_sync_and_is_not_displaced_by_range_reads()
+    {
+        for (var nonce = 0ul; nonce < 10; nonce++)
+            _replica.OnRangePageRequest(PageRequest(nonce, KeyInterval.All) with { IsForReReplication = nonce == 0 });
+        var sent = Assert.Single(_replica.Flush().AfterSync);
+        Assert.Equal((ReplicaReceiver.Reconfigurator, 0ul), (sent.To, Assert.IsType<RangePage>(sent.Message).Nonce));
+    }
+
+    [Fact]
     public void Range_page_waits_for_a_pending_sync_only_if_one_of_its_records_is_unsynced()
     {
         Send(0, ReplicaOperation.Accept);

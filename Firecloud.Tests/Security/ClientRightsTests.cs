@@ -203,6 +203,13 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
     }
 
     [Fact]
+    public async Task Range_read_in_leaf_order_is_denied()
+    {
+        var request = new RangeRequest(KeyInterval.All, 1, 30_000) { InLeafOrder = true };
+        Assert.Equal(RefusalCode.PermissionDenied, (await App.Ranges.ReadAsync(request, default)).Refusal?.Reason);
+    }
+
+    [Fact]
     public async Task Scan_and_watch_of_all_keys_omit_the_keys_of_others()
     {
         await fixture.Cluster.PutAsync(0, "aaa", "v");

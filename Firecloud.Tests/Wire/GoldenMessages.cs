@@ -448,38 +448,6 @@ internal static class GoldenMessages
         ("admin reply", new AdminReply(true, "ok"), "011A000000000000000001026F6B"),
         ("unknown admin reply", new AdminReply(false, "ok") { IsUnknown = true }, "011A000000000000000002026F6B"),
         (
-            "scan request",
-            new ScanRequest(1, Boot, new ScanPosition(0, 0, Key), true),
-            "011B0000000000000000010102030405060708000003676F01"
-        ),
-        (
-            "scan request in leaf order",
-            new ScanRequest(1, Boot, new ScanPosition(200, 63, Key), false, ScanOrder.Leaf),
-            "011B0000000000000000010102030405060708C8013F03676F02"
-        ),
-        (
-            "scan response",
-            new ScanResponse(
-                1,
-                1,
-                Boot,
-                new CrashVector([0, 1, 0, 0]),
-                default,
-                new ScanPosition(256, 0, null),
-                [
-                    new(Key, Version, Version, false, false, 0, [0xAA]),
-                    new(Key, Version, default, true, true, 0, null),
-                    new(Key, Version, Version, false, false, 9, null),
-                ]
-            )
-            {
-                RecordCount = 300,
-            },
-            "011C0000000000000000010101020304050607080001000000000080020000"
-                + "0302676F0101AC020201020304050607080501AA02676F0E01AC02020102030405060708"
-                + "050002676F1001AC020201020304050607080512AC02"
-        ),
-        (
             "configuration update",
             new ConfigurationUpdate(
                 new ConfigurationRecord(

@@ -59,6 +59,26 @@ internal static class GoldenRangeMessages
                 "012B 0000000000000000 02 0700000000000000 0161 0262 01 8002 03"
             ),
             (
+                "range request: leaf order",
+                new RangeRequest(LeafOrder.GetInterval(1, 258), 5, 300) { InLeafOrder = true },
+                "0123 0000000000000000 0400000001 0500000102 05 AC02 20"
+            ),
+            (
+                "range page request: leaf order",
+                new RangePageRequest(2, 7, KeyInterval.All, false, 1, RangePageContent.Keys) { InLeafOrder = true },
+                "012B 0000000000000000 02 0700000000000000 0000 20 01 01"
+            ),
+            (
+                "range page request: re-replication",
+                new RangePageRequest(2, 7, KeyInterval.All, false, 1, RangePageContent.Keys) { IsForReReplication = true },
+                "012B 0000000000000000 02 0700000000000000 0000 40 01 01"
+            ),
+            (
+                "range page: rewritten record",
+                new RangePage(2, 1, 7, new CrashVector(4), [new(key, version, default, true, true, 0, null)], false),
+                $"012C 0000000000000000 02 01 0700000000000000 00000000 01 02676F0E{Version}00 00 00 00 00 0000000000000000"
+            ),
+            (
                 "range page",
                 new RangePage(2, 1, 7, new CrashVector([0, 1, 0, 0]), [new(key, version, version, true, true, 0, null)], true)
                 {

@@ -92,23 +92,11 @@ internal sealed class RandomMessages(Random random)
                 IsDenied = NextBool(),
                 Committed = NextBool() ? RandomConfigurations.Next(random, Epoch) : null,
             },
-            MessageKind.ScanRequest => new ScanRequest(Epoch(), NextUInt64(), Position(), NextBool(), (ScanOrder)random.Next(2)),
-            MessageKind.ScanResponse => new ScanResponse(
-                Member(),
-                Epoch(),
-                NextUInt64(),
-                CrashVector(),
-                Position(),
-                Position(),
-                RandomArray(ScanEntry)
-            )
-            {
-                RecordCount = random.NextInt64(),
-            },
             MessageKind.RangeRequest => new RangeRequest(Interval(), random.Next(), random.Next())
             {
                 IsReverse = NextBool(),
                 WithValues = NextBool(),
+                InLeafOrder = NextBool(),
                 WithStatistics = NextBool(),
                 ReadsReservedKeys = NextBool(),
                 MissingShards = NextBool() ? ShardSet.Of([random.Next(256)]) : default,
@@ -126,7 +114,7 @@ internal sealed class RandomMessages(Random random)
                 RandomArray(() => new ShardClaim(random.Next(), (ShardRole)random.Next(3), Epoch()))
             ),
             MessageKind.RangeResponse => NextBool()
-                ? new RangeResponse(RandomArray(() => RangeEntry(ScanEntry())), NextBool() ? Interval() : null)
+                ? new RangeResponse(RandomArray(() => RangeEntry(PageEntry())), NextBool() ? Interval() : null)
                 {
                     Statistics = NextBool() ? new(Epoch(), Epoch(), random.NextInt64(), random.Next(), NextBool()) : null,
                 }
@@ -140,13 +128,17 @@ internal sealed class RandomMessages(Random random)
                 NextBool(),
                 random.Next(),
                 (RangePageContent)random.Next(1, 4)
-            ),
+            )
+            {
+                InLeafOrder = NextBool(),
+                IsForReReplication = NextBool(),
+            },
             MessageKind.RangePage => new RangePage(
                 Member(),
                 Epoch(),
                 NextUInt64(),
                 CrashVector(),
-                RandomArray(ScanEntry),
+                RandomArray(PageEntry),
                 NextBool()
             ),
             MessageKind.ChangesRequest => new ChangesRequest(
@@ -210,7 +202,7 @@ internal sealed class RandomMessages(Random random)
             ),
         };
 
-    private static RangeEntry RangeEntry(ScanEntry e) => new(e.Key, e.Version, e.ValueKind, e.Value, e.ExpiresAt, e.LeaseMs);
+    private static RangeEntry RangeEntry(PageEntry e) => new(e.Key, e.Version, e.ValueKind, e.Value, e.ExpiresAt, e.LeaseMs);
 
     private KeyInterval Interval() => new(Bytes(9), NextBool() ? Bytes(9) : null);
 
@@ -262,13 +254,10 @@ internal sealed class RandomMessages(Random random)
 
     private KeyedRecord RandomKeyedRecord() => new(Key(), new StoredRecord(Record(NonEmptyVersion()), NextBool()));
 
-    private ScanPosition Position() =>
-        new(random.Next(Shards + 1), random.Next(MerkleTree.LeafCount), NextBool() ? Key() : default(Key?));
-
-    private ScanEntry ScanEntry()
+    private PageEntry PageEntry()
     {
         var (version, isTombstone, expiry) = (NonEmptyVersion(), NextBool(), Expiry());
-        return new ScanEntry(
+        return new PageEntry(
             Key(),
             version,
             NextBool() ? version : Version(),

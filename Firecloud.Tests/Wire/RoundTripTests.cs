@@ -175,8 +175,6 @@ public class RoundTripTests(ITestOutputHelper output)
         "011F000000000000000001010203040506070801020304050607080102030405060708000000000000000008",
         "flags value 8 has bits outside the supported mask 7"
     )]
-    [InlineData("011B000000000000000001010203040506070800400000", "Leaf index 64 is out of range for 64")]
-    [InlineData("011B000000000000000001010203040506070800000100", "contains an empty key")]
     [InlineData("011E000000000000000004", "Member index 4 is out of range for 4 members")]
     [InlineData("010500000000000000000001800200", "Shard 256 is out of range for 256 shards")]
     [InlineData("01010000000000000000000001020304050607080000", "epoch 0")]

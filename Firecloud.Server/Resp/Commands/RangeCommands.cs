@@ -99,7 +99,7 @@ internal static class RangeCommands
         {
             return await run(call, new UserRanges(call.Server.Node, call.Session.User!, stop.Token, call.Session.Flow));
         }
-        catch (KeyScanException e)
+        catch (RangeRefusedException e)
         {
             return Fail(RespErrors.FromResult(call.Spec.Name, e.Result));
         }

@@ -117,7 +117,7 @@ internal static class RespInfo
             if (hasCells || isNamed)
                 (keys, expiring) = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, waitsForReplicas: isNamed);
         }
-        catch (KeyScanException)
+        catch (RangeRefusedException)
         {
             // The counts from above remain.
         }

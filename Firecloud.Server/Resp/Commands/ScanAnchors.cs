@@ -2,12 +2,12 @@
 // SCAN in key order therefore returns a cursor that identifies its anchor, which is the first key that it has not examined yet.
 // A client that deletes the returned keys does not delete the anchor.
 //
-// Bit 52 of the cursor is set, which distinguishes it from the cursor of a KeyScan. Bits 30 to 51 hold the index of the anchor's
+// Bit 52 of the cursor is set, which distinguishes it from a cursor in leaf order. Bits 30 to 51 hold the index of the anchor's
 // Merkle tree leaf, and bits 0 to 29 hold a second hash of the anchor.
 using System.IO.Hashing;
 using Firecloud.Actors.Node;
-using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
+using Firecloud.Server.Shared;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -38,21 +38,15 @@ internal sealed class ScanAnchors(FirecloudNode node)
     /// <summary>Returns the anchor of a cursor, or null if it is not cached and not exactly one key has that cursor.</summary>
     /// <param name="cursor">A cursor for which <see cref="IsAnchorCursor"/> is true.</param>
     /// <param name="isCandidate">A predicate that selects the keys that the scan covers and that its user may read.</param>
-    /// <param name="flow">The flow to which the search is charged.</param>
-    /// <param name="cancellationToken">A token that cancels the search.</param>
-    /// <exception cref="KeyScanException">The members that respond do not form a quorum.</exception>
-    public async Task<Key?> FindAsync(long cursor, Predicate<Key> isCandidate, Flow flow, CancellationToken cancellationToken)
+    /// <param name="ranges">The range operations of the user.</param>
+    /// <exception cref="RangeRefusedException">The members that respond do not form a quorum.</exception>
+    public async Task<Key?> FindAsync(long cursor, Predicate<Key> isCandidate, UserRanges ranges)
     {
         if (GetCached(cursor) is { } cached && isCandidate(cached))
             return cached;
-        var leaf = await new KeyScan(node, flow).ReadAsync(
-            (cursor - Flag) >> HashBits,
-            count: 1,
-            maxPages: 0,
-            key => GetCursor(key) == cursor && isCandidate(key),
-            cancellationToken
-        );
-        return leaf.Keys is [var anchor] ? anchor : null;
+        var leaf = (cursor - Flag) >> HashBits;
+        var (entries, _) = await ranges.ReadLeavesAsync(leaf, leaf + 1, count: 1);
+        return entries.FindAll(e => GetCursor(e.Key) == cursor && isCandidate(e.Key)) is [var anchor] ? anchor.Key : null;
     }
 
     private Key? GetCached(long cursor) =>
@@ -62,6 +56,6 @@ internal sealed class ScanAnchors(FirecloudNode node)
 
     private long GetCursor(Key key) =>
         Flag
-        | (KeyScan.GetLeafIndex(key, node.Configuration.Shards) << HashBits)
+        | (LeafOrder.GetLeaf(key, node.Configuration.Shards) << HashBits)
         | (long)(XxHash3.HashToUInt64(key.Span, seed: 1) >> (64 - HashBits));
 }

@@ -17,7 +17,7 @@ internal static class ScanCommands
     private const string Group = "generic";
     private const int DefaultCount = 10;
     private const int MaxCount = 10_000;
-    private const int RoundsPerCall = 8;
+    private const int WindowsPerScan = 64;
     private const int RandomKeyCandidates = 256;
 
     public static readonly CommandSpec[] All =
@@ -111,18 +111,31 @@ internal static class ScanCommands
             var anchor = await call.Server.ScanAnchors.FindAsync(
                 cursor,
                 key => interval.Contains(key.Span) && user.CanSeeKey(key.Bytes),
-                ranges.Flow,
-                ranges.CancellationToken
+                ranges
             );
             if (anchor is { } start)
                 return await ReadInKeyOrderAsync(call, ranges, interval with { Start = start.Bytes }, options);
             // The position is lost. Starting again in hash order can only repeat keys, and its cursors cannot be lost again.
             cursor = 0;
         }
-        var scan = new KeyScan(call.Server.Node, ranges.Flow) { KindFilter = options.MatchesKind };
-        return user.Prefixes.Count == 0
-            ? await scan.ReadAsync(cursor, options.Count, RoundsPerCall, _ => true, ranges.CancellationToken)
-            : await scan.ReadVisibleAsync(cursor, options.Count, RoundsPerCall, user.Scope.Contains, ranges.CancellationToken);
+        return await ReadInLeafOrderAsync(call.Server.Node, ranges, cursor, options);
+    }
+
+    // The cursor is the number of the next leaf, so the iteration keeps no state and can continue on any node.
+    private static async Task<KeyPage> ReadInLeafOrderAsync(
+        FirecloudNode node,
+        UserRanges ranges,
+        long cursor,
+        ScanOptions options
+    )
+    {
+        var leaves = LeafOrder.CountLeaves(node.Configuration.Shards);
+        if (cursor >= leaves)
+            return new KeyPage([], 0);
+        // A fixed window bounds the work for a user with key prefixes without revealing how many other keys exist.
+        var end = ranges.User.Prefixes.Count == 0 ? leaves : Math.Min(leaves, cursor + (leaves / WindowsPerScan));
+        var (entries, next) = await ranges.ReadLeavesAsync(cursor, end, options.Count);
+        return new KeyPage([.. entries.Where(e => options.MatchesKind(e.ValueKind)).Select(e => e.Key)], next % leaves);
     }
 
     // Reads one key more than the client has requested. That key is the anchor, and its absence ends the iteration.
@@ -152,15 +165,18 @@ internal static class ScanCommands
     // Returns the keys of the first leaf with keys that follows a random position in hash order.
     private static async Task<IReadOnlyList<Key>> ReadRandomLeafAsync(FirecloudNode node, UserRanges ranges)
     {
-        var (scan, start) = (new KeyScan(node, ranges.Flow), Random.Shared.NextInt64(KeyScan.GetLeafCount(node)));
-        for (var (cursor, wrapped) = (start, false); ; )
+        var leaves = LeafOrder.CountLeaves(node.Configuration.Shards);
+        var start = Random.Shared.NextInt64(leaves);
+        foreach (var (first, end) in new[] { (start, leaves), (0, start) })
         {
-            var page = await scan.ReadAsync(cursor, 1, RoundsPerCall, _ => true, ranges.CancellationToken);
-            if (page.Keys.Count > 0 || (wrapped && (page.Cursor == 0 || page.Cursor > start)))
-                return page.Keys;
-            wrapped |= page.Cursor == 0;
-            cursor = page.Cursor;
+            for (var leaf = first; leaf < end; )
+            {
+                (var entries, leaf) = await ranges.ReadLeavesAsync(leaf, end, count: 1);
+                if (entries.Count > 0)
+                    return [.. entries.Select(e => e.Key)];
+            }
         }
+        return [];
     }
 
     // Returns consecutive keys from a random position in one of the user's prefixes.
@@ -194,6 +210,9 @@ internal static class ScanCommands
 
         static long ToNumber(ReadOnlySpan<byte> bytes) => BinaryPrimitives.ReadUInt32BigEndian([.. bytes, 0, 0, 0, 0]);
     }
+
+    // The cursor is 0 when the iteration is complete.
+    private sealed record KeyPage(IReadOnlyList<Key> Keys, long Cursor);
 
     private sealed record ScanOptions(byte[]? Pattern, int Count, string? Type)
     {

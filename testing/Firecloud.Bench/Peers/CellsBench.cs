@@ -227,7 +227,7 @@ internal static class CellsBench
         double[] GetCpuSeconds() => [.. clusters.Select(cluster => cluster.Servers.Sum(server => server.CpuSeconds))];
     }
 
-    // Reads every replica directly, so that records count even if their shard has moved away.
+    // Counts the records of every replica, including those whose shard has moved away. All records have the same size.
     private static async Task<MeasuredTarget[]> MeasureDataAsync(ProcessCells small, ProcessCells large, Workload load)
     {
         var nodes = await Task.WhenAll(Enumerable.Range(0, large.Nodes.Count).Select(node => ReadReplicaAsync(large, node)));
@@ -235,27 +235,13 @@ internal static class CellsBench
         PrintLine(
             $"Largest data files of a node: {nodes.Max(n => n.FileBytes) / 1e6:f1} MB, and {single.FileBytes / 1e6:f1} MB with one cell."
         );
-        return
-        [
-            new("largest share of the keys on one node", nodes.Max(node => node.Keys) / (double)load.Keys, MaxDataShare),
-            new("largest share of the bytes on one node", nodes.Max(node => node.Bytes) / (double)single.Bytes, MaxDataShare),
-        ];
+        return [new("largest share of the keys on one node", nodes.Max(node => node.Keys) / (double)load.Keys, MaxDataShare)];
     }
 
-    private static async Task<(long Keys, long Bytes, long FileBytes)> ReadReplicaAsync(ProcessCells cluster, int node)
+    private static async Task<(long Keys, long FileBytes)> ReadReplicaAsync(ProcessCells cluster, int node)
     {
         var status = await cluster.UntilAsync(node, "responds", _ => true);
-        var (position, bytes) = (default(ScanPosition), 0L);
-        while (position.Shard < status.Shards)
-        {
-            var request = new ScanRequest(status.Epoch, 1, position, WithValues: true);
-            var frame = await cluster.Client.Nodes.RequestFrameAsync(status.Address, ActorNames.Scans, request, RequestTimeout);
-            var reply = new Codec(ProcessCells.CellSize, status.Shards).Decode(frame.Bytes.Span);
-            var page = reply as ScanResponse ?? throw new SetupException($"Node {node} did not return its records: {reply}");
-            bytes += page.Entries.Sum(entry => entry.Key.Length + (entry.Value?.Length ?? 0));
-            position = page.UpTo;
-        }
-        return (status.Counters["keys"], bytes, status.Store?.SizeBytes ?? 0);
+        return (status.Counters["keys"], status.Store?.SizeBytes ?? 0);
     }
 
     private static void PrintLine(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));

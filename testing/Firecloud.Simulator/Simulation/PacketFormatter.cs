@@ -15,7 +15,6 @@ internal static class PacketFormatter
             ReplyBatch m => string.Join("; ", m.Replies.Select(Format)),
             AnnouncementBatch m => "announces "
                 + string.Join("; ", m.Announcements.Select(a => $"shard {a.Shard} {a.Ballot} {a.Chosen}")),
-            ScanResponse m => $"page {m.After} to {m.UpTo}: {string.Join("; ", m.Entries.Select(e => $"{e.Key}@{e.Version}"))}",
             RangePage m => $"range page {m.Nonce} [crash vector {m.CrashVector}] more={m.HasMore}: "
                 + string.Join("; ", m.Entries.Select(e => $"{e.Key}@{e.Version}{(e.IsTombstone ? " deleted" : "")}")),
             RangeResponse { Refusal: { } refusal } => $"refusal {refusal.Reason}",

@@ -56,10 +56,19 @@ internal sealed class RangeWorkload(Simulation simulation)
             WithValues = _random.OneIn(2),
             WithStatistics = true,
         };
-        var scan = new SimRangeScan(simulation, this, request);
+        var shards = simulation.Options.Shards;
+        if (_random.OneIn(4))
+        {
+            var (first, end) = (interval.Start is [] ? 0 : ChooseLeaf(), LeafOrder.CountLeaves(shards));
+            var leaves = LeafOrder.GetInterval(first, interval.End is null ? end : Math.Max(first, ChooseLeaf() + 1));
+            request = request with { Interval = leaves, InLeafOrder = true, IsReverse = false, WithStatistics = false };
+        }
+        var scan = new SimRangeScan(simulation, this, request, new RangeOrder(request.IsReverse, request.InLeafOrder, shards));
         _scans.Add(scan);
         scan.RequestPage();
     }
+
+    private long ChooseLeaf() => LeafOrder.GetLeaf(_random.Pick(simulation.Keys), simulation.Options.Shards);
 
     // Returns a key, its immediate successor, or a bound between two keys.
     private byte[] ChooseBound()

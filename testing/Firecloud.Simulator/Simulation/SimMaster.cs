@@ -15,15 +15,18 @@ internal sealed class SimMaster
     private readonly Reconfigurator _reconfigurator;
     private readonly MapExchange? _maps; // Null if the run has a single replica group.
 
+    // A packet names no actor, so the nonce distinguishes the pages of a re-replication from those of the range reader.
+    private readonly HashSet<ulong> _pageNonces = [];
+
     public SimMaster(Simulation simulation, SimNode node)
     {
         (_simulation, _node) = (simulation, node);
         if (simulation.Options.Cells is not { } cells)
         {
-            _reconfigurator = new Reconfigurator(node.Slot, node.InstalledConfiguration, simulation.Rules);
+            _reconfigurator = new Reconfigurator(node.Slot, node.InstalledConfiguration, simulation.Random, simulation.Rules);
             return;
         }
-        _reconfigurator = new Reconfigurator(node.Slot, node.InstalledConfiguration, simulation.Rules)
+        _reconfigurator = new Reconfigurator(node.Slot, node.InstalledConfiguration, simulation.Random, simulation.Rules)
         {
             PollIntervalMs = cells.PollIntervalMs,
             MinMoveDurationMs = cells.MinMoveDurationMs,
@@ -63,12 +66,6 @@ internal sealed class SimMaster
         Flush();
     }
 
-    public void OnPage(ScanResponse page)
-    {
-        _reconfigurator.OnPage(page);
-        Flush();
-    }
-
     /// <summary>Submits an operator's change of the configuration record.</summary>
     public void Propose(Func<ConfigurationRecord, ConfigurationRecord?> change)
     {
@@ -76,7 +73,7 @@ internal sealed class SimMaster
         Flush();
     }
 
-    /// <summary>Handles the messages of a run with cells that are accepted in any epoch.</summary>
+    /// <summary>Handles the messages that are accepted in any epoch.</summary>
     /// <returns>False if the message is of another kind.</returns>
     public bool TryHandle(int from, object message)
     {
@@ -87,6 +84,9 @@ internal sealed class SimMaster
                 return true;
             case MapUpdate update:
                 _maps!.OnUpdate(update, response => Send(from, response));
+                break;
+            case RangePage page when _pageNonces.Contains(page.Nonce):
+                _reconfigurator.OnPage(page);
                 break;
             case RequestCompleted completed:
                 completed.Request.Complete(completed.Result);
@@ -103,9 +103,12 @@ internal sealed class SimMaster
     {
         if (_maps is not null && _reconfigurator.IsPreferredMember)
             FlushMaps(_maps);
-        foreach (var (member, query) in _reconfigurator.ScanRequests)
+        foreach (var (member, query) in _reconfigurator.PageRequests)
+        {
+            _pageNonces.Add(query.Nonce);
             _node.SendTo(member, query, _node.Coordinator!.Epoch);
-        _reconfigurator.ReReplication?.ScanRequests.Clear();
+        }
+        _reconfigurator.ReReplication?.PageRequests.Clear();
         if (_reconfigurator.Requests.Count > 0)
         {
             PendingRequest[] requests = [.. _maps is null ? _reconfigurator.Requests : _reconfigurator.Requests.Select(Wrap)];

@@ -36,7 +36,6 @@ internal sealed record Packet(int From, int To, object Message, uint Epoch)
                 or RefreshRequest
                 or AnnouncementBatch
                 or PromisedBallots
-                or ScanResponse
                 or ConfigurationUpdate
                 or ConfigurationUpdateRequest
             );

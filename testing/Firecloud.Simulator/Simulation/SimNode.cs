@@ -261,8 +261,10 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             OnConfigurationInstalled(installed.Record);
             return;
         }
-        if (Ranges?.TryHandle(from, message) == true || Master.TryHandle(from, message))
+        if (Master.TryHandle(from, message) || Ranges?.TryHandle(from, message) == true)
             return;
+        if (message is RangePage)
+            return; // The page was requested before the node restarted.
         if (Links?.IsFromOtherCell(from, message) == true)
         {
             Scheduler.BeforeInput();
@@ -289,12 +291,6 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             case ConfigurationUpdateRequest query:
                 if (InstalledConfiguration.IsNewerThan(query.Epoch, query.Revision))
                     simulation.Network.Send(id, from, new ConfigurationUpdate(InstalledConfiguration), localEpoch);
-                return;
-            case ScanRequest query:
-                _replica.OnScan(query, from);
-                return;
-            case ScanResponse page:
-                Master.OnPage(page);
                 return;
         }
         if (Packet.IsForReplica(message) && !_replica.IsMember)

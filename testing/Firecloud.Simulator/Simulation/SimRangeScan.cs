@@ -13,14 +13,15 @@ namespace Firecloud.Simulator.Simulation;
 /// <param name="simulation">The simulation run.</param>
 /// <param name="workload">The workload that collects the results.</param>
 /// <param name="scan">The request for the first page. Later pages differ only in their interval and their timeout.</param>
-internal sealed class SimRangeScan(Simulation simulation, RangeWorkload workload, RangeRequest scan)
+/// <param name="order">The order of the request.</param>
+internal sealed class SimRangeScan(Simulation simulation, RangeWorkload workload, RangeRequest scan, RangeOrder order)
 {
     private const int PollIntervalMs = 200;
     private const int HealedTimeoutMs = 5000;
 
-    // The keys of the interval that no page has covered yet, in read order. Every key has a single letter.
+    // The keys of the interval that no page has covered yet, in read order.
     private readonly Queue<Key> _uncovered = new(
-        simulation.Keys.Where(k => scan.Interval.Contains(k.Span)).OrderBy(k => scan.IsReverse ? -k.Span[0] : k.Span[0])
+        simulation.Keys.Where(k => order.Contains(scan.Interval, k)).Order(Comparer<Key>.Create(order.Compare))
     );
     private KeyInterval? _remaining = scan.Interval;
     private SimNode? _node; // The node that serves the current page, or null if a node must be chosen.
@@ -76,13 +77,12 @@ internal sealed class SimRangeScan(Simulation simulation, RangeWorkload workload
             Schedule(simulation.Random.Next(simulation.Options.MeanCallIntervalMs), RequestPage);
     }
 
-    public override string ToString() =>
-        $"range read of {scan.Interval} (reverse={scan.IsReverse}, values={scan.WithValues}, limit={scan.Limit})";
+    public override string ToString() => $"range read of {scan.Interval} ({order}, values={scan.WithValues}, limit={scan.Limit})";
 
     private void RecordCoveredKeys(IReadOnlyList<RangeEntry> entries)
     {
         var (next, returnedAt) = (0, simulation.Workload.NextTimestamp());
-        while (_uncovered.TryPeek(out var key) && _remaining?.Contains(key.Span) != true)
+        while (_uncovered.TryPeek(out var key) && !order.Contains(_remaining, key))
         {
             _uncovered.Dequeue();
             var isReturned = next < entries.Count && entries[next].Key == key;

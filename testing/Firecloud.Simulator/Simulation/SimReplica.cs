@@ -86,13 +86,6 @@ internal sealed class SimReplica
         Flush();
     }
 
-    /// <summary>Handles a request for one page of a scan of the replica's records.</summary>
-    public void OnScan(ScanRequest request, int from)
-    {
-        _replica.OnScanRequest(request, new ReplyTarget(from));
-        Flush();
-    }
-
     /// <summary>Passes the node's current state, reachability view and disk status to the replica.</summary>
     public void SetView(long clockMs)
     {
@@ -180,10 +173,6 @@ internal sealed class SimReplica
                 _node.OnRecoveryCompleted();
                 break;
             case PromisedBallots promises when promises.ByShard.All(p => p.IsNone):
-                break;
-            case ScanPageResult scan:
-                if (scan.Page is not null)
-                    _simulation.Network.Send(_node.Id, scan.ReplyTo.GetAddress<int>(), scan.Page, _replica.Epoch);
                 break;
             default:
                 if (outgoing.To == ReplicaReceiver.Host || outgoing.Member == _node.Slot)

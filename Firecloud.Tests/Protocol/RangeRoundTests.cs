@@ -1,9 +1,9 @@
-// Tests paged scans of all keys. A scan returns a key's value only if a quorum has accepted its latest version. The caller must
-// read the remaining keys with a get.
+// Tests scans of all keys that consist of range rounds. A round returns a key's value only if a quorum has accepted its latest
+// version. The caller must read the remaining keys with a get.
 using CsCheck;
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.TestSupport.Data;
@@ -12,7 +12,7 @@ using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Protocol;
 
-public class ScanTests
+public class RangeRoundTests
 {
     private const int Shards = 3;
 
@@ -28,36 +28,6 @@ public class ScanTests
             Enumerable.Range(0, 500).Where(i => i % 3 != 0).Select(i => $"k{i}=v{i}").Order(StringComparer.Ordinal),
             found.Select(k => $"{k.Key}={Make.Text(k.Value)}").Order(StringComparer.Ordinal)
         );
-    }
-
-    [Fact]
-    public void Scan_returns_the_keys_in_order_and_reports_its_progress()
-    {
-        var bench = new ScanHarness(shards: Shards);
-        string[] keys = [.. Enumerable.Range(0, 100).Select(i => $"k{i}").Order(StringComparer.Ordinal)];
-        foreach (var key in keys)
-            bench.StoreAccepted(key, Make.Version(1, 1), "v", 0, 1, 2, 3);
-        var found = bench.RunRounds(size: 1, rounds: 25);
-        Assert.Equal(0.25, bench.Scan.Progress);
-        found.AddRange(bench.RunRounds(size: 1, rounds: 25));
-        Assert.Equal(0.5, bench.Scan.Progress);
-        found.AddRange(bench.Run());
-        Assert.Equal(1, bench.Scan.Progress);
-        Assert.Equal(keys, found.Select(k => k.Key.ToString()));
-    }
-
-    [Fact]
-    public void Scan_progress_neither_decreases_nor_reaches_one_early_when_the_record_count_is_inaccurate()
-    {
-        var bench = new ScanHarness();
-        for (var i = 0; i < 40; i++)
-            bench.StoreAccepted($"k{i}", Make.Version(1, 1), "v", i % 4);
-        bench.RunRounds(size: 1, rounds: 8);
-        Assert.Equal(0.99, bench.Scan.Progress);
-        for (var i = 0; i < 100; i++)
-            bench.StoreAccepted($"z{i}", Make.Version(1, 1), "v", 0, 1, 2, 3);
-        bench.RunRounds(size: 1, rounds: 4);
-        Assert.Equal(0.99, bench.Scan.Progress);
     }
 
     [Theory]
@@ -98,7 +68,7 @@ public class ScanTests
             bench.DeliverPage(0);
             bench.DeliverPage(1);
             bench.DeliverPage(2);
-            return Assert.Single(bench.Scan.TakeKeys(9));
+            return Assert.Single(bench.Found);
         }
 
         // The scan must report the key's value as undetermined, so that the caller reads the key separately.
@@ -107,78 +77,15 @@ public class ScanTests
         Assert.Equal((true, "v"), (mutantResult.IsDecided, Make.Text(mutantResult.Value)));
     }
 
-    [Fact]
-    public void Scan_requests_a_page_again_if_its_sender_has_since_lost_its_state()
-    {
-        var bench = new ScanHarness();
-        bench.StoreAccepted("k", Make.Version(1, 1), "v", 0, 1, 2, 3);
-        bench.DeliverPage(0);
-        foreach (var store in bench.Replicas.Stores)
-            store.CrashVector = new CrashVector([1, 0, 0, 0]);
-        bench.DeliverPage(1);
-        bench.Scan.RemoveMember(2);
-        bench.Scan.RemoveMember(3);
-        // Member 0 has lost its state since sending its page, so that page is discarded. Member 1 alone is not a quorum.
-        Assert.Empty(bench.Scan.TakeKeys(9));
-        Assert.True(bench.Scan.NeedsPage(0));
-        bench.DeliverPage(0);
-        Assert.True(Assert.Single(bench.Scan.TakeKeys(9)).IsDecided);
-    }
-
-    [Fact]
-    public void Scan_pauses_without_a_quorum_and_resumes_at_its_position_when_members_return()
-    {
-        var bench = new ScanHarness(shards: Shards);
-        for (var i = 0; i < 100; i++)
-            bench.StoreAccepted($"k{i}", Make.Version(1, 1), "v", 0, 1, 2, 3);
-        bench.Scan.RemoveMember(3);
-        var found = bench.RunRounds(size: 100, rounds: 3);
-        bench.Scan.RemoveMember(0);
-        Assert.False(bench.Scan.HasQuorum);
-        Assert.Empty(bench.Scan.TakeKeys(1000));
-        bench.Scan.AddMember(3);
-        Assert.True(bench.Scan.HasQuorum);
-        found.AddRange(bench.RunRounds(size: 100, rounds: 2));
-        bench.Scan.AddMember(0);
-        found.AddRange(bench.Run(size: 100));
-        Assert.Equal(100, found.Count);
-        Assert.Equal(100, found.Select(k => k.Key).Distinct().Count());
-    }
-
-    [Fact]
-    public void Scan_ignores_duplicate_pages_and_rejects_invalid_pages()
-    {
-        var bench = new ScanHarness();
-        for (var i = 0; i < 20; i++)
-            bench.StoreAccepted($"k{i}", Make.Version(1, 1), "v", 0, 1, 2, 3);
-        var page = bench.Read(1, bench.Scan.GetNextPosition(1), 200);
-        Assert.True(bench.Scan.AddPage(page));
-        Assert.True(bench.Scan.AddPage(page));
-        Assert.Equal(page.UpTo, bench.Scan.GetNextPosition(1));
-        Assert.Equal(20, bench.Run().Count);
-
-        Assert.False(bench.Scan.AddPage(page with { Epoch = 2 }));
-        Assert.False(bench.Scan.AddPage(page with { UpTo = page.After }));
-        Assert.False(bench.Scan.AddPage(page with { UpTo = new ScanPosition(2, 0, null) }));
-        Assert.False(bench.Scan.AddPage(page with { UpTo = page.UpTo.NextLeaf() }));
-        Assert.False(bench.Scan.AddPage(page with { Entries = [.. page.Entries.Reverse()] }));
-        Assert.False(bench.Scan.AddPage(page with { After = page.UpTo, UpTo = page.UpTo.NextLeaf() }));
-    }
-
-    [Theory]
-    [InlineData(false, 1)]
-    [InlineData(true, 4)] // The 256 shards have 64 Merkle tree leaves each, and a page covers 4,096 leaves.
-    public void ScanServer_limits_the_page_size_and_needs_few_pages_to_scan_an_empty_store(bool byLeaf, int pagesPerMember)
+    [Theory, InlineData(false, 1024), InlineData(true, 64)]
+    public void RangePageServer_limits_the_page_size(bool byLeaf, int maxEntries)
     {
         var bench = new ScanHarness(byLeaf: byLeaf);
         for (var i = 0; i < 3000; i++)
             bench.StoreAccepted($"k{i}", Make.Version(1, 1), "v", 0);
-        Assert.Equal(byLeaf ? 64 : 256, bench.Read(0, default, int.MaxValue).Entries.Count);
-        Assert.InRange(bench.Read(0, default, 500).Entries.Count, 1, 20);
-        Assert.Single(bench.Read(0, default, 1).Entries);
-        var empty = new ScanHarness(shards: 256, byLeaf: byLeaf);
-        Assert.Empty(empty.Run());
-        Assert.Equal(pagesPerMember * 4, empty.PageCount);
+        Assert.Equal(maxEntries, bench.Read(0, int.MaxValue).Entries.Count);
+        Assert.InRange(bench.Read(0, 500).Entries.Count, 1, 20);
+        Assert.Single(bench.Read(0, 1).Entries);
     }
 
     [Fact]
@@ -197,7 +104,7 @@ public class ScanTests
                     else
                         bench.StoreUnaccepted($"k{random.Next(30)}", version, value, members);
                 }
-                var found = bench.Run(random.Next(1, 400), random).ToDictionary(k => k.Key);
+                var found = bench.Run(random.Next(1, 400)).ToDictionary(k => k.Key);
                 for (var i = 0; i < 30; i++)
                 {
                     var key = new Key($"k{i}");
@@ -255,8 +162,7 @@ public class ScanTests
         }
         var initialRecords = keys.ToDictionary(k => k, k => bench.Replicas.Stores[0].Get(0, k).Record);
         var concurrentValues = keys.ToDictionary(k => k, _ => (HashSet<string>)[]);
-        var found = new List<ScannedKey>();
-        while (!bench.Scan.IsDone)
+        while (!bench.IsDone)
         {
             var member = random.Next(4);
             switch (random.Next(4))
@@ -274,16 +180,15 @@ public class ScanTests
                     owner.DeliverAll();
                     break;
                 default:
-                    if (bench.Scan.NeedsPage(member))
+                    if (bench.NeedsPage(member))
                         bench.DeliverPage(member, random.Next(1, 300));
                     break;
             }
-            found.AddRange(bench.Scan.TakeKeys(3));
         }
         return keys.All(key =>
         {
             var before = initialRecords[key].Value is null ? "absent" : "old";
-            var now = found.Where(f => f.Key == key).ToArray() switch
+            var now = bench.Found.Where(f => f.Key == key).ToArray() switch
             {
                 [] => "absent",
                 [{ IsDecided: true } one] => Make.Text(one.Value)!,
@@ -303,29 +208,26 @@ public class ScanTests
 
     private sealed class ScanHarness
     {
-        private readonly ScanOrder _order;
+        private readonly RangeOrder _order;
+        private readonly Rules _rules;
+        private RangeRound? _round;
 
         public ScanHarness(int shards = 1, Rules? rules = null, bool byLeaf = false)
         {
-            (Shards, _order) = (shards, byLeaf ? ScanOrder.Leaf : ScanOrder.Key);
+            (_order, _rules) = (new RangeOrder(IsReverse: false, byLeaf, shards), rules ?? Rules.Protocol);
             Replicas = new Replicas(shards);
-            Start(new Scan(Replicas.Configuration, rules, order: _order));
+            _round = CreateRound(KeyInterval.All);
         }
 
-        public int Shards { get; }
+        public int Shards => _order.Shards;
 
         public Replicas Replicas { get; }
 
-        public Scan Scan { get; private set; } = null!;
+        public List<ScannedKey> Found { get; } = [];
 
-        public int PageCount { get; private set; }
+        public bool IsDone => _round is null;
 
-        public void Start(Scan scan)
-        {
-            Scan = scan;
-            for (var i = 0; i < 4; i++)
-                Scan.AddMember(i);
-        }
+        public bool NeedsPage(int member) => !_round!.Responded.Contains(member);
 
         public void StoreAccepted(string key, RecordVersion version, string? value, params int[] members) =>
             StoreRecord(key, Make.BlindWriteRecord(version, value), false, members);
@@ -333,47 +235,32 @@ public class ScanTests
         public void StoreUnaccepted(string key, RecordVersion version, string? value, params int[] members) =>
             StoreRecord(key, Make.BlindWriteRecord(version, value), true, members);
 
-        public ScanResponse Read(int member, ScanPosition after, int size)
+        public RangePage Read(int member, int size) =>
+            RangePageServer.ReadPage(Replicas.Stores[member], Replicas.Configuration, member, _round!.Request, size);
+
+        // The last member's page completes the round and starts the next one.
+        public void DeliverPage(int member, int size = 1000)
         {
-            PageCount++;
-            return ScanServer.ReadPage(
-                Replicas.Stores[member],
-                Replicas.Configuration,
-                member,
-                new ScanRequest(1, 0, after, true, _order),
-                size
-            );
+            _round!.Add(Read(member, size));
+            Assert.False(NeedsPage(member));
+            if (Enumerable.Range(0, 4).Any(NeedsPage))
+                return;
+            var (keys, last) = _round.Merge();
+            Found.AddRange(keys);
+            _round = last is { } key ? CreateRound(_order.After(KeyInterval.All, key)!) : null;
         }
 
-        public void DeliverPage(int member, int size = 1000) =>
-            Assert.True(Scan.AddPage(Read(member, Scan.GetNextPosition(member), size)));
-
-        public List<ScannedKey> RunRounds(int size, int rounds)
+        public List<ScannedKey> Run(int size = 1000)
         {
-            var found = new List<ScannedKey>();
-            for (; rounds > 0; rounds--)
-            {
-                for (var member = 0; member < 4; member++)
-                {
-                    if (Scan.NeedsPage(member))
-                        DeliverPage(member, size);
-                }
-                found.AddRange(Scan.TakeKeys(int.MaxValue));
-            }
-            return found;
+            for (var page = 0; !IsDone; page++)
+                DeliverPage(page % 4, size);
+            return Found;
         }
 
-        public List<ScannedKey> Run(int size = 1000, Random? random = null)
+        private RangeRound CreateRound(KeyInterval interval)
         {
-            var found = new List<ScannedKey>();
-            while (!Scan.IsDone)
-            {
-                var pendingMembers = Enumerable.Range(0, 4).Where(Scan.NeedsPage).ToArray();
-                if (pendingMembers.Length > 0)
-                    DeliverPage(pendingMembers[random?.Next(pendingMembers.Length) ?? 0], size);
-                found.AddRange(Scan.TakeKeys(7));
-            }
-            return found;
+            var request = new RangePageRequest(0, 0, interval, false, int.MaxValue, RangePageContent.Values);
+            return new RangeRound(request with { InLeafOrder = _order.IsByLeaf }, Replicas.Configuration, _rules);
         }
 
         private void StoreRecord(string name, Record record, bool isUnaccepted, int[] members)

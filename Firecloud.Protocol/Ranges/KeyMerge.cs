@@ -2,23 +2,26 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
-namespace Firecloud.Protocol.Cluster;
+namespace Firecloud.Protocol.Ranges;
 
-/// <summary>
-/// Applies the quorum read rule to the entries that the members' pages contain for one key. Full scans and range reads share this
-/// rule, which the header of Scan.cs explains.
-/// </summary>
+/// <summary>Applies the quorum read rule to the entries that the members' pages contain for one key.</summary>
+/// <remarks>
+/// A key is decided if the pages show that a quorum has accepted its newest version. That version is chosen, and no write that
+/// completed before the round can be newer, because any two quorums intersect. Any other key is undecided, for example because a
+/// write is in flight, a member is behind, or only some members have purged a tombstone. The caller must read such a key with a
+/// get, because the union of the pages could resurrect a deleted value.
+/// </remarks>
 /// <param name="rules">The protocol rules.</param>
 internal struct KeyMerge(Rules rules)
 {
-    private ScanEntry _newest;
+    private PageEntry _newest;
     private MemberSet _acceptedBy;
     private byte[]? _value;
 
     /// <param name="member">The member whose page contains the entry.</param>
     /// <param name="entry">The member's record of the key.</param>
     /// <param name="isCounted">True if the member's page counts towards a quorum.</param>
-    public void Add(int member, in ScanEntry entry, bool isCounted)
+    public void Add(int member, in PageEntry entry, bool isCounted)
     {
         if (entry.Version > _newest.Version)
             (_newest, _acceptedBy, _value) = (entry, MemberSet.Empty, null);

@@ -1,0 +1,24 @@
+namespace Firecloud.Protocol.Model;
+
+/// <summary>The order in which a range read visits the keys, which also determines the meaning of its intervals.</summary>
+/// <param name="IsReverse">True for descending order.</param>
+/// <param name="IsByLeaf">True for <see cref="LeafOrder"/>, or false for byte order.</param>
+/// <param name="Shards">The number of shards in the cluster.</param>
+internal readonly record struct RangeOrder(bool IsReverse, bool IsByLeaf, int Shards)
+{
+    /// <summary>Returns a negative number if the left key is read first, and a positive number if the right key is.</summary>
+    public int Compare(Key left, Key right)
+    {
+        var order = IsByLeaf ? LeafOrder.GetLeaf(left, Shards).CompareTo(LeafOrder.GetLeaf(right, Shards)) : 0;
+        if (order == 0)
+            order = left.Span.SequenceCompareTo(right.Span);
+        return IsReverse ? -order : order;
+    }
+
+    public bool Contains(KeyInterval? interval, Key key) => interval is not null && interval.Contains(GetPosition(key));
+
+    /// <summary>Returns the part of an interval that a read reaches after a key, or null if no part remains.</summary>
+    public KeyInterval? After(KeyInterval interval, Key key) => interval.After(GetPosition(key), IsReverse);
+
+    private byte[] GetPosition(Key key) => IsByLeaf ? LeafOrder.GetPosition(key, Shards) : key.Bytes;
+}

@@ -1,0 +1,118 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>Reads pages of a replica's records for range rounds. No state is kept between pages.</summary>
+internal static class RangePageServer
+{
+    /// <summary>
+    /// The maximum number of records in a page of a range. The replica cannot serve other requests while it reads the page, which
+    /// takes about a millisecond.
+    /// </summary>
+    public const int MaxEntries = 1024;
+
+    // A page in leaf order is smaller, because each record costs a seek in the index and a random read.
+    private const int MaxLeafOrderEntries = 64;
+
+    // The maximum size of the values that are read for a range page that does not include them.
+    private const int MaxOmittedValueBytes = 1 << 20;
+    private const int ShortPageEntries = 32;
+    private const int EntryOverheadBytes = 32;
+    private const int KeyBatchSize = 32;
+
+    /// <summary>Reads the first records of an interval.</summary>
+    /// <param name="store">The replica's record store.</param>
+    /// <param name="configuration">The cluster configuration.</param>
+    /// <param name="self">The replica's member index.</param>
+    /// <param name="request">The request, which specifies the interval and whether to include values.</param>
+    /// <param name="maxBytes">The approximate maximum size of the page, in bytes.</param>
+    /// <param name="rules">The protocol's safety rules, or null for the standard rules.</param>
+    public static RangePage ReadPage(
+        IRecordStore store,
+        Configuration configuration,
+        int self,
+        RangePageRequest request,
+        int maxBytes,
+        Rules? rules = null
+    )
+    {
+        var entries = new List<PageEntry>();
+        var maxRecords = Math.Clamp(request.MaxRecords, 1, request.InLeafOrder ? MaxLeafOrderEntries : MaxEntries);
+        var (keyBytes, valueBytes, hasMore) = (0, 0, false);
+        // One additional record shows whether the page is the last one, which saves the reader a round trip.
+        var records = request.InLeafOrder
+            ? ReadLeaves(store, request.Interval, configuration.Shards)
+            : store.GetRange(request.Interval, request.IsReverse, maxRecords + 1);
+        foreach (var (key, stored) in records)
+        {
+            var pageBytes = keyBytes + (request.Content == RangePageContent.Keys ? 0 : valueBytes);
+            hasMore = entries.Count == maxRecords || pageBytes >= maxBytes || valueBytes >= MaxOmittedValueBytes;
+            if (hasMore)
+                break;
+            // Most pages are either very short or full, so the list grows in one step.
+            if (entries.Count == ShortPageEntries)
+                entries.Capacity = maxRecords;
+            entries.Add(
+                CreateEntry(key, stored, request.Content == RangePageContent.Values, configuration, rules ?? Rules.Protocol)
+            );
+            keyBytes += key.Length + EntryOverheadBytes;
+            valueBytes += (stored.Record.Value?.Length ?? 0) + (stored.Record.Previous?.Length ?? 0);
+        }
+        return new RangePage(self, configuration.Epoch, request.Nonce, store.CrashVector, entries, hasMore)
+        {
+            Totals = store.Totals,
+        };
+    }
+
+    // Fetches keys in small batches to bound memory usage, because a malicious client can craft many keys that hash to the same
+    // Merkle tree leaf.
+    private static IEnumerable<(Key Key, StoredRecord Stored)> ReadLeaves(IRecordStore store, KeyInterval interval, int shards)
+    {
+        var (leaf, end) = LeafOrder.GetLeaves(interval, shards);
+        var after = LeafOrder.GetPrecedingKey(interval);
+        while (leaf < end)
+        {
+            var shard = LeafOrder.GetShard(leaf);
+            var keys = store.GetKeys(shard, (int)(leaf % MerkleTree.LeafCount), after, KeyBatchSize);
+            foreach (var key in keys)
+            {
+                if (interval.Contains(LeafOrder.GetPosition(key, shards)))
+                    yield return (key, store.Get(shard, key));
+            }
+            if (keys.Count == KeyBatchSize)
+                after = keys[^1];
+            else
+                (leaf, after) = (leaf + 1, null);
+        }
+    }
+
+    private static PageEntry CreateEntry(
+        Key key,
+        in StoredRecord stored,
+        bool withValue,
+        Configuration configuration,
+        Rules rules
+    )
+    {
+        var record = stored.Record;
+        var hasMoved = rules.Moves.IsUndecidedInPage(configuration.GetRole(key.Shard(configuration.Shards)), record);
+        return new PageEntry(
+            key,
+            record.Version,
+            record.Modified,
+            // The value of a locked or moved record may be outdated. Marking it as unaccepted makes the reader use a get.
+            stored.IsUnaccepted
+                || hasMoved
+                || rules.Transactions.IsUndecidedInPage(record),
+            record.IsTombstone,
+            record.ExpiresAt,
+            withValue ? record.Value : null
+        )
+        {
+            LeaseMs = record.LeaseMs,
+            ValueKind = record.ValueKind,
+        };
+    }
+}
