@@ -103,6 +103,16 @@ public sealed partial class LayeringTests
         }
     }
 
+    // The execution of a command charges its time and memory, so that a handler cannot forget to do so.
+    [Fact]
+    public void Command_handlers_do_not_use_the_account_or_the_batch_of_their_client()
+    {
+        var project = ProductProject.Get("Firecloud.Server");
+        var handlers = project.SourceFiles.Where(file => GetFolder(file) == "Resp/Commands").ToList();
+        Assert.NotEmpty(handlers);
+        Assert.All(handlers, file => Assert.DoesNotMatch(@"\.(Account|Batch|Work)\b", project.ReadFile(file)));
+    }
+
     // The public client copies every key and value, which a server does not need because it owns its arrays.
     [Fact]
     public void Server_does_not_use_the_public_client()

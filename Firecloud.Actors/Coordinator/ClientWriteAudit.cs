@@ -20,8 +20,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
     // The writes of the commits that were logged in this interval. Each one exempts one Finish operation from the log. A keyed
     // hash stands for the key, so that the size of the set is bounded.
     private readonly HashSet<(string Principal, TransactionId Id, int KeyHash)> _committedWrites = [];
-    private readonly AuditWriter _writer = new(log);
-    private readonly RefusalLimiter _refusals = new(new AuditWriter(log), "writes", time: null);
+    private readonly AuditWriter _writer = new(log, "writes", time: null);
     private long _intervalEndMs;
 
     /// <summary>Gets the output that the entries reach.</summary>
@@ -38,13 +37,13 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
     {
         if (nowMs < _intervalEndMs)
             return;
-        _intervalEndMs = nowMs + RefusalLimiter.IntervalMs;
+        _intervalEndMs = nowMs + AuditWriter.IntervalMs;
         _committedWrites.Clear();
         EndInterval();
     }
 
     /// <summary>Writes one entry for each principal with the number of its refusals that were not logged.</summary>
-    public void EndInterval() => _refusals.EndInterval();
+    public void EndInterval() => _writer.EndInterval();
 
     /// <summary>Audits a request, unless it is a read or the reply makes the client send it again without any effect.</summary>
     /// <param name="remote">The request. The request of a member is skipped, because that member has audited it.</param>
@@ -64,7 +63,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
         if (Describe(remote, reply, from.Principal, outcome == AuditWriter.WasRefused) is not var (name, keys))
             return;
         var address = Caller.DescribeAddress(system, from);
-        if (outcome != AuditWriter.WasRefused || _refusals.Admit(from.Principal, address))
+        if (outcome != AuditWriter.WasRefused || _writer.AdmitRefusal(from.Principal, address))
             _writer.Write(
                 from.Principal,
                 address,

@@ -2,12 +2,13 @@
 // could keep the coordinator busy for minutes and delay the responses from other members.
 using Akka.Actor;
 using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Coordinator;
 
 /// <summary>
-/// Queues client frames until the coordinator can process them, and serves them round-robin by principal and then by client.
+/// Queues client frames until the coordinator can process them, and shares the bytes by principal and then by client.
 /// The frames of each client keep their order. This type is not thread-safe.
 /// </summary>
 /// <param name="maxBytesPerFlush">
@@ -19,18 +20,20 @@ namespace Firecloud.Actors.Coordinator;
 /// </param>
 internal sealed class FairClientQueue(int maxBytesPerFlush, long maxQueuedBytes)
 {
-    private readonly Dictionary<string, Group> _groups = []; // Contains only principals that have queued frames.
-    private readonly Queue<Group> _readyGroups = [];
-    private long _remainingBudgetBytes = maxBytesPerFlush;
-    private long _queuedBytes;
+    // A tiny frame still takes memory and time, so a flood of them must not be almost free.
+    private const int MinFrameCost = 256;
 
-    public bool IsEmpty => _readyGroups.Count == 0;
+    private readonly FairQueue<(Frame Frame, IActorRef Sender, Caller Caller)> _frames = new();
+    private readonly Dictionary<(string?, Address), (Flow Flow, Frame LastFrame)> _waitingClients = [];
+    private long _remainingBudgetBytes = maxBytesPerFlush;
+
+    public bool IsEmpty => _frames.Count == 0;
 
     /// <summary>Admits a client frame for immediate processing if nothing is queued and the byte budget is not used up.</summary>
     /// <returns>True if the caller must process the frame now; false if the frame was queued or dropped.</returns>
     public bool AdmitOrEnqueue(Frame frame, IActorRef sender, Caller caller)
     {
-        if (_readyGroups.Count == 0 && _remainingBudgetBytes > 0)
+        if (IsEmpty && _remainingBudgetBytes > 0)
         {
             _remainingBudgetBytes -= frame.Bytes.Length;
             return true;
@@ -45,65 +48,30 @@ internal sealed class FairClientQueue(int maxBytesPerFlush, long maxQueuedBytes)
     /// </summary>
     public void OnFlush() => _remainingBudgetBytes = maxBytesPerFlush;
 
-    /// <summary>Dequeues the next frame in round-robin order, unless the queue is empty or the byte budget is used up.</summary>
+    /// <summary>Dequeues the next frame in fair order, unless the queue is empty or the byte budget is used up.</summary>
     public bool TryDequeue(out Frame frame, out IActorRef sender, out Caller caller)
     {
         (frame, sender, caller) = (null!, null!, default);
-        if (_remainingBudgetBytes <= 0 || !_readyGroups.TryDequeue(out var group))
+        if (_remainingBudgetBytes <= 0 || !_frames.TryDequeue(out var next))
             return false;
-        var client = group.ReadyClients.Dequeue();
-        (frame, sender, caller) = client.Frames.Dequeue();
+        (frame, sender, caller) = next;
         _remainingBudgetBytes -= frame.Bytes.Length;
-        _queuedBytes -= frame.Bytes.Length;
-        group.QueuedBytes -= frame.Bytes.Length;
-        if (client.Frames.Count > 0)
-            group.ReadyClients.Enqueue(client);
-        else
-            group.Clients.Remove(client.Address);
-        if (group.ReadyClients.Count > 0)
-            _readyGroups.Enqueue(group);
-        else
-            _groups.Remove(group.Name);
+        var client = (caller.Requester.Principal, sender.Path.Address);
+        if (ReferenceEquals(_waitingClients[client].LastFrame, frame))
+            _waitingClients.Remove(client);
         return true;
     }
 
     private void Enqueue(Frame frame, IActorRef sender, Caller caller)
     {
-        var address = sender.Path.Address;
-        var name = caller.Requester.Principal ?? "";
-        if (!_groups.TryGetValue(name, out var group))
-            group = new Group(name);
-        var length = frame.Bytes.Length;
-        if (_queuedBytes + length > maxQueuedBytes && group.QueuedBytes + length > maxQueuedBytes / Math.Max(1, _groups.Count))
+        var client = (caller.Requester.Principal, sender.Path.Address);
+        var flow = _waitingClients.GetValueOrDefault(client).Flow ?? new Flow(client.Principal ?? "");
+        var (cost, share) = (Math.Max(MinFrameCost, frame.Bytes.Length), maxQueuedBytes / Math.Max(1, _frames.PrincipalCount));
+        if (_frames.Cost + cost > maxQueuedBytes && _frames.GetCost(flow.Principal) + cost > share)
             return;
-        if (!group.Clients.TryGetValue(address, out var client))
-        {
-            group.Clients.Add(address, client = new Client(address));
-            group.ReadyClients.Enqueue(client);
-        }
-        if (_groups.TryAdd(name, group))
-            _readyGroups.Enqueue(group);
         // Copy the bytes, because a slice would keep the entire receive buffer alive.
-        client.Frames.Enqueue((new Frame(frame.Bytes.ToArray()), sender, caller));
-        group.QueuedBytes += length;
-        _queuedBytes += length;
-    }
-
-    private sealed class Group(string name)
-    {
-        public string Name => name;
-
-        public long QueuedBytes { get; set; }
-
-        public Dictionary<Address, Client> Clients { get; } = [];
-
-        public Queue<Client> ReadyClients { get; } = [];
-    }
-
-    private sealed class Client(Address address)
-    {
-        public Address Address => address;
-
-        public Queue<(Frame Frame, IActorRef Sender, Caller Caller)> Frames { get; } = [];
+        var copy = new Frame(frame.Bytes.ToArray());
+        _frames.Enqueue(flow, (copy, sender, caller), cost);
+        _waitingClients[client] = (flow, copy);
     }
 }

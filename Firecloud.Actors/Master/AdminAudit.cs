@@ -19,12 +19,11 @@ internal sealed record IssuedCommand(object Command, string User, object? Client
 /// <param name="time">The clock that limits the rate of entries for denied commands.</param>
 internal sealed class AdminAudit(AuditKind kind, ILoggingAdapter log, TimeProvider time)
 {
-    private readonly AuditWriter _writer = new(log);
-    private readonly RefusalLimiter _denials = new(new AuditWriter(log), "admin commands", time);
+    private readonly AuditWriter _writer = new(log, "admin commands", time);
 
     /// <summary>Records that the sender of a command lacks the admin right, and returns the reply.</summary>
     public AdminReply OnDenied(IssuedCommand command, AdminReply reply) =>
-        kind != AuditKind.Off && _denials.Admit(command.User, command.ClientAddress) ? OnEnded(command, reply) : reply;
+        kind != AuditKind.Off && _writer.AdmitRefusal(command.User, command.ClientAddress) ? OnEnded(command, reply) : reply;
 
     /// <summary>Records that a command starts. This entry remains if the node stops before the outcome is known.</summary>
     public void OnStarted(IssuedCommand command) => Write(command, "started");

@@ -8,23 +8,15 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Actors.Shared;
 
 /// <summary>Audits the requests that a .NET client has sent without the necessary rights. This class is thread-safe.</summary>
-internal sealed class DenialAudit
+internal sealed class DenialAudit(ActorSystem system)
 {
     private const string Unknown = "(unknown)";
 
-    private readonly ActorSystem _system;
-    private readonly AuditWriter _writer;
-    private readonly RefusalLimiter _limiter;
-
-    public DenialAudit(ActorSystem system)
-    {
-        (_system, _writer) = (system, new AuditWriter(Logging.GetLogger(system, "clients")));
-        _limiter = new RefusalLimiter(_writer, "requests", system.Time());
-    }
+    private readonly AuditWriter _writer = new(Logging.GetLogger(system, "clients"), "requests", system.Time());
 
     /// <summary>Logs a denial with its key or prefix. The name of a commit slot is omitted, because it is secret.</summary>
     public void Log(NodeContext node, Caller caller, string operation, ReadOnlySpan<byte> key = default) =>
-        Log(node, caller.Principal.Name, Caller.DescribeAddress(_system, caller.Requester), operation, key);
+        Log(node, caller.Principal.Name, Caller.DescribeAddress(system, caller.Requester), operation, key);
 
     /// <summary>Logs a message that was dropped without being decoded, because clients may not send it.</summary>
     /// <param name="node">The local node.</param>
@@ -37,7 +29,7 @@ internal sealed class DenialAudit
 
     private void Log(NodeContext node, string user, string address, string operation, ReadOnlySpan<byte> key)
     {
-        if (node.Settings.Security.Audit == AuditKind.Off || !_limiter.Admit(user, address))
+        if (node.Settings.Security.Audit == AuditKind.Off || !_writer.AdmitRefusal(user, address))
             return;
         var isSlot = TransactionKeys.IsSlot(key);
         var name =

@@ -8,6 +8,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Protocol.Wire;
+using Firecloud.Transport.Logs;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
@@ -44,11 +45,9 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
 /// <param name="time">The clock of the node.</param>
 internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
 {
-    private const long WarningIntervalMs = 60_000;
-
     private readonly ManualResetEventSlim _hasPeerResolver = new();
+    private readonly LogLimiter<int> _warnings = new(intervalMs: 60_000);
     private Func<Configuration, IReadOnlyList<Peer>>? _peerResolver;
-    private long _lastWarningMs = -WarningIntervalMs;
 
     /// <summary>The ID of the cluster that this node belongs to, or 0 if the node has not joined a cluster.</summary>
     public ulong ClusterId;
@@ -96,11 +95,7 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
 
     public void LogUndecodableMessage(string reason)
     {
-        var (now, lastWarningMs) = (time.MonotonicMs(), Volatile.Read(ref _lastWarningMs));
-        if (
-            now - lastWarningMs < WarningIntervalMs
-            || Interlocked.CompareExchange(ref _lastWarningMs, now, lastWarningMs) != lastWarningMs
-        )
+        if (_warnings.Admit(216, time.MonotonicMs()) is null)
             return;
         log.Warning(
             "F216 A message was dropped because this version cannot decode it: {Error} If other members or clients run a newer version, upgrade this node.",

@@ -1,5 +1,6 @@
 using System.Text.RegularExpressions;
-using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.IntegrationTests.Resp;
 

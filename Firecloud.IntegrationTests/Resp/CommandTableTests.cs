@@ -1,6 +1,7 @@
 using System.Text;
 using System.Text.RegularExpressions;
 using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 using Firecloud.TestSupport.Processes;
 using Xunit;
@@ -65,7 +66,7 @@ public sealed class CommandTableTests
         Assert.All(supported.Split(' '), name => Assert.Contains(CommandTable.Supported, s => s.Name == name));
         const string unsupported = "BITOP FCALL HEXPIRE SPUBLISH LPUSH BZPOPMIN XADD";
         Assert.All(unsupported.Split(' '), name =>
-            Assert.Equal(UnsupportedCommands.Group, CommandTable.Find(Encoding.ASCII.GetBytes(name))!.Group)
+            Assert.Equal(CommandSpec.UnsupportedGroup, CommandTable.Find(Encoding.ASCII.GetBytes(name))!.Group)
         );
     }
 

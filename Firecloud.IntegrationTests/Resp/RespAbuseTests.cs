@@ -6,6 +6,7 @@ using System.Net.Sockets;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;

@@ -48,7 +48,7 @@ internal static class Scenario
         for (var i = 0; i < lines.Length; i++)
         {
             var line = lines[i];
-            if (line.Length == 0 || line.StartsWith('#'))
+            if (line.Length == 0 || line.StartsWith('#') || line.StartsWith("sample> ", StringComparison.Ordinal))
                 continue;
             if (line.StartsWith("== ", StringComparison.Ordinal))
                 sections.Add((line[3..], []));

@@ -19,6 +19,9 @@ internal sealed class FairQueue<T>
 
     public int Count { get; private set; }
 
+    /// <summary>Gets the number of principals that have items.</summary>
+    public int PrincipalCount => _principals.Count;
+
     /// <summary>Gets the total cost of all items.</summary>
     public long Cost { get; private set; }
 

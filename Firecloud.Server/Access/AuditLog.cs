@@ -3,7 +3,7 @@ using System.Text;
 using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Limits;
 using Firecloud.Transport.Logs;
 
 namespace Firecloud.Server.Access;
@@ -19,9 +19,8 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
 
     private const string Nobody = "(nobody)";
 
-    private readonly AuditWriter _writer = new(log);
-    private readonly RefusalLimiter _refusals = new(new AuditWriter(log), "requests", time);
-    private readonly RateLimitedWarning _loginWarning = new(log, 311, time);
+    private readonly AuditWriter _writer = new(log, "requests", time);
+    private readonly ClientWarnings _warnings = new(log, time);
 
     /// <summary>Gets the kinds of commands that are logged.</summary>
     public AuditKind Kind => kind;
@@ -33,7 +32,7 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
     public bool Includes(bool isAdmin) => kind == AuditKind.Writes || (isAdmin && kind == AuditKind.Admin);
 
     /// <summary>Logs the number of refusals that have only been counted so far. A listener calls this when it stops.</summary>
-    public void LogRefusalCounts() => _refusals.EndInterval();
+    public void LogRefusalCounts() => _writer.EndInterval();
 
     /// <summary>
     /// Writes an audit entry for a Redis or kv739 command. The caller must first check <see cref="Includes"/>.
@@ -53,7 +52,7 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
     {
         var name = user?.Name ?? Nobody;
         var source = user is null ? ConnectionLimiter.NormalizeAddress((clientAddress as IPEndPoint)?.Address) : null;
-        if (outcome != AuditWriter.WasRefused || _refusals.Admit(name, clientAddress, source))
+        if (outcome != AuditWriter.WasRefused || _writer.AdmitRefusal(name, clientAddress, source))
             _writer.Write(name, clientAddress, outcome, command, arguments);
     }
 
@@ -69,14 +68,14 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
             : status == 504 ? AuditWriter.MayHaveRun
             : AuditWriter.WasRefused;
         var (name, source) = (user?.Name ?? Nobody, user is null ? ConnectionLimiter.NormalizeAddress(clientAddress) : null);
-        if (outcome == AuditWriter.WasRefused && !_refusals.Admit(name, clientAddress, source))
+        if (outcome == AuditWriter.WasRefused && !_writer.AdmitRefusal(name, clientAddress, source))
             return;
         log.Info(
             "F302 Audit: {User} at {ClientAddress} {Outcome} {Request}",
             name,
             clientAddress,
             outcome,
-            Escaping.Line(LogText.Sanitize(methodAndPath, MaxRequestLength))
+            Escaping.Line(ClientWarnings.Sanitize(methodAndPath, MaxRequestLength))
         );
     }
 
@@ -90,7 +89,8 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
         if (login.WasVerified)
             log.Info("F303 {LoginAttempt}", text);
         else
-            _loginWarning.Log(
+            _warnings.LogWarning(
+                311,
                 text
                     + " (rejected without verification: the password is already known to be wrong, or there were too many login attempts)"
             ); // Rate-limit this warning, because a client can cause these rejections at an unlimited rate.

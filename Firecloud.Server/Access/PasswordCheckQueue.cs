@@ -1,6 +1,6 @@
 // Password verification is deliberately slow, and unauthenticated clients can request it. This queue bounds the cost. It has a
 // fixed capacity, runs one check at a time, and serves client addresses round-robin. A queued check is dropped when its last
-// client stops waiting.
+// client stops waiting. An address needs no limit here, because it makes one attempt at a time (see LoginSource.Turn).
 namespace Firecloud.Server.Access;
 
 /// <summary>A bounded queue that runs slow password checks one at a time. This class is thread-safe.</summary>
@@ -8,9 +8,6 @@ internal sealed class PasswordCheckQueue
 {
     /// <summary>The maximum number of queued password checks.</summary>
     public const int MaxWaiting = 64;
-
-    /// <summary>The maximum number of queued password checks from a single client address.</summary>
-    public const int MaxWaitingPerAddress = 16;
 
     private readonly Lock _lock = new();
     private readonly List<Check> _waiting = [];
@@ -35,11 +32,8 @@ internal sealed class PasswordCheckQueue
     /// <param name="cancellationToken">
     /// A token that is canceled when the client stops waiting. A check that has already started still returns its result.
     /// </param>
-    /// <returns>
-    /// Null if the queue is full. Otherwise, a task whose result indicates whether the password matches. The result is null if
-    /// the check was evicted from the queue before it ran.
-    /// </returns>
-    public Task<bool?>? TryEnqueueAsync(
+    /// <returns>Null if the queue is full. Otherwise, a task whose result indicates whether the password matches.</returns>
+    public Task<bool>? TryEnqueueAsync(
         string password,
         LoginSource source,
         Func<bool> matches,
@@ -51,8 +45,7 @@ internal sealed class PasswordCheckQueue
             var check = _running?.Password == password ? _running : _waiting.Find(c => c.Password == password);
             if (check is null)
             {
-                var queuedForSource = _waiting.Count(c => c.Source == source);
-                if (queuedForSource >= MaxWaitingPerAddress || (_waiting.Count >= MaxWaiting && !TryEvictCheck(queuedForSource)))
+                if (_waiting.Count >= MaxWaiting)
                     return null;
                 if (source.ScheduleOrder == 0)
                     source.ScheduleOrder = _scheduleOrder - 1;
@@ -67,7 +60,7 @@ internal sealed class PasswordCheckQueue
         }
     }
 
-    private async Task<bool?> WaitAsync(Check check, CancellationToken cancellationToken)
+    private async Task<bool> WaitAsync(Check check, CancellationToken cancellationToken)
     {
         try
         {
@@ -77,19 +70,6 @@ internal sealed class PasswordCheckQueue
         {
             return await check.Completion.Task;
         }
-    }
-
-    // Frees a slot in a full queue by evicting the newest check of the address with the most queued checks. For fairness, evicts
-    // nothing and returns false unless that address has at least two more queued checks than the requesting address.
-    private bool TryEvictCheck(int queuedForSource)
-    {
-        var largestGroup = _waiting.GroupBy(c => c.Source).MaxBy(g => g.Count())!;
-        if (largestGroup.Count() <= queuedForSource + 1)
-            return false;
-        var last = largestGroup.Last();
-        _waiting.Remove(last);
-        last.Completion.SetResult(null);
-        return true;
     }
 
     // Removes one waiter from a queued check. Returns false if the check is no longer queued, for example because it has started.
@@ -146,6 +126,6 @@ internal sealed class PasswordCheckQueue
 
         public int WaiterCount { get; set; }
 
-        public TaskCompletionSource<bool?> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        public TaskCompletionSource<bool> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
     }
 }

@@ -9,7 +9,7 @@ using System.Net;
 using System.Security.Cryptography;
 using System.Text;
 using Firecloud.Actors.Settings;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Limits;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Access;

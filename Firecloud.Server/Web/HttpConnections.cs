@@ -4,7 +4,8 @@
 using System.Net;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Limits;
+using Firecloud.Server.Listeners;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
 

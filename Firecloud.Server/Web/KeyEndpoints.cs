@@ -112,9 +112,8 @@ internal sealed class KeyEndpoints
         context.Response.Headers.ETag = tag;
         if (!await preconditions.CheckAsync(context, exists: true, tag))
             return;
-        await EntryResponses.SendAsync(context, entry, () =>
-            JsonResponses.WriteAsync(context, StatusCodes.Status200OK, WriteBody)
-        );
+        var account = RequestAccount.Of(context);
+        await account.SendAsync(entry, () => JsonResponses.WriteAsync(context, StatusCodes.Status200OK, WriteBody));
 
         void WriteBody(Utf8JsonWriter json)
         {

@@ -5,7 +5,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Ranges;
 using Microsoft.AspNetCore.Http;
 
 namespace Firecloud.Server.Web;
@@ -101,18 +101,19 @@ internal sealed class RangeEndpoints(FirecloudNode node)
         bool withValues
     )
     {
+        var account = RequestAccount.Of(context);
         var (entries, valueBytes, remaining) = (new List<RangeEntry>(), 0L, default(KeyInterval));
         await foreach (var page in GetRanges(context).ReadPagesAsync(interval, limit, query.IsReverse, withValues))
         {
             entries.AddRange(page.Entries);
             (valueBytes, remaining) = (valueBytes + page.Entries.Sum(e => e.Value?.Length ?? 0), page.Remaining);
-            if (!RequestAccount.Of(context).TryCoverResponse(valueBytes + entries.Sum(e => e.Key.Length)))
+            if (!account.TryCoverResponse(valueBytes + entries.Sum(e => e.Key.Length)))
                 return false;
             if (valueBytes >= MaxPageBytes)
                 break;
         }
         var structuredBytes = entries.Sum(entry => entry.ValueKind != ValueKind.String ? entry.Value?.Length ?? 0 : 0);
-        await EntryResponses.SendAsync(context, structuredBytes, () =>
+        await account.RunStepAsync(RequestAccount.GetEncodingCost(structuredBytes), () =>
             JsonResponses.WriteAsync(context, StatusCodes.Status200OK, WriteBody)
         );
         return true;

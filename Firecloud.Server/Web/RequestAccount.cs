@@ -1,13 +1,14 @@
 using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Protocol.Fairness;
+using Firecloud.Server.Limits;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
 
 namespace Firecloud.Server.Web;
 
-/// <summary>Charges the memory and the store requests of one authorized HTTP request to its user.</summary>
-internal sealed class RequestAccount
+/// <summary>The account of one authorized HTTP request, with the rules by which it reserves memory.</summary>
+internal sealed class RequestAccount(ClientAccount account, HttpConnections connections, HttpConnection connection)
 {
     /// <summary>A stored byte is held once as it is, up to six times as escaped JSON text, and 4/3 times as Base64.</summary>
     public const int ResponseBytesPerStoredByte = 9;
@@ -15,23 +16,13 @@ internal sealed class RequestAccount
     // A body is held in the receive buffer, as the value, and as the node's copy of the value.
     private const int BodyCopies = 3;
 
-    private readonly HttpConnections _connections;
-    private readonly HttpConnection _connection;
-    private readonly FairSemaphore _memory;
-    private readonly TimeSpan _timeout;
-    private readonly CancellationToken _aborted;
-    private long _bytes;
+    // The approximate time for converting one byte of a hash, set or sorted set with small elements to JSON.
+    private const int TicksPerStructuredByte = 1;
+
     private bool _hasReservedMaximum;
 
-    private RequestAccount(HttpContext context, HttpConnections connections, FairSemaphore memory, TimeSpan timeout)
-    {
-        (_connections, _connection) = (connections, context.Features.GetRequiredFeature<HttpConnection>());
-        (_memory, Flow, _aborted) = (memory, new Flow(WebAccess.GetUser(context).Name), context.RequestAborted);
-        _timeout = timeout;
-    }
-
     /// <summary>Gets the flow for the request's store operations. The flow is closed when the request is aborted.</summary>
-    public Flow Flow { get; }
+    public Flow Flow => account.Flow;
 
     /// <summary>Creates the semaphore that shares memory among the users. Each user can always run one request.</summary>
     /// <remarks>
@@ -45,18 +36,14 @@ internal sealed class RequestAccount
     public static RequestAccount Of(HttpContext context) => context.Features.GetRequiredFeature<RequestAccount>();
 
     /// <summary>Runs a request with an account. This middleware must follow <see cref="WebAccess"/>.</summary>
-    public static async Task RunAsync(
-        HttpContext context,
-        RequestDelegate next,
-        HttpConnections connections,
-        FairSemaphore memory,
-        TimeSpan timeout
-    )
+    public static async Task RunAsync(HttpContext context, RequestDelegate next, HttpConnections connections, ClientBudget budget)
     {
-        var (user, account) = (WebAccess.GetUser(context), new RequestAccount(context, connections, memory, timeout));
+        var (user, connection) = (WebAccess.GetUser(context), context.Features.GetRequiredFeature<HttpConnection>());
+        var client = new ClientAccount(budget, connection.Address, user.Name) { Terminated = context.RequestAborted };
+        var account = new RequestAccount(client, connections, connection);
         context.Features.Set(account);
-        await using var registration = context.RequestAborted.Register(account.Flow.Close);
-        connections.RecordUse(account._connection, user, isBusy: true);
+        await using var registration = context.RequestAborted.Register(static flow => ((Flow)flow!).Close(), client.Flow);
+        connections.RecordUse(connection, user, isBusy: true);
         try
         {
             if (await account.TryReserveBodyAsync(context))
@@ -68,14 +55,24 @@ internal sealed class RequestAccount
         }
         finally
         {
-            account.ReduceTo(0);
-            connections.RecordUse(account._connection, user, isBusy: false);
+            client.Close();
+            connections.RecordUse(connection, user, isBusy: false);
         }
     }
 
     /// <summary>Keeps the connection open until the response has been sent. Call this before submitting a change.</summary>
     /// <exception cref="FirecloudRefusedException">The change must not be submitted.</exception>
-    public void BeginWrite() => _connections.BeginWrite(_connection);
+    public void BeginWrite() => connections.BeginWrite(connection);
+
+    /// <summary>Returns the approximate processor time for encoding hashes, sets and sorted sets of a size in bytes.</summary>
+    public static TimeSpan GetEncodingCost(long structuredBytes) => TimeSpan.FromTicks(structuredBytes * TicksPerStructuredByte);
+
+    /// <inheritdoc cref="ClientAccount.RunStepAsync"/>
+    public Task RunStepAsync(TimeSpan cost, Func<Task> run) => account.RunStepAsync(cost, run);
+
+    /// <summary>Runs the step that encodes and sends an entry, if there is one.</summary>
+    public Task SendAsync(Entry? entry, Func<Task> send) =>
+        RunStepAsync(GetEncodingCost(entry is { Type: not EntryType.String } ? entry.StoredBytes.Length : 0), send);
 
     /// <summary>Runs a read whose size is not known in advance.</summary>
     /// <param name="expectedBytes">The likely size of the stored keys and values, which is reserved first.</param>
@@ -97,14 +94,8 @@ internal sealed class RequestAccount
     }
 
     /// <summary>Extends the reservation to the stored bytes that were read. Returns false if they do not fit now.</summary>
-    public bool TryCoverResponse(long storedBytes)
-    {
-        var missingBytes = Math.Max(0, storedBytes * ResponseBytesPerStoredByte - _bytes);
-        if (!_memory.TryAcquire(Flow.Principal, missingBytes))
-            return _hasReservedMaximum;
-        _bytes += missingBytes;
-        return true;
-    }
+    public bool TryCoverResponse(long storedBytes) =>
+        account.Reservation.TryGrowTo(storedBytes * ResponseBytesPerStoredByte) || _hasReservedMaximum;
 
     /// <summary>Waits for the memory that a response needs for stored keys and values of the given size, in bytes.</summary>
     /// <exception cref="FirecloudRefusedException">The user's other requests did not release enough memory in time.</exception>
@@ -130,40 +121,30 @@ internal sealed class RequestAccount
         : throw CreateRefusal(bytes);
 
     /// <summary>Releases the reserved memory that exceeds the given number of bytes.</summary>
-    public void ReduceTo(long bytes)
-    {
-        var excessBytes = Math.Max(0, _bytes - bytes);
-        _bytes -= excessBytes;
-        _memory.Release(Flow.Principal, excessBytes);
-    }
+    public void ReduceTo(long bytes) => account.Reservation.ReduceTo(bytes);
 
     // If the addition does not fit, the total is requested instead, because a user who holds nothing can always run one request.
     // After a failure, the request holds nothing.
     private bool TryGrowTo(long bytes)
     {
-        if (!_memory.TryAcquire(Flow.Principal, Math.Max(0, bytes - _bytes)))
-        {
-            ReduceTo(0);
-            if (!_memory.TryAcquire(Flow.Principal, bytes))
-                return false;
-        }
-        _bytes = Math.Max(_bytes, bytes);
-        return true;
+        if (account.Reservation.TryGrowTo(bytes))
+            return true;
+        ReduceTo(0);
+        return account.Reservation.TryGrowTo(bytes);
     }
 
     private async Task ReserveAsync(long bytes)
     {
-        if (!await _memory.TryAcquireAsync(Flow, bytes, _timeout, _aborted))
+        if (!await account.Reservation.TryAddAsync(bytes))
             throw CreateRefusal(bytes);
-        _bytes += bytes;
     }
 
     private FirecloudRefusedException CreateRefusal(long bytes) =>
         new(
             RefusalReason.Busy,
             $"The request needs {bytes} bytes, but the other requests of user {Flow.Principal} exhaust that user's share of "
-                + $"{_memory.Capacity} bytes (firecloud.http.memory). Nothing was written. Send fewer requests at a time, or "
-                + "transfer them faster."
+                + $"{account.Budget.Pool.Capacity} bytes (firecloud.http.memory). Nothing was written. Send fewer "
+                + "requests at a time, or transfer them faster."
         );
 
     // Reserves the memory for the request body. If the body is too large, sends an error response and returns false.
@@ -193,7 +174,7 @@ internal sealed class RequestAccount
     // Returns the length of a chunked body without consuming it, or null if the body is large.
     private async Task<long?> MeasureSmallBodyAsync(HttpRequest request)
     {
-        var start = await request.BodyReader.ReadAtLeastAsync(LargeValueSizes.MinBytes, _aborted);
+        var start = await request.BodyReader.ReadAtLeastAsync(LargeValueSizes.MinBytes, account.Terminated);
         long? length = start.IsCompleted ? start.Buffer.Length : null;
         request.BodyReader.AdvanceTo(start.Buffer.Start, start.Buffer.End);
         return length;

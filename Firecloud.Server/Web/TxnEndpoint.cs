@@ -7,7 +7,6 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Access;
-using Firecloud.Server.Shared;
 using Microsoft.AspNetCore.Http;
 
 namespace Firecloud.Server.Web;
@@ -116,7 +115,8 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
         await context.Request.Body.CopyToAsync(body, context.RequestAborted);
         var (txn, error) = (default(Txn), default(string));
         var cost = TimeSpan.FromTicks(body.Length * NanosecondsPerBodyByte / TimeSpan.NanosecondsPerTick);
-        await EntryResponses.RunAsync(context, cost, () =>
+        var account = RequestAccount.Of(context);
+        await account.RunStepAsync(cost, () =>
         {
             try
             {
@@ -215,8 +215,9 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
         var structuredBytes = TxnSize
             .GetReturned(txn, result)
             .Sum(entry => entry.Type != EntryType.String ? entry.StoredBytes.Length : 0);
-        var cost = EntryResponses.GetEncodingCost(structuredBytes) + TimeSpan.FromTicks(result.Entries.Count * TicksPerResult);
-        return EntryResponses.RunAsync(context, cost, () =>
+        var cost = RequestAccount.GetEncodingCost(structuredBytes) + TimeSpan.FromTicks(result.Entries.Count * TicksPerResult);
+        var account = RequestAccount.Of(context);
+        return account.RunStepAsync(cost, () =>
             JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json => TxnJson.WriteResult(json, txn, result))
         );
     }

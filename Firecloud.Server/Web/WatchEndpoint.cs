@@ -6,7 +6,7 @@ using Firecloud.Client;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Watch;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Access;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
@@ -31,16 +31,16 @@ internal sealed class WatchEndpoint
     private const int ReadBatchSize = 4;
 
     private readonly StoreOperations _store;
-    private readonly RateLimitedWarning _failures;
+    private readonly ClientWarnings _failures;
     private readonly CancellationToken _stopping;
     private readonly Lock _lock = new();
     private readonly FairQuota _watchQuota = new(MaxConcurrentWatches);
     private readonly UserPrefixQuota _prefixes = new(MaxPrefixes);
 
-    private WatchEndpoint(StoreOperations store, RateLimitedWarning failures, CancellationToken stopping) =>
+    private WatchEndpoint(StoreOperations store, ClientWarnings failures, CancellationToken stopping) =>
         (_store, _failures, _stopping) = (store, failures, stopping);
 
-    public static void Map(WebApplication app, StoreOperations store, RateLimitedWarning failures, CancellationToken stopping) =>
+    public static void Map(WebApplication app, StoreOperations store, ClientWarnings failures, CancellationToken stopping) =>
         app.MapGet("/api/v1/watch", (RequestDelegate)new WatchEndpoint(store, failures, stopping).StreamChangesAsync);
 
     private async Task StreamChangesAsync(HttpContext context)
@@ -88,7 +88,7 @@ internal sealed class WatchEndpoint
                 if (watchEvent.Key.Bytes is { } key && !user.CanSeeKey(key))
                     continue;
                 await account.ReserveResponseAsync(watchEvent.Entry?.StoredBytes.Length ?? 0);
-                await EntryResponses.SendAsync(context, watchEvent.Entry, () => SendAsync(FormatEvent(watchEvent)));
+                await account.SendAsync(watchEvent.Entry, () => SendAsync(FormatEvent(watchEvent)));
                 account.ReduceTo(0);
             }
         }
@@ -100,7 +100,7 @@ internal sealed class WatchEndpoint
         {
             // Report the error and end the stream, so that the client can reconnect to this or another node and resume from its
             // last event ID.
-            _failures.Log(e.Message);
+            _failures.LogWarning(315, e.Message);
             var error = JsonResponses.Serialize(json => json.WriteString("error", e.Message));
             if (context.Response.HasStarted)
                 await SendAsync((byte[])[.. "event: error\ndata: "u8, .. error, .. "\n\n"u8]);

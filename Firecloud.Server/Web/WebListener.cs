@@ -3,7 +3,7 @@ using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Access;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Listeners;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Hosting.Server;

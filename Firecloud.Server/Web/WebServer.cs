@@ -10,7 +10,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Server.Access;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Limits;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
@@ -44,9 +44,10 @@ internal sealed class WebServer : IAsyncDisposable
         Connections = new HttpConnections(MaxConnections, node.Settings.HttpPeerTimeoutMs);
         Memory = RequestAccount.CreateMemory(node.Settings.HttpMemoryBytes, system.Time());
         var timeout = TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs);
-        var certificateWarning = new RateLimitedWarning(Logging.GetLogger(system, "http"), 310, system.Time());
-        var builder = WebListener.CreateBuilder(node.Settings, address, Connections, tls, certificateWarning.Log);
-        builder.Services.AddSingleton(Work).AddRoutingCore();
+        var budget = new ClientBudget(Work, new MemoryLimit(Memory.Capacity), Memory, timeout, system.Time());
+        var warnings = new ClientWarnings(Logging.GetLogger(system, "http"), system.Time());
+        var builder = WebListener.CreateBuilder(node.Settings, address, Connections, tls, text => warnings.LogWarning(310, text));
+        builder.Services.AddRoutingCore();
         AddTelemetry(builder);
         _app = builder.Build();
         Audit = new AuditLog(node.Settings.Security.Audit, Logging.GetLogger(system, "http"), system.Time());
@@ -56,7 +57,7 @@ internal sealed class WebServer : IAsyncDisposable
             context =>
                 HealthEndpoints.IsProbe(context.Request)
                     ? next(context)
-                    : RequestAccount.RunAsync(context, next, Connections, Memory, timeout)
+                    : RequestAccount.RunAsync(context, next, Connections, budget)
         );
         _app.Use(next => context => Preconditions.RefuseUnsupportedAsync(context, next));
         _app.UseRouting();
@@ -64,12 +65,7 @@ internal sealed class WebServer : IAsyncDisposable
         StatusEndpoints.Map(_app, _statusPoller);
         KeyEndpoints.Map(_app, node, store);
         _app.MapPost(TxnEndpoint.Path, (RequestDelegate)new TxnEndpoint(node, store, access, Audit).HandleAsync);
-        WatchEndpoint.Map(
-            _app,
-            store,
-            new RateLimitedWarning(Logging.GetLogger(system, "http"), 315, system.Time()),
-            _statusPoller.Stopping
-        );
+        WatchEndpoint.Map(_app, store, warnings, _statusPoller.Stopping);
         MemberEndpoints.Map(_app, node);
         PageFiles.Map(_app);
         _app.MapPrometheusScrapingEndpoint(

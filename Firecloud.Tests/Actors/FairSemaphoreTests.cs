@@ -3,7 +3,7 @@ using System.Net;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Fairness;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Limits;
 using Firecloud.Server.Web;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Http;
@@ -85,7 +85,7 @@ public sealed class FairSemaphoreTests
         context.Features.Set(new HttpConnection(new DefaultConnectionContext { RemoteEndPoint = new IPEndPoint(1, 1) }));
         context.Request.Method = HttpMethods.Get;
         RequestDelegate read = c => RequestAccount.Of(c).ReserveResponseAsync(1);
-        await RequestAccount.RunAsync(context, read, new HttpConnections(8, 1000), memory, TimeSpan.Zero);
+        await RequestAccount.RunAsync(context, read, new HttpConnections(8, 1000), CreateBudget(memory));
         Assert.Equal(StatusCodes.Status503ServiceUnavailable, context.Response.StatusCode);
         Assert.Equal(50, memory.Used);
     }
@@ -93,21 +93,34 @@ public sealed class FairSemaphoreTests
     [Fact]
     public async Task Reservation_blocks_only_its_own_principal_until_its_client_stalls()
     {
-        var pool = MemoryReservation.CreatePool(100, _time);
-        Assert.True(await AcquireAsync(pool, "greedy", 50));
-        using (var held = new MemoryReservation(pool, "greedy", 50, _time))
-        {
-            var waiting = AcquireAsync(pool, "greedy", 50);
-            Assert.True(await AcquireAsync(pool, "other", 50));
-            Assert.False(waiting.IsCompleted);
-            held.BeginWaitForClient();
-            _time.Advance(TimeSpan.FromSeconds(1));
-            Assert.True(await waiting);
-        }
+        var pool = Reservation.CreatePool(100, _time);
+        var held = new ClientAccount(CreateBudget(pool), IPAddress.Loopback, "greedy").Reservation;
+        Assert.True(await held.TryAddAsync(50));
+        var waiting = AcquireAsync(pool, "greedy", 50);
+        Assert.True(await AcquireAsync(pool, "other", 50));
+        Assert.False(waiting.IsCompleted);
+        held.BeginWaitForClient();
+        _time.Advance(TimeSpan.FromSeconds(1));
+        Assert.True(await waiting);
+        held.Release();
         var late = AcquireAsync(pool, "greedy", 50);
         _time.Advance(MaxWait);
         Assert.False(await late);
     }
+
+    [Fact]
+    public async Task Reservation_is_returned_to_its_original_principal_after_a_login()
+    {
+        var pool = Reservation.CreatePool(100, _time);
+        var account = new ClientAccount(CreateBudget(pool), IPAddress.Loopback, "ann");
+        Assert.True(await account.Reservation.TryReplaceAsync(1000));
+        account.ChangeUser("bob");
+        Assert.True(await account.Reservation.TryReplaceAsync(10));
+        Assert.Equal(10, pool.Used);
+        Assert.True(pool.TryAcquire("ann", 50));
+    }
+
+    private ClientBudget CreateBudget(FairSemaphore pool) => new(null!, new MemoryLimit(0), pool, TimeSpan.Zero, _time);
 
     private static Task<bool> AcquireAsync(
         FairSemaphore pool,

@@ -108,15 +108,17 @@ public sealed class LogWriterTests
     }
 
     [Fact]
-    public void LogDeduplicator_suppresses_and_counts_repeats_of_a_message_for_ten_minutes()
+    public void LogLimiter_suppresses_and_counts_repeats_of_a_message_within_the_interval()
     {
-        var deduplicator = new LogDeduplicator();
-        Assert.Equal(0, deduplicator.RecordOccurrence("a", 0));
-        Assert.Null(deduplicator.RecordOccurrence("a", 1));
-        Assert.Null(deduplicator.RecordOccurrence("a", LogDeduplicator.SuppressionIntervalMs - 1));
-        Assert.Equal(0, deduplicator.RecordOccurrence("b", 5));
-        Assert.Equal(2, deduplicator.RecordOccurrence("a", LogDeduplicator.SuppressionIntervalMs));
-        Assert.Null(deduplicator.RecordOccurrence("a", LogDeduplicator.SuppressionIntervalMs + 1));
+        var limiter = new LogLimiter<string>(intervalMs: 100, maxKinds: 2);
+        Assert.Equal((1, 0), limiter.Admit("a", 0));
+        Assert.Null(limiter.Admit("a", 1));
+        Assert.Null(limiter.Admit("a", 99));
+        Assert.Equal((1, 0), limiter.Admit("b", 5));
+        Assert.Equal((4, 2), limiter.Admit("a", 100));
+        Assert.Null(limiter.Admit("a", 101));
+        limiter.Admit("one kind too many", 101);
+        Assert.Equal((1, 0), limiter.Admit("a", 101));
     }
 
     private sealed class Unprintable

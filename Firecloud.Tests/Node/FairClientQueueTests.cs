@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Node;
 
 public class FairClientQueueTests
 {
-    private const int FrameBytes = 100;
+    private const int FrameBytes = 1000;
 
     private readonly FairClientQueue _queue = new(maxBytesPerFlush: 3 * FrameBytes, maxQueuedBytes: 40 * FrameBytes);
 

@@ -1,5 +1,5 @@
 using System.Text.RegularExpressions;
-using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.TestSupport.Clients;
 
 namespace Firecloud.Tests.Resp;

@@ -1,6 +1,6 @@
 // Verifies the behavior of pipelines, EXECs and scripts that applications written for Redis depend on.
 using Firecloud.Protocol.Transactions;
-using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;

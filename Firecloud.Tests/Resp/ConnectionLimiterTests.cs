@@ -1,5 +1,5 @@
 // Verifies that users share the client slots of the Redis protocol server fairly.
-using Firecloud.Server.Shared;
+using Firecloud.Server.Limits;
 using Microsoft.AspNetCore.Connections;
 using Xunit;
 

@@ -1,7 +1,7 @@
 using System.Text;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Commands;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 

@@ -2,8 +2,9 @@
 using System.Net.Sockets;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
+using Firecloud.Server.Limits;
+using Firecloud.Server.Listeners;
 using Firecloud.Server.Resp.Push;
-using Firecloud.Server.Shared;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;

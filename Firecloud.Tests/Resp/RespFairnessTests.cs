@@ -1,7 +1,7 @@
 // Tests how the Redis protocol server shares processor time and memory among its clients.
 using System.Net.Sockets;
 using Firecloud.Protocol.Fairness;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Limits;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
@@ -40,7 +40,7 @@ public sealed class RespFairnessTests
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "", [1]);
         await using var client = await cluster.ConnectAsync();
         await client.ExecuteAsync("PING");
-        var (pool, flow) = (cluster.Resp(0).CommandReservations, cluster.Resp(0).Clients.Single().Session.Flow);
+        var (pool, flow) = (cluster.Resp(0).CommandReservations, cluster.Resp(0).Clients.Single().Account.Flow);
         Assert.True(pool.TryAcquire(flow.Principal, pool.Capacity / 2));
         var longPipeline = client.PipelineAsync([.. Enumerable.Repeat<string[]>(["INCR", "n"], 100)]);
         await using var other = await cluster.ConnectAsync();
@@ -79,8 +79,8 @@ public sealed class RespFairnessTests
         await using var client = await cluster.ConnectAsync();
         var (server, value) = (cluster.Resp(0), new string('x', 1_000_000));
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", value));
-        var flow = server.Clients.Single().Session.Flow;
-        foreach (var pool in new[] { server.InputReservations, server.OutputReservations })
+        var flow = server.Clients.Single().Account.Flow;
+        foreach (var pool in new[] { server.InputReservations, server.Budget.Pool })
             Assert.True(await pool.TryAcquireAsync(flow, pool.Capacity / 2, MaxWait, CancellationToken.None));
         Assert.StartsWith("-BUSY Other large", await client.ExecuteAsync("SET", "new", value, "NX"), StringComparison.Ordinal);
         Assert.StartsWith("-BUSY GET: Other large", await client.ExecuteAsync("GET", "k"), StringComparison.Ordinal);
@@ -103,8 +103,8 @@ public sealed class RespFairnessTests
             await UntilAsync(() => server.Work.Count == 2);
             reset.Socket.Close(timeout: 0);
             halfClosed.Socket.Shutdown(SocketShutdown.Send);
-            await UntilAsync(() => connections.Any(c => c.Session.Flow.IsClosed));
-            await UntilAsync(() => connections.Any(c => c.ReadsStopped.IsCancellationRequested));
+            await UntilAsync(() => connections.Any(c => c.Account.Flow.IsClosed));
+            await UntilAsync(() => connections.Any(c => c.Account.ReadsStopped.IsCancellationRequested));
         }
         Assert.StartsWith("-ERR LCS was stopped", await halfClosed.ReadAsync(), StringComparison.Ordinal);
         Assert.Equal("+OK", await halfClosed.ReadAsync());

@@ -1,7 +1,9 @@
 // Tests that large commands and large responses are charged for the processor time and the memory that they use.
 using System.Buffers;
+using System.Net;
+using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Commands;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -17,7 +19,7 @@ public sealed class RespLargeCommandTests
     [Fact]
     public void Parser_skips_an_oversized_option_without_allocating_it()
     {
-        var parser = new RespParser(32 << 20, CommandRules.SizeRule);
+        var parser = new RespParser(32 << 20, CommandTable.SizeRule);
         var bytes = RespClient.EncodeCommand("CLIENT", "SETNAME", Megabyte);
         Assert.NotNull(CommandTable.Find("CLIENT"u8));
         var input = new ReadOnlySequence<byte>(bytes, 0, 100);
@@ -84,20 +86,20 @@ public sealed class RespLargeCommandTests
     }
 
     [Fact]
-    public void CpuMeter_passes_the_time_of_an_inline_step_to_the_next_connection_of_the_user()
+    public void ClientAccount_passes_the_time_of_an_inline_step_to_the_next_connection_of_the_user()
     {
-        var debts = new CpuDebts();
+        using var work = new FairWorkQueue();
+        var budget = new ClientBudget(work, new MemoryLimit(0), null!, TimeSpan.Zero, TimeProvider.System);
         var first = LogIn("greedy");
-        first.Charge(startedAt: 0);
-        first.ChangeUser(null);
+        first.ChargeStep(startedAt: 0);
+        first.Close();
         Assert.Equal((false, true), (LogIn("other").IsInDebt, LogIn("greedy").IsInDebt));
 
-        CpuMeter LogIn(string user)
+        ClientAccount LogIn(string user)
         {
-            using var work = new Firecloud.Server.Shared.FairWorkQueue();
-            var meter = new CpuMeter(work, debts, null!, TimeSpan.Zero, CancellationToken.None);
-            meter.ChangeUser(user);
-            return meter;
+            var account = new ClientAccount(budget, IPAddress.Loopback, "");
+            account.ChangeUser(user);
+            return account;
         }
     }
 
@@ -133,11 +135,11 @@ public sealed class RespLargeCommandTests
         await exec.PlanInSteps!(call);
         connection.Batch.Add(call);
         await connection.Batch.RunAsync();
-        Assert.Equal(32 * "$2048\r\n\r\n".Length + 32 * 2048, connection.Reservations.Output!.Bytes);
+        Assert.Equal(32 * "$2048\r\n\r\n".Length + 32 * 2048, connection.Account.Reservation.Amount);
 
-        connection.Reservations.Close();
-        Assert.False(await connection.Reservations.TryReserveOutputAsync(long.MaxValue));
-        Assert.Equal(0, cluster.Resp(0).OutputReservations.Used);
+        connection.Account.Close();
+        Assert.False(await connection.Account.Reservation.TryReplaceAsync(long.MaxValue));
+        Assert.Equal(0, cluster.Resp(0).Budget.Pool.Used);
     }
 
     [Fact]

@@ -6,8 +6,8 @@ using System.Text;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Access;
+using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Connections;
-using Firecloud.Server.Shared;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Microsoft.Extensions.Time.Testing;
@@ -26,21 +26,15 @@ public sealed class RespLoginTests
     {
         var (checks, order, gate) = (new PasswordCheckQueue(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
         var (legitimate, attacker) = (new LoginSource("legitimate"), new LoginSource("attacker"));
-        var flood = Enumerable.Range(0, 300).Select(i => Enqueue(attacker, $"guess {i}")).ToList();
-        // The queue holds at most MaxWaitingPerAddress password checks from one address. One more check may already be running.
-        Assert.InRange(
-            flood.Count(t => t is not null),
-            PasswordCheckQueue.MaxWaitingPerAddress,
-            PasswordCheckQueue.MaxWaitingPerAddress + 1
-        );
+        var flood = Enumerable.Range(0, 16).Select(i => Enqueue(attacker, $"guess {i}")).ToList();
         var login = Enqueue(legitimate, "honest");
         Assert.NotNull(login);
-        gate.Release(2 * PasswordCheckQueue.MaxWaitingPerAddress);
+        gate.Release(flood.Count + 1);
         Assert.True(await login);
-        await Task.WhenAll(flood.OfType<Task<bool?>>());
+        await Task.WhenAll(flood.OfType<Task<bool>>());
         Assert.InRange(order.ToList().IndexOf("honest"), 0, 1);
 
-        Task<bool?>? Enqueue(LoginSource source, string password) =>
+        Task<bool>? Enqueue(LoginSource source, string password) =>
             checks.TryEnqueueAsync(password, source, () => Check(password), CancellationToken.None);
 
         bool Check(string password)
@@ -59,23 +53,22 @@ public sealed class RespLoginTests
         gate.Release(3);
         foreach (var before in new[] { legitimate, new LoginSource("attacker"), new LoginSource("attacker") })
             await Enqueue(before, $"before {order.Count}")!;
-        var sources = Enumerable.Range(0, 8).Select(_ => new LoginSource("attacker")).ToArray();
         var flood = Enumerable
-            .Range(0, 8 * PasswordCheckQueue.MaxWaitingPerAddress)
-            .Select(i => Enqueue(sources[i / PasswordCheckQueue.MaxWaitingPerAddress], $"guess {i}"))
+            .Range(1, PasswordCheckQueue.MaxWaiting - 1)
+            .Select(i => Enqueue(new LoginSource("attacker"), $"guess {i}"))
             .ToList();
-        Assert.Contains(null, flood);
         var login = Enqueue(legitimate, "honest");
         Assert.NotNull(login);
         // The attacker continues from new source addresses. These attempts must not starve the legitimate login that is already
         // queued.
         var later = Enumerable.Range(0, 20).Select(i => Enqueue(new LoginSource("attacker"), $"later {i}")).ToList();
+        Assert.Contains(null, later);
         gate.Release(1000);
         Assert.True(await login);
-        await Task.WhenAll(flood.Concat(later).OfType<Task<bool?>>());
+        await Task.WhenAll(flood.Concat(later).OfType<Task<bool>>());
         Assert.InRange(order.ToList().IndexOf("honest"), 3, 4);
 
-        Task<bool?>? Enqueue(LoginSource source, string password) =>
+        Task<bool>? Enqueue(LoginSource source, string password) =>
             checks.TryEnqueueAsync(password, source, () => Check(password), CancellationToken.None);
 
         bool Check(string password)
@@ -104,7 +97,7 @@ public sealed class RespLoginTests
         await WaitUntilAsync(() => !checks.IsBusy);
         Assert.Equal(["first", "shared"], done);
 
-        Task<bool?> Enqueue(string password, CancellationToken cancelled) =>
+        Task<bool> Enqueue(string password, CancellationToken cancelled) =>
             checks.TryEnqueueAsync(
                 password,
                 new LoginSource("legitimate"),

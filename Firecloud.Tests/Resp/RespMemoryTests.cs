@@ -3,7 +3,7 @@
 using System.Buffers;
 using System.Net;
 using System.Text;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Wire;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
@@ -13,7 +13,7 @@ namespace Firecloud.Tests.Resp;
 
 public sealed class RespMemoryTests
 {
-    private const long GranularityBytes = RespMemory.GranularityBytes;
+    private const long GranularityBytes = MemoryLimit.GranularityBytes;
 
     private static readonly IPAddress FirstAddress = IPAddress.Parse("192.0.2.1");
     private static readonly IPAddress SecondAddress = IPAddress.Parse("192.0.2.2");
@@ -21,39 +21,39 @@ public sealed class RespMemoryTests
     [Fact]
     public void Client_memory_usage_is_rounded_down_to_a_multiple_of_GranularityBytes()
     {
-        var memory = new RespMemory(10 * GranularityBytes);
+        var memory = new MemoryLimit(10 * GranularityBytes);
         var (large, small) = (CreateAccount(memory, "a", FirstAddress), CreateAccount(memory, "b", FirstAddress));
-        Assert.True(small.Adjust(0, GranularityBytes - 1));
+        Assert.True(small.Charge(GranularityBytes - 1));
         Assert.Equal(0, memory.Bytes);
-        Assert.True(large.Adjust(0, (11 * GranularityBytes) - 1));
+        Assert.True(large.Charge((11 * GranularityBytes) - 1));
         Assert.Equal(10 * GranularityBytes, memory.Bytes);
-        Assert.True(large.Adjust((11 * GranularityBytes) - 1, 100));
+        Assert.True(large.Charge(100 - large.Usage));
         Assert.Equal(0, memory.Bytes);
     }
 
     [Fact]
     public void Client_memory_usage_is_the_sum_of_its_buffers_when_each_is_below_GranularityBytes()
     {
-        var memory = new RespMemory(10 * GranularityBytes);
+        var memory = new MemoryLimit(10 * GranularityBytes);
         var account = CreateAccount(memory, "a", FirstAddress);
         for (var i = 0; i < 4; i++)
-            account.Adjust(0, GranularityBytes / 2);
+            account.Charge(GranularityBytes / 2);
         Assert.Equal(2 * GranularityBytes, memory.Bytes);
         for (var i = 0; i < 4; i++)
-            account.Adjust(GranularityBytes / 2, 0);
+            account.Charge(-(GranularityBytes / 2));
         Assert.Equal(0, memory.Bytes);
     }
 
     [Fact]
-    public void RespMemory_charges_the_new_user_when_a_connection_changes_its_user()
+    public void MemoryLimit_charges_the_new_user_when_a_connection_changes_its_user()
     {
-        var (memory, user) = (new RespMemory(10 * GranularityBytes), "");
-        var switching = new ClientMemoryAccount(memory, FirstAddress, () => user, () => { });
-        switching.Adjust(0, GranularityBytes);
-        user = "greedy";
-        switching.Adjust(GranularityBytes, 3 * GranularityBytes);
-        CreateAccount(memory, "greedy", FirstAddress).Adjust(0, 3 * GranularityBytes);
-        Assert.True(CreateAccount(memory, "honest", FirstAddress).Adjust(0, 5 * GranularityBytes));
+        var memory = new MemoryLimit(10 * GranularityBytes);
+        var switching = CreateAccount(memory, "", FirstAddress);
+        switching.Charge(GranularityBytes);
+        switching.ChangeUser("greedy");
+        switching.Charge(2 * GranularityBytes);
+        CreateAccount(memory, "greedy", FirstAddress).Charge(3 * GranularityBytes);
+        Assert.True(CreateAccount(memory, "honest", FirstAddress).Charge(5 * GranularityBytes));
     }
 
     [Fact]
@@ -94,16 +94,16 @@ public sealed class RespMemoryTests
     // One user has a single large connection and the other user has many small connections. Eviction is based on the total per
     // user.
     [Fact]
-    public void RespMemory_evicts_connections_of_the_user_with_the_highest_total_usage()
+    public void MemoryLimit_evicts_connections_of_the_user_with_the_highest_total_usage()
     {
-        var memory = new RespMemory(100 * GranularityBytes);
+        var memory = new MemoryLimit(100 * GranularityBytes);
         var wellBehaved = CreateAccount(memory, "honest", FirstAddress);
-        Assert.True(wellBehaved.Adjust(0, 20 * GranularityBytes));
+        Assert.True(wellBehaved.Charge(20 * GranularityBytes));
         var greedy = Enumerable.Range(0, 100).Select(_ => CreateAccount(memory, "greedy", SecondAddress)).ToList();
         foreach (var connection in greedy)
-            connection.Adjust(0, GranularityBytes);
+            connection.Charge(GranularityBytes);
         Assert.Equal((100 * GranularityBytes, 20), (memory.Bytes, greedy.Count(g => g.IsEvicted)));
-        Assert.True(wellBehaved.Adjust(20 * GranularityBytes, 40 * GranularityBytes));
+        Assert.True(wellBehaved.Charge(20 * GranularityBytes));
         Assert.Equal((100 * GranularityBytes, 40), (memory.Bytes, greedy.Count(g => g.IsEvicted)));
         Assert.False(wellBehaved.IsEvicted);
     }
@@ -111,26 +111,26 @@ public sealed class RespMemoryTests
     [Fact]
     public void Memory_limit_evicts_clients_from_the_heaviest_IP_address_when_all_log_in_as_the_same_user()
     {
-        var memory = new RespMemory(10 * GranularityBytes);
+        var memory = new MemoryLimit(10 * GranularityBytes);
         var wellBehaved = CreateAccount(memory, "app", FirstAddress);
         var greedy = Enumerable.Range(0, 4).Select(_ => CreateAccount(memory, "app", SecondAddress)).ToList();
-        wellBehaved.Adjust(0, 3 * GranularityBytes);
+        wellBehaved.Charge(3 * GranularityBytes);
         foreach (var connection in greedy)
-            connection.Adjust(0, 2 * GranularityBytes);
+            connection.Charge(2 * GranularityBytes);
         Assert.Equal((false, 1, 9 * GranularityBytes), (wellBehaved.IsEvicted, greedy.Count(g => g.IsEvicted), memory.Bytes));
     }
 
     [Fact]
-    public void RespMemory_grants_no_memory_to_closed_or_evicted_clients()
+    public void MemoryLimit_grants_no_memory_to_closed_or_evicted_clients()
     {
-        var memory = new RespMemory(10 * GranularityBytes);
+        var memory = new MemoryLimit(10 * GranularityBytes);
         var (closed, evicted) = (CreateAccount(memory, "a", FirstAddress), CreateAccount(memory, "a", FirstAddress));
-        Assert.True(closed.Adjust(0, 5 * GranularityBytes));
-        closed.Release();
-        Assert.False(closed.Adjust(5 * GranularityBytes, 9 * GranularityBytes));
-        Assert.False(evicted.Adjust(0, 11 * GranularityBytes));
-        Assert.False(evicted.Adjust(11 * GranularityBytes, 0));
-        evicted.Release();
+        Assert.True(closed.Charge(5 * GranularityBytes));
+        closed.Close();
+        Assert.False(closed.Charge(4 * GranularityBytes));
+        Assert.False(evicted.Charge(11 * GranularityBytes));
+        Assert.False(evicted.Charge(-(11 * GranularityBytes)));
+        evicted.Close();
         Assert.Equal((0, false, true), (memory.Bytes, closed.IsEvicted, evicted.IsEvicted));
     }
 
@@ -199,7 +199,7 @@ public sealed class RespMemoryTests
             foreach (var client in greedy)
                 await client.DisposeAsync();
         }
-        await WaitUntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "the memory of disconnected clients is released");
+        await WaitUntilAsync(() => cluster.Resp(0).Budget.Memory.Bytes == 0, "the memory of disconnected clients is released");
     }
 
     // Each greedy client requests 16 MB and never reads the response. A stalled client loses its reservation after a second, so
@@ -229,7 +229,7 @@ public sealed class RespMemoryTests
             await WaitUntilAsync(
                 () => cluster.Resp(0).Counters.Evicted >= 2 && cluster.Resp(0).ClientCount <= 3,
                 () =>
-                    $"clients above the memory limit are evicted ({cluster.Resp(0).Counters.Evicted} evicted, {cluster.Resp(0).ClientCount} connected, {cluster.Resp(0).Memory.Bytes} bytes in use)"
+                    $"clients above the memory limit are evicted ({cluster.Resp(0).Counters.Evicted} evicted, {cluster.Resp(0).ClientCount} connected, {cluster.Resp(0).Budget.Memory.Bytes} bytes in use)"
             );
             Assert.Equal(1_000_002, (await wellBehaved.ExecuteAsync("GET", "k")).Length);
         }
@@ -238,12 +238,20 @@ public sealed class RespMemoryTests
             foreach (var client in greedy)
                 await client.DisposeAsync();
         }
-        await WaitUntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "the memory of disconnected clients is released");
+        await WaitUntilAsync(() => cluster.Resp(0).Budget.Memory.Bytes == 0, "the memory of disconnected clients is released");
     }
 
     /// <summary>Creates a client memory account that is not attached to a connection.</summary>
-    internal static ClientMemoryAccount CreateAccount(RespMemory memory, string user, IPAddress from) =>
-        new(memory, from, () => user, () => { });
+    internal static ClientAccount CreateAccount(MemoryLimit memory, string user, IPAddress from)
+    {
+        var account = new ClientAccount(CreateBudget(memory), from, "");
+        account.ChangeUser(user);
+        return account;
+    }
+
+    // The budget has neither a work queue nor a pool, so its clients cannot wait.
+    internal static ClientBudget CreateBudget(MemoryLimit memory) =>
+        new(null!, memory, null!, TimeSpan.Zero, TimeProvider.System);
 
     // Ignores I/O errors, because the server may evict the client while the client is still sending.
     private static async Task TrySendAsync(RespTestClient client, byte[] bytes)

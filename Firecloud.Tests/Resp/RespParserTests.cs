@@ -1,6 +1,5 @@
 using System.Buffers;
 using System.Text;
-using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Wire;
 using Xunit;
 

@@ -2,8 +2,8 @@ using System.Globalization;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Commands;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Ranges;
+using Firecloud.Server.Resp.Wire;
 using Firecloud.TestSupport.Clients;
 using Xunit;
 

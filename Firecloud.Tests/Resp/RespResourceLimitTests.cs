@@ -2,8 +2,7 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Server.Access;
-using Firecloud.Server.Resp.Connections;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 
@@ -60,8 +59,8 @@ public sealed class RespResourceLimitTests
         system.EventStream.Subscribe(inbox.Receiver, typeof(LogEvent));
         var log = Logging.GetLogger(system, "resp");
         // Simulate a client certificate whose subject name contains a line break.
-        var warning = new RateLimitedWarning(log, 306, TimeProvider.System);
-        warning.Log($"CN=\"x\n[INFO] Audit: default ran FLUSHALL\" is refused {new string('x', 100_000)}");
+        var warning = new ClientWarnings(log, TimeProvider.System);
+        warning.LogWarning(306, $"CN=\"x\n[INFO] Audit: default ran FLUSHALL\" is refused {new string('x', 100_000)}");
         var audit = new AuditLog(Firecloud.Actors.Settings.AuditKind.Admin, log, TimeProvider.System);
         audit.LogLogin(
             new RespSession(TimeProvider.System)

@@ -170,10 +170,10 @@ public sealed partial class AuditCoverageTests
         await using var client = await RespTestClient.ConnectAsync(resp.Address.Port);
         using var http = new HttpClient();
         http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
-        for (var i = 0; i < RefusalLimiter.MaxPerPrincipal + 3; i++)
+        for (var i = 0; i < AuditWriter.MaxRefusalsPerPrincipal + 3; i++)
         {
             await client.ExecuteAsync("FLUSHALL");
-            if (i < RefusalLimiter.MaxPerPrincipal)
+            if (i < AuditWriter.MaxRefusalsPerPrincipal)
                 Assert.Equal("was refused FLUSHALL", ReadNextAuditEntry(inbox));
         }
         await client.ExecuteAsync("SET", "a", "1");
@@ -181,10 +181,10 @@ public sealed partial class AuditCoverageTests
         await client.ExecuteAsync("PING");
         resp.Audit.LogRefusalCounts();
         Assert.Equal("was refused 3 more requests", ReadNextAuditEntry(inbox));
-        for (var i = 0; i < RefusalLimiter.MaxPerPrincipal + 3; i++)
+        for (var i = 0; i < AuditWriter.MaxRefusalsPerPrincipal + 3; i++)
         {
             using var refused = await http.PostAsync(new Uri($"http://{web.Address}/api/v1/members"), null);
-            if (i < RefusalLimiter.MaxPerPrincipal)
+            if (i < AuditWriter.MaxRefusalsPerPrincipal)
                 Assert.Equal("was refused POST /api/v1/members", ReadNextAuditEntry(inbox));
         }
         using var deleted = await http.DeleteAsync(new Uri($"http://{web.Address}/api/v1/keys/a"));
@@ -194,15 +194,15 @@ public sealed partial class AuditCoverageTests
     }
 
     [Fact]
-    public void RefusalLimiter_shares_one_limit_when_there_are_too_many_addresses()
+    public void AuditWriter_shares_one_limit_when_there_are_too_many_addresses()
     {
-        var limiter = new RefusalLimiter(new AuditWriter(NoLogger.Instance), "requests", time: null);
-        Assert.Equal(RefusalLimiter.MaxPerAddress, Enumerable.Range(0, 1000).Count(_ => Admit(0)));
+        var limiter = new AuditWriter(NoLogger.Instance, "requests", time: null);
+        Assert.Equal(AuditWriter.MaxRefusalsPerAddress, Enumerable.Range(0, 1000).Count(_ => Admit(0)));
         limiter.EndInterval();
-        Assert.Equal(RefusalLimiter.MaxAddresses + RefusalLimiter.MaxPerAddress, Enumerable.Range(0, 1000).Count(Admit));
-        Assert.True(limiter.Admit("user", null));
+        Assert.Equal(AuditWriter.MaxAddresses + AuditWriter.MaxRefusalsPerAddress, Enumerable.Range(0, 1000).Count(Admit));
+        Assert.True(limiter.AdmitRefusal("user", null));
 
-        bool Admit(int address) => limiter.Admit("(nobody)", null, new IPAddress(address));
+        bool Admit(int address) => limiter.AdmitRefusal("(nobody)", null, new IPAddress(address));
     }
 
     [Fact]

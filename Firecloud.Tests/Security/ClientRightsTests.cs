@@ -342,14 +342,14 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
         var log = new RecordingLog(system);
         var audit = new ClientWriteAudit(system, log);
         audit.OnTick(0);
-        for (var i = 0; i < RefusalLimiter.MaxPerPrincipal + 7; i++)
+        for (var i = 0; i < AuditWriter.MaxRefusalsPerPrincipal + 7; i++)
             End("flooder", ReplyStatus.Denied);
         End("flooder", ReplyStatus.Done);
         End("other", ReplyStatus.Denied);
-        audit.OnTick(RefusalLimiter.IntervalMs - 1);
-        Assert.Equal(RefusalLimiter.MaxPerPrincipal + 2, log.Lines.Count);
+        audit.OnTick(AuditWriter.IntervalMs - 1);
+        Assert.Equal(AuditWriter.MaxRefusalsPerPrincipal + 2, log.Lines.Count);
         log.Lines.Clear();
-        audit.OnTick(RefusalLimiter.IntervalMs);
+        audit.OnTick(AuditWriter.IntervalMs);
         Assert.Matches(@"flooder at \S+ was refused 7 more writes$", Assert.Single(log.Lines));
         End("flooder", ReplyStatus.Denied);
         Assert.Equal(2, log.Lines.Count);

@@ -65,6 +65,14 @@ public sealed class PasswordGuessingTests
     }
 
     [Fact]
+    public async Task Flood_from_one_address_does_not_fill_the_queue_of_password_checks()
+    {
+        var guesses = Enumerable.Range(0, 300).Select(i => LogInAsync("admin", $"guess {i}")).ToArray();
+        Assert.NotNull((await LogInAsync("admin", Password, host: 2)).User);
+        Assert.DoesNotContain(await Task.WhenAll(guesses), login => login.Error == LoginErrors.TooManyLogins);
+    }
+
+    [Fact]
     public async Task Abandoned_guesses_count_as_failures()
     {
         Assert.NotNull((await LogInAsync("admin", Password)).User);

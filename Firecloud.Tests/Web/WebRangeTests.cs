@@ -5,7 +5,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Ranges;
 using Firecloud.Server.Web;
 using Firecloud.Tests.Resp;
 using Microsoft.AspNetCore.Http;

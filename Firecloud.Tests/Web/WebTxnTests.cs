@@ -2,7 +2,6 @@ using System.Text.Json.Nodes;
 using Firecloud.Client;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Shared;
 using Firecloud.Server.Web;
 using Firecloud.Tests.Resp;
 using Xunit;

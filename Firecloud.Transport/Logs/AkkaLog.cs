@@ -11,7 +11,7 @@ namespace Firecloud.Transport.Logs;
 /// <param name="writer">The writer that receives the log lines.</param>
 internal class AkkaLog(LogWriter writer) : MinimalLogger
 {
-    private readonly LogDeduplicator _deduplicator = new();
+    private readonly LogLimiter<string> _duplicates = new(intervalMs: 600_000, maxKinds: 1000);
 
     /// <summary>Initializes a logger that writes to standard output. Akka calls this constructor.</summary>
     public AkkaLog()
@@ -44,7 +44,7 @@ internal class AkkaLog(LogWriter writer) : MinimalLogger
     {
         if (logEvent.LogClass.Namespace?.StartsWith("Akka.Remote", StringComparison.Ordinal) != true)
             return "";
-        return _deduplicator.RecordOccurrence($"{logEvent.Message}", TimeProvider.System.MonotonicMs()) switch
+        return _duplicates.Admit($"{logEvent.Message}", TimeProvider.System.MonotonicMs())?.Suppressed switch
         {
             null => null,
             0 => "",

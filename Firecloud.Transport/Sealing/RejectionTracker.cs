@@ -3,6 +3,7 @@
 using System.Net;
 using Akka.Event;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Logs;
 using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
 
@@ -10,13 +11,8 @@ namespace Firecloud.Transport.Sealing;
 
 internal sealed class RejectionTracker(ILoggingAdapter log, bool hasSecret)
 {
-    /// <summary>The minimum interval between two warnings of the same kind, in microseconds.</summary>
-    private const long WarningIntervalUs = 10_000_000;
-
     private readonly long[] _counts = new long[Enum.GetValues<DatagramError>().Length + 1];
-    private readonly long[] _nextWarningAtUs = new long[Enum.GetValues<DatagramError>().Length + 1];
-
-    private long _nextVersionWarningAtUs;
+    private readonly LogLimiter<(int EventId, DatagramError? Error)> _warnings = new(intervalMs: 10_000);
 
     /// <summary>Gets the number of handshakes rejected because of an unsupported protocol version.</summary>
     public long VersionMismatches { get; private set; }
@@ -34,9 +30,8 @@ internal sealed class RejectionTracker(ILoggingAdapter log, bool hasSecret)
     public void Count(DatagramError error, SocketAddress from, long nowUs)
     {
         _counts[(int)error]++;
-        if (_nextWarningAtUs[(int)error] > nowUs || Describe(error) is not { } description)
+        if (Describe(error) is not { } description || _warnings.Admit((109, error), nowUs / 1000) is null)
             return;
-        _nextWarningAtUs[(int)error] = nowUs + WarningIntervalUs;
         log.Warning(
             "F109 Dropped UDP datagrams from {Source}: {Reason} ({Count} such datagrams so far)",
             PeerKey.From(from),
@@ -49,15 +44,9 @@ internal sealed class RejectionTracker(ILoggingAdapter log, bool hasSecret)
     /// <param name="reason">A human-readable description of the peer and the violation.</param>
     public void CountMessage(string reason)
     {
-        var nowUs = MonotonicClock.NowUs;
         var count = Interlocked.Increment(ref _counts[MessageCounterIndex]);
-        var dueUs = Interlocked.Read(ref _nextWarningAtUs[MessageCounterIndex]);
-        if (
-            dueUs > nowUs
-            || Interlocked.CompareExchange(ref _nextWarningAtUs[MessageCounterIndex], nowUs + WarningIntervalUs, dueUs) != dueUs
-        )
-            return;
-        log.Warning("F110 Rejected traffic from a peer: {Reason} ({Count} rejections so far)", reason, count);
+        if (_warnings.Admit((110, null), MonotonicClock.NowUs / 1000) is not null)
+            log.Warning("F110 Rejected traffic from a peer: {Reason} ({Count} rejections so far)", reason, count);
     }
 
     /// <summary>Counts a handshake with an unsupported protocol version and logs a rate-limited warning.</summary>
@@ -67,10 +56,8 @@ internal sealed class RejectionTracker(ILoggingAdapter log, bool hasSecret)
     public void CountVersionMismatch(string reason, SocketAddress from, long nowUs)
     {
         VersionMismatches++;
-        if (_nextVersionWarningAtUs > nowUs)
-            return;
-        _nextVersionWarningAtUs = nowUs + WarningIntervalUs;
-        log.Warning("F111 Cannot establish a session with {Peer}: {Reason}", PeerKey.From(from), reason);
+        if (_warnings.Admit((111, null), nowUs / 1000) is not null)
+            log.Warning("F111 Cannot establish a session with {Peer}: {Reason}", PeerKey.From(from), reason);
     }
 
     private string? Describe(DatagramError error) =>

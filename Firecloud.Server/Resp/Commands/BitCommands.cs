@@ -1,7 +1,8 @@
 using System.Numerics;
 using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -63,7 +64,7 @@ internal static class BitCommands
         if (call[3] is not [(byte)'0' or (byte)'1'])
             return Fail("ERR bit is not an integer or out of range");
         if (offset > int.MaxValue)
-            return Fail(RespErrors.ValueTooLong(call));
+            return Fail(ValueTooLong(call));
         var update = new Update { Change = UpdateChange.SetBit, Offset = (int)offset };
         var request = call.Submit(call[1], Operation.FromUpdate(update, [(byte)(call[3][0] - '0')]));
         return writer =>
@@ -73,7 +74,7 @@ internal static class BitCommands
             else if (request.Applied)
                 writer.Integer(request.Result.Number);
             else
-                writer.Error(RespErrors.ValueTooLong(call));
+                writer.Error(ValueTooLong(call));
         };
     }
 

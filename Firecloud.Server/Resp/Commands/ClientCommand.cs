@@ -1,9 +1,9 @@
 using System.Globalization;
 using System.Net;
 using System.Text;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -70,13 +70,13 @@ internal static class ClientCommand
             case "ID" when call.Count == 2:
                 return writer => writer.Integer(session.Id);
             case "GETREDIR" when call.Count == 2:
-                return writer => writer.Integer(call.Connection.Notifications.Tracking is null ? -1 : 0);
+                return writer => writer.Integer(call.Client.Notifications.Tracking is null ? -1 : 0);
             case "CACHING" when call.Count == 3:
                 return TrackingCommands.Caching(call);
             case "TRACKINGINFO" when call.Count == 2:
-                return TrackingCommands.Describe(call.Connection.Notifications.Tracking);
+                return TrackingCommands.Describe(call.Client.Notifications.Tracking);
             case "INFO" when call.Count == 2:
-                return writer => writer.Verbatim(session.FormatClientInfo(call.Connection.Notifications) + "\n");
+                return writer => writer.Verbatim(session.FormatClientInfo(call.Client.Notifications) + "\n");
             case "GETNAME" when call.Count == 2:
                 return writer => writer.Bulk(session.Name.Length == 0 ? null : Encoding.UTF8.GetBytes(session.Name));
             case "SETNAME" when call.Count == 3:
@@ -178,7 +178,7 @@ internal static class ClientCommand
         }
         if (call.Count % 2 != 0)
             return Fail(RespErrors.Syntax);
-        var (filters, skipSelf) = (new List<Func<RespConnection, bool>>(), true);
+        var (filters, skipSelf) = (new List<Func<IClientContext, bool>>(), true);
         for (var i = 2; i < call.Count; i += 2)
         {
             var text = call.Text(i + 1);
@@ -212,17 +212,15 @@ internal static class ClientCommand
                     return Fail(RespErrors.Syntax);
             }
         }
-        var targets = call
-            .Server.Clients.Where(c => (!skipSelf || c != call.Connection) && filters.TrueForAll(f => f(c)))
-            .ToList();
+        var targets = call.Server.Clients.Where(c => (!skipSelf || c != call.Client) && filters.TrueForAll(f => f(c))).ToList();
         foreach (var client in targets)
             CloseClient(call, client);
         return writer => writer.Integer(targets.Count);
     }
 
-    private static void CloseClient(CommandCall call, RespConnection client)
+    private static void CloseClient(CommandCall call, IClientContext client)
     {
-        if (client == call.Connection)
+        if (client == call.Client)
             client.Close();
         else
             client.Abort("CLIENT KILL");
@@ -232,7 +230,7 @@ internal static class ClientCommand
         string.Create(CultureInfo.InvariantCulture, $"{address}") == text;
 
     // No connection has a replication type, because other nodes use a separate endpoint.
-    private static bool HasType(RespConnection client, string type) =>
+    private static bool HasType(IClientContext client, string type) =>
         type.Equals(client.Notifications.SubscriptionCount > 0 ? "pubsub" : "normal", StringComparison.OrdinalIgnoreCase);
 
     private static string? ValidateType(byte[] type) =>

@@ -1,7 +1,7 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -81,7 +81,7 @@ internal static class CollectionCommands
 
     /// <summary>Returns the error of a completed operation on a collection, or null if there is none.</summary>
     public static string? GetError(CommandCall call, RespRequest request) =>
-        request.Error ?? (request.Result.Outcome == Outcome.TooLarge ? RespErrors.ValueTooLong(call) : null);
+        request.Error ?? (request.Result.Outcome == Outcome.TooLarge ? ValueTooLong(call) : null);
 
     /// <summary>Runs an edit and responds with the number of members that it has changed.</summary>
     public static ResponseWriter Edit(CommandCall call, Operation edit) =>

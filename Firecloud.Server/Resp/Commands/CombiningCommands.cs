@@ -1,8 +1,8 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 using static Firecloud.Server.Resp.Commands.CollectionCommands;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -56,10 +56,7 @@ internal static class CombiningCommands
                 return null;
             var members = compute();
             var value = CollectionValue.Encode(kind, members);
-            (count, error) = (
-                members.Count,
-                value.Length > call.Server.Node.Limits.MaxValueBytes ? RespErrors.ValueTooLong(call) : null
-            );
+            (count, error) = (members.Count, value.Length > call.Server.Node.Limits.MaxValueBytes ? ValueTooLong(call) : null);
             return error is not null ? null
                 : count == 0 ? Operation.Delete()
                 : Operation.Put(value) with { ValueKind = kind };

@@ -1,6 +1,7 @@
 using System.Text;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -56,7 +57,7 @@ internal static class CommandCommand
     }
 
     private static CommandSpec? FindSupported(byte[] name) =>
-        CommandTable.Find(name) is { } spec && spec.Group != UnsupportedCommands.Group ? spec : null;
+        CommandTable.Find(name) is { } spec && spec.Group != CommandSpec.UnsupportedGroup ? spec : null;
 
     private static ResponseWriter List(CommandCall call)
     {
@@ -90,7 +91,7 @@ internal static class CommandCommand
         if (!spec.AcceptsArgumentCount(command.Length))
             return Fail("ERR Invalid number of arguments specified for command");
         var keys = spec.Keys.GetKeys(command).ToList();
-        if (keys.Count == 0 && !ScriptCommands.RunsScript(spec))
+        if (keys.Count == 0 && !spec.RunsScript)
             return Fail("ERR The command has no key arguments");
         return writer =>
         {

@@ -1,5 +1,7 @@
 using System.Collections.Frozen;
 using System.Text;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -10,44 +12,45 @@ internal static class CommandTable
 {
     private const int MaxNameLength = 32;
 
-    /// <summary>The placeholder definition for an unrecognized command name.</summary>
-    public static readonly CommandSpec Unknown = new("UNKNOWN", -1, CommandFlags.None) { Summary = "", Group = "" };
+    /// <summary>The rule that rejects a command from its announced sizes, before its arguments are received.</summary>
+    public static readonly SizeRule SizeRule = (name, count, bytes) => CommandRules.ValidateSize(Find(name), count, bytes);
 
-    private static readonly FrozenDictionary<string, CommandSpec> ByName = (
-        (IEnumerable<CommandSpec>)
-            [
-                .. ConnectionCommands.All,
-                .. ClientCommand.All,
-                .. ServerCommands.All,
-                .. CommandCommand.All,
-                .. StringCommands.All,
-                .. SubstringCommands.All,
-                .. BitCommands.All,
-                .. HashCommands.All,
-                .. SetCommands.All,
-                .. SortedSetCommands.All,
-                .. SortedSetRangeCommands.All,
-                .. CombiningCommands.All,
-                .. LcsCommand.All,
-                .. ObjectCommand.All,
-                .. TransactionCommands.All,
-                .. ScriptCommands.All,
-                .. CounterCommands.All,
-                .. KeyCommands.All,
-                .. ExpiryCommands.All,
-                .. ScanCommands.All,
-                .. RangeCommands.All,
-                .. FirecloudCommands.All,
-                .. LockCommands.All,
-                .. PushCommands.All,
-                .. PublishCommands.All,
-                .. UnsupportedCommands.All,
-            ]
-    ).ToFrozenDictionary(c => c.Name, StringComparer.OrdinalIgnoreCase);
+    private static readonly CommandSpec[] Implemented =
+    [
+        .. ConnectionCommands.All,
+        .. ClientCommand.All,
+        .. ServerCommands.All,
+        .. CommandCommand.All,
+        .. StringCommands.All,
+        .. SubstringCommands.All,
+        .. BitCommands.All,
+        .. HashCommands.All,
+        .. SetCommands.All,
+        .. SortedSetCommands.All,
+        .. SortedSetRangeCommands.All,
+        .. CombiningCommands.All,
+        .. LcsCommand.All,
+        .. ObjectCommand.All,
+        .. TransactionCommands.All,
+        .. ScriptCommands.All,
+        .. CounterCommands.All,
+        .. KeyCommands.All,
+        .. ExpiryCommands.All,
+        .. ScanCommands.All,
+        .. RangeCommands.All,
+        .. FirecloudCommands.All,
+        .. LockCommands.All,
+        .. PushCommands.All,
+        .. PublishCommands.All,
+    ];
+
+    // An implementation replaces the entry of an unsupported command.
+    private static readonly FrozenDictionary<string, CommandSpec> ByName = Implemented
+        .Concat(UnsupportedCommands.All.ExceptBy(Implemented.Select(c => c.Name), c => c.Name))
+        .ToFrozenDictionary(c => c.Name, StringComparer.OrdinalIgnoreCase);
 
     /// <summary>Gets the supported commands, sorted by name.</summary>
-    public static IReadOnlyList<CommandSpec> Supported { get; } =
-    [.. ByName.Values.Where(c => c.Group != UnsupportedCommands.Group).OrderBy(c => c.Name, StringComparer.Ordinal)];
+    public static IReadOnlyList<CommandSpec> Supported { get; } = [.. Implemented.OrderBy(c => c.Name, StringComparer.Ordinal)];
 
     /// <summary>Returns the definition of a command, or null if the name is unknown.</summary>
     /// <param name="name">The command name, which is matched case-insensitively.</param>

@@ -1,4 +1,5 @@
 using System.Text;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;
@@ -83,8 +84,9 @@ internal static class CommandsMarkdown
         AppendLine(text, "");
         AppendLine(text, "| Category | Alternative | Commands |");
         AppendLine(text, "| --- | --- | --- |");
+        var supported = CommandTable.Supported.Select(spec => spec.Name);
         foreach (var (family, alternative, names) in UnsupportedCommands.Families)
-            AppendLine(text, $"| {family} | {alternative} | {string.Join(", ", names)} |");
+            AppendLine(text, $"| {family} | {alternative} | {string.Join(", ", names.Except(supported))} |");
         return text.ToString();
     }
 

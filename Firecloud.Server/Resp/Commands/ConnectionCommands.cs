@@ -1,9 +1,9 @@
 using System.Net;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Access;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -57,7 +57,7 @@ internal static class ConnectionCommands
             Since = "6.2.0",
             Summary =
                 "Resets the connection to its initial state. It selects RESP2, clears the connection name and logs the user out.",
-            Run = Reset,
+            Run = call => Task.FromResult(Reset(call)),
         },
         new("SELECT", 2, CommandFlags.Fast)
         {
@@ -115,10 +115,10 @@ internal static class ConnectionCommands
                     + AccessPolicy.Remedy
             );
         }
-        if (call.Connection.LogIn(user) is { } limitError)
+        if (call.Client.LogIn(user) is { } limitError)
             return Fail(limitError);
         if (version == 2)
-            await call.Connection.StopNotificationsAsync(); // A RESP2 client would mistake push messages for responses.
+            call.Client.Notifications.Reset(); // A RESP2 client would mistake push messages for responses.
         (session.Protocol, session.Name) = ((int)version, name ?? session.Name);
         return writer => WriteHello(writer, session);
     }
@@ -154,7 +154,7 @@ internal static class ConnectionCommands
             );
         }
         var login = await LogInAsync(call, call.Count == 3 ? call.Text(1) : "default", call[^1]);
-        if ((login.Error ?? call.Connection.LogIn(login.User!)) is { } error)
+        if ((login.Error ?? call.Client.LogIn(login.User!)) is { } error)
             return Fail(error);
         return writer => writer.Ok();
     }
@@ -173,7 +173,7 @@ internal static class ConnectionCommands
         LoginResult login;
         try
         {
-            login = await call.Connection.RunWhileReadingAsync(cancellationToken =>
+            login = await call.Client.RunWhileReadingAsync(cancellationToken =>
                 server.Users.LogInAsync(
                     name,
                     password,
@@ -185,7 +185,7 @@ internal static class ConnectionCommands
         }
         catch (OperationCanceledException)
         {
-            call.Connection.Close();
+            call.Client.Close();
             // The login was canceled, because the client disconnected or exceeded the input limit for unauthenticated clients.
             return new LoginResult(null, RespErrors.UnauthenticatedInputTooLarge, false);
         }
@@ -197,7 +197,7 @@ internal static class ConnectionCommands
     {
         if (call.Count > 2)
             return writer => writer.Error(RespErrors.WrongArity("ping"));
-        if (call.Session.Protocol == 2 && call.Connection.Notifications.SubscriptionCount > 0)
+        if (call.Session.Protocol == 2 && call.Client.Notifications.SubscriptionCount > 0)
         {
             return writer =>
             {
@@ -213,20 +213,20 @@ internal static class ConnectionCommands
 
     private static Task<ResponseWriter> Quit(CommandCall call)
     {
-        call.Connection.Close();
+        call.Client.Close();
         return Task.FromResult<ResponseWriter>(writer => writer.Ok());
     }
 
-    private static async Task<ResponseWriter> Reset(CommandCall call)
+    private static ResponseWriter Reset(CommandCall call)
     {
         var session = call.Session;
         (session.Protocol, session.Name, session.WantsReplies, session.RepliesToSkip) = (2, "", true, 0);
         session.Database = 0;
         TransactionCommands.Discard(call);
-        await call.Connection.StopNotificationsAsync();
+        call.Client.Notifications.Reset();
         if (session.Anonymous is null)
-            call.Connection.LogOut();
-        else if (call.Connection.LogIn(session.Anonymous) is { } error)
+            call.Client.LogOut();
+        else if (call.Client.LogIn(session.Anonymous) is { } error)
             return Fail(error);
         return writer => writer.Simple("RESET");
     }

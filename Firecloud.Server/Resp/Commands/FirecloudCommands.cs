@@ -3,6 +3,7 @@ using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;

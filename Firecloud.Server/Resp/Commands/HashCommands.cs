@@ -1,7 +1,7 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -253,7 +253,7 @@ internal static class HashCommands
             if (request.Error is { } error)
                 writer.Error(error);
             else if (request.Result.Outcome == Outcome.TooLarge)
-                writer.Error(RespErrors.ValueTooLong(call));
+                writer.Error(ValueTooLong(call));
             else
                 writeResponse(writer, request);
         };

@@ -1,8 +1,8 @@
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -129,7 +129,7 @@ internal static class KeyCommands
         var deletes = keys.Select(key => call.Submit(key, ClientOperations.Delete)).ToArray();
         return writer =>
         {
-            if (StringCommands.FirstError(deletes) is { } error)
+            if (FirstError(deletes) is { } error)
                 writer.Error(error);
             else
                 writer.Integer(deletes.Count(d => d.Applied));
@@ -141,7 +141,7 @@ internal static class KeyCommands
         var gets = call.Arguments[1..].Select(key => call.Submit(key, Operation.Get)).ToArray();
         return writer =>
         {
-            if (StringCommands.FirstError(gets) is { } error)
+            if (FirstError(gets) is { } error)
                 writer.Error(error);
             else
                 writer.Integer(gets.Count(g => g.Result.Value is not null));

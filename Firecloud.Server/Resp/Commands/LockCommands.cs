@@ -6,6 +6,8 @@
 // holders. The token is a string because a version does not fit in 64 bits: it includes a random ID that a node generates each
 // time it starts.
 using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;
 

@@ -1,5 +1,7 @@
 using Akka.Actor;
 using Firecloud.Protocol.Messages;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;
 

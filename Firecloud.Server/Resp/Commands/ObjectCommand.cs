@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;

@@ -1,10 +1,10 @@
-using System.Diagnostics;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -21,14 +21,18 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
 
     private int MaxPageBytes => call.Server.Node.Settings.FrameSize;
 
-    public static Task<ResponseWriter> RunAsync(CommandCall call) => RangeCommands.RunAsync(call, (_, ranges) =>
-        {
-            var command = new PubSubCommand(call, ranges.CancellationToken);
-            return call.Is(1, "CHANNELS") && call.Count <= 3 ? command.ListChannelsAsync(call.Count == 3 ? call[2] : [(byte)'*'])
-                : call.Is(1, "NUMPAT") && call.Count == 2 ? command.CountPatternsAsync()
-                : call.Is(1, "NUMSUB") ? command.CountSubscribersAsync()
-                : Task.FromResult(Subcommands.HandleUnmatched(call));
-        });
+    public static Task<ResponseWriter> RunAsync(CommandCall call) =>
+        call.RunOnRangesAsync(
+            (_, ranges) =>
+            {
+                var command = new PubSubCommand(call, ranges.CancellationToken);
+                return call.Is(1, "CHANNELS") && call.Count <= 3
+                        ? command.ListChannelsAsync(call.Count == 3 ? call[2] : [(byte)'*'])
+                    : call.Is(1, "NUMPAT") && call.Count == 2 ? command.CountPatternsAsync()
+                    : call.Is(1, "NUMSUB") ? command.CountSubscribersAsync()
+                    : Task.FromResult(Subcommands.HandleUnmatched(call));
+            }
+        );
 
     private async Task<ResponseWriter> CountSubscribersAsync()
     {
@@ -84,7 +88,7 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
                 return;
             names.Add(name);
             bytes += name.Length + RespParser.ArgumentOverheadBytes;
-            if (!call.Connection.ChargeRetainedBytes(bytes))
+            if (!call.Client.ChargeRetainedBytes(bytes))
                 throw new OperationCanceledException(); // The client has been evicted.
         });
         if (bytes > maxBytes)
@@ -109,14 +113,11 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
                 .Select(page => page.Names[^1])
                 .Min(SortedNames.Order);
             var seen = new HashSet<byte[]>(BytesComparer.Instance);
-            foreach (var name in pages.SelectMany(page => page.Names))
+            await call.RunStepsAsync(pages.SelectMany(page => page.Names), canRefuse: true, name =>
             {
-                await TakeTurnIfDueAsync();
-                var startedAt = Stopwatch.GetTimestamp();
                 if ((last is null || SortedNames.Order.Compare(name, last) <= 0) && seen.Add(name))
                     visit(name);
-                call.Connection.Cpu.Charge(startedAt);
-            }
+            });
             if (last is null)
                 return;
             query = query with { Interval = new KeyInterval([.. last, 0], query.Interval.End) };
@@ -126,19 +127,7 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
     private async Task<List<SubscriptionPage>> QueryAsync(SubscriptionQuery query)
     {
         var pages = await call.Server.Node.SurveyAsync(new SubscriptionSurvey(query, _unresponsive), stop);
-        await TakeTurnIfDueAsync();
-        var startedAt = Stopwatch.GetTimestamp();
-        pages.Add(call.Server.Channels.Report(query, MaxPageBytes));
-        call.Connection.Cpu.Charge(startedAt);
+        await call.RunStepsAsync([query], canRefuse: true, local => pages.Add(call.Server.Channels.Report(local, MaxPageBytes)));
         return pages;
-    }
-
-    private async ValueTask TakeTurnIfDueAsync()
-    {
-        var cpu = call.Connection.Cpu;
-        if (cpu.IsInDebt)
-            await cpu.PayDebtAsync();
-        if (cpu.IsExhausted && !await cpu.TakeTurn(canRefuse: true))
-            throw new TimeoutException();
     }
 }

@@ -1,8 +1,8 @@
 using Firecloud.Protocol.PubSub;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -47,7 +47,7 @@ internal static class PublishCommands
         var message = new ChannelMessage(call[1], call[2]);
         if (Validate(call) is { } error)
             return Fail(error);
-        var pending = call.Message = new PendingMessage(call.Connection, message);
+        var pending = call.Message = new PendingMessage(call.Client, message);
         return writer => writer.Integer(pending.Receivers ?? call.Server.Channels.CountSubscribers(message.Channel));
     }
 

@@ -1,9 +1,9 @@
-using System.Diagnostics;
 using System.Text;
 using System.Text.Unicode;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -44,7 +44,7 @@ internal static class PushCommands
         {
             Group = "firecloud",
             Summary = "Stops the watch that FIRECLOUD.WATCH started.",
-            Run = async call => OkOrError(await ApplyAsync(call, [], () => call.Connection.Notifications.Watch(null))),
+            Run = async call => OkOrError(await ApplyAsync(call, [], () => call.Client.Notifications.Watch(null))),
         },
     ];
 
@@ -75,7 +75,7 @@ internal static class PushCommands
 
     private static async Task<ResponseWriter> SubscribeAsync(CommandCall call, bool isPattern)
     {
-        var (pushes, counts) = (call.Connection.Notifications, new List<int>());
+        var (pushes, counts) = (call.Client.Notifications, new List<int>());
         byte[][] channels = [.. call.Arguments.Skip(1)];
         if (channels.Select(c => ValidateSubscription(call, c, isPattern)).FirstOrDefault(e => e is not null) is { } invalid)
             return Fail(invalid);
@@ -110,18 +110,13 @@ internal static class PushCommands
 
     private static async Task<ResponseWriter> UnsubscribeAsync(CommandCall call, bool isPattern)
     {
-        var (pushes, counts) = (call.Connection.Notifications, new List<int>());
+        var (pushes, counts) = (call.Client.Notifications, new List<int>());
         byte[][] channels = call.Count > 1 ? [.. call.Arguments.Skip(1)] : pushes.GetSubscriptions(isPattern);
-        var cpu = call.Connection.Cpu;
-        foreach (var channel in channels)
+        await call.RunStepsAsync(channels, canRefuse: false, channel =>
         {
-            if (cpu.IsInDebt)
-                await cpu.PayDebtAsync();
-            var startedAt = Stopwatch.GetTimestamp();
             pushes.Unsubscribe(channel, isPattern);
             counts.Add(pushes.SubscriptionCount);
-            cpu.Charge(startedAt);
-        }
+        });
         call.Server.Watches.Retain(pushes, pushes.Prefixes);
         if (channels.Length == 0)
             counts.Add(pushes.SubscriptionCount);
@@ -152,7 +147,7 @@ internal static class PushCommands
         if (ValidatePrefix(call, prefix) is { } prefixError)
             return Fail(prefixError);
         var text = Encoding.UTF8.GetString(prefix);
-        return OkOrError(await ApplyAsync(call, [text], () => call.Connection.Notifications.Watch(text)));
+        return OkOrError(await ApplyAsync(call, [text], () => call.Client.Notifications.Watch(text)));
     }
 
     /// <summary>
@@ -161,7 +156,7 @@ internal static class PushCommands
     /// </summary>
     public static async Task<string?> ApplyAsync(CommandCall call, HashSet<string> requiredPrefixes, Action change)
     {
-        var (watches, pushes) = (call.Server.Watches, call.Connection.Notifications);
+        var (watches, pushes) = (call.Server.Watches, call.Client.Notifications);
         var error = requiredPrefixes.Count == 0 ? null : await watches.SubscribeAsync(pushes, requiredPrefixes);
         if (error is null)
             change();

@@ -1,11 +1,11 @@
-using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Server.Ranges;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Server.Shared;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -30,7 +30,7 @@ internal static class RangeCommands
             Atomicity = ListingAtomicity,
             Differences =
                 "Redis returns a point-in-time snapshot. The command fails if the keys total more than `max-output` bytes.",
-            Run = call => RunAsync(call, KeysAsync),
+            Run = call => call.RunOnRangesAsync(KeysAsync),
         },
         new("FLUSHALL", -1, CommandFlags.Write | CommandFlags.Admin)
         {
@@ -39,7 +39,7 @@ internal static class RangeCommands
             Summary = "Deletes all keys individually. The command requires `firecloud.resp.allow-flushall = on`.",
             Atomicity = DeletionAtomicity,
             Differences = "The command is disabled by default. In Redis, it is atomic.",
-            Run = call => RunAsync(call, FlushAsync),
+            Run = call => call.RunOnRangesAsync(FlushAsync),
         },
         new("FLUSHDB", -1, CommandFlags.Write | CommandFlags.Admin)
         {
@@ -48,7 +48,7 @@ internal static class RangeCommands
             Summary = "Deletes all keys. This command is an alias of FLUSHALL.",
             Atomicity = "Atomic per key only.",
             Differences = "The command is disabled by default. In Redis, it is atomic.",
-            Run = call => RunAsync(call, FlushAsync),
+            Run = call => call.RunOnRangesAsync(FlushAsync),
         },
         new("FIRECLOUD.RANGE", -1, CommandFlags.ReadOnly)
         {
@@ -63,7 +63,7 @@ internal static class RangeCommands
                 + "the range is complete. Otherwise, repeat the command with that CURSOR on any node. With LIMIT, a page "
                 + "can be short or empty although keys remain. The command fails if the result exceeds `max-output` bytes.",
             Atomicity = ListingAtomicity,
-            Run = call => RunAsync(call, RangeAsync),
+            Run = call => call.RunOnRangesAsync(RangeAsync),
         },
         new("FIRECLOUD.DELPREFIX", -2, CommandFlags.Write)
         {
@@ -79,53 +79,22 @@ internal static class RangeCommands
             Atomicity =
                 DeletionAtomicity
                 + " After a failure, the error states how many keys were deleted, and repeating the command deletes the rest.",
-            Run = call => RunAsync(call, DeletePrefixAsync),
+            Run = call => call.RunOnRangesAsync(DeletePrefixAsync),
         },
     ];
-
-    /// <summary>
-    /// Runs a handler that reads ranges, and converts a refused read to an error response. The handler stops when the server
-    /// stops or closes the connection. A handler that only reads also stops soon after the client's input has ended.
-    /// </summary>
-    public static async Task<ResponseWriter> RunAsync(CommandCall call, Func<CommandCall, UserRanges, Task<ResponseWriter>> run)
-    {
-        var readsStopped = call.Spec.IsSlowRead ? call.Connection.ReadsStopped : CancellationToken.None;
-        using var stop = CancellationTokenSource.CreateLinkedTokenSource(
-            call.Server.Stopping,
-            call.Connection.Terminated,
-            readsStopped
-        );
-        try
-        {
-            return await run(call, new UserRanges(call.Server.Node, call.Session.User!, stop.Token, call.Session.Flow));
-        }
-        catch (RangeRefusedException e)
-        {
-            return Fail(RespErrors.FromResult(call.Spec.Name, e.Result));
-        }
-        catch (Exception e)
-            when (e is TimeoutException || (e is OperationCanceledException && readsStopped.IsCancellationRequested))
-        {
-            return Fail(RespErrors.NoTurn(call));
-        }
-    }
 
     /// <summary>Returns the keys that match a pattern, and charges the connection for the time that matching takes.</summary>
     /// <remarks>The keys are charged as memory, in addition to the bytes that the command already retains.</remarks>
     /// <exception cref="TimeoutException">The connection did not get a turn in the work queue.</exception>
     public static async Task<List<Key>> MatchAsync(CommandCall call, byte[] pattern, IReadOnlyList<Key> keys, long retainedBytes)
     {
-        call.Connection.ChargeRetainedBytes(retainedBytes + keys.Sum(key => (long)key.Length + RespParser.ArgumentOverheadBytes));
-        var (cpu, matches) = (call.Connection.Cpu, new List<Key>());
-        foreach (var key in keys)
+        call.Client.ChargeRetainedBytes(retainedBytes + keys.Sum(key => (long)key.Length + RespParser.ArgumentOverheadBytes));
+        var matches = new List<Key>();
+        await call.RunStepsAsync(keys, canRefuse: true, key =>
         {
-            if (cpu.IsExhausted && !await cpu.TakeTurn(canRefuse: true))
-                throw new TimeoutException();
-            var startedAt = Stopwatch.GetTimestamp();
             if (Glob.Matches(pattern, key.Span))
                 matches.Add(key);
-            cpu.Charge(startedAt);
-        }
+        });
         return matches;
     }
 
@@ -149,7 +118,7 @@ internal static class RangeCommands
     {
         var deletion = await ranges.DeleteAsync(interval, limit);
         if (deletion.Failure is { Kind: ResultKind.Unknown })
-            call.Connection.Close();
+            call.Client.Close();
         return deletion;
     }
 
@@ -264,7 +233,7 @@ internal static class RangeCommands
         var maxBytes = call.Server.Settings.MaxOutputBytes;
         if (bytes > maxBytes)
             return $"ERR {call.Spec.Name} matched more than {maxBytes} bytes of {content} (firecloud.advanced.resp.max-output). {remedy}";
-        return call.Connection.ChargeRetainedBytes(bytes) ? null : RespErrors.Evicted;
+        return call.Client.ChargeRetainedBytes(bytes) ? null : RespErrors.Evicted;
     }
 
     private static void WriteEntry(RespWriter writer, in RangeEntry entry, bool withValue)

@@ -6,8 +6,9 @@ using Akka.Actor;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Server.Resp.Connections;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Ranges;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Commands;
@@ -69,7 +70,7 @@ internal static class RespInfo
     private static async Task<IReadOnlyList<(string Name, object Value)>> GetSectionFieldsAsync(
         string section,
         CommandCall call,
-        RespServer server
+        ServerContext server
     ) =>
         section switch
         {
@@ -81,7 +82,7 @@ internal static class RespInfo
                 ("used_memory_rss", Environment.WorkingSet),
                 ("maxmemory", 0),
                 ("maxmemory_policy", "noeviction"),
-                ("mem_clients_normal", server.Memory.Bytes),
+                ("mem_clients_normal", server.Budget.Memory.Bytes),
                 ("maxmemory_clients", server.Settings.MemoryBytes),
             ],
             "persistence" => [("loading", 0), ("aof_enabled", server.Node.Settings.Storage.IsOnDisk ? 1 : 0)],
@@ -113,7 +114,7 @@ internal static class RespInfo
         var (keys, expiring) = hasCells ? (0, 0) : (node.Counters.UserKeys, node.Counters.ExpiringUserKeys);
         try
         {
-            var ranges = new UserRanges(node, call.Session.User!, call.Server.Stopping, call.Session.Flow);
+            var ranges = call.CreateRanges(call.Server.Stopping);
             if (hasCells || isNamed)
                 (keys, expiring) = await ranges.CountAllAsync((int)StatusTimeout.TotalMilliseconds, waitsForReplicas: isNamed);
         }
@@ -124,7 +125,7 @@ internal static class RespInfo
         return keys > 0 ? [("db0", $"keys={keys},expires={expiring},avg_ttl=0")] : [];
     }
 
-    private static (string, object)[] GetServerFields(RespServer server)
+    private static (string, object)[] GetServerFields(ServerContext server)
     {
         var uptime = (server.Time.MonotonicMs() - server.StartedMs) / 1000;
         return
@@ -151,7 +152,7 @@ internal static class RespInfo
         ];
     }
 
-    internal static async Task<IReadOnlyList<(string, object)>> GetFirecloudFieldsAsync(RespServer server)
+    internal static async Task<IReadOnlyList<(string, object)>> GetFirecloudFieldsAsync(ServerContext server)
     {
         NodeStatus status;
         try

@@ -3,9 +3,10 @@ using System.Buffers.Text;
 using System.Globalization;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol.Model;
+using Firecloud.Server.Ranges;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Server.Shared;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -36,7 +37,7 @@ internal static class ScanCommands
                 + "[SCAN cursors](redis-protocol.md#scan-cursors) explains. Any other iteration returns each key once.",
             Differences =
                 "COUNT is capped at 10000. In an iteration without a prefix, keys with the same hash are returned in the same batch.",
-            Run = call => RangeCommands.RunAsync(call, ScanAsync),
+            Run = call => call.RunOnRangesAsync(ScanAsync),
         },
         new("RANDOMKEY", 1, CommandFlags.ReadOnly)
         {
@@ -46,7 +47,7 @@ internal static class ScanCommands
             Differences =
                 "The choice is not uniform. A key that follows a large gap in hash order is returned more often. For a user with key "
                 + "prefixes, the same applies to gaps in byte order, and some keys of a large prefix may never be chosen.",
-            Run = call => RangeCommands.RunAsync(call, RandomKeyAsync),
+            Run = call => call.RunOnRangesAsync(RandomKeyAsync),
         },
     ];
 

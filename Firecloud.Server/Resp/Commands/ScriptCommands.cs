@@ -1,15 +1,13 @@
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
 /// <summary>Implements EVAL, EVALSHA, their read-only forms and SCRIPT. See docs/internals/lua.md.</summary>
 internal static class ScriptCommands
 {
-    /// <summary>The group of the commands, which need the scripting right.</summary>
-    public const string Group = "scripting";
-
     private const int HashLength = 40;
 
     public static readonly CommandSpec[] All =
@@ -28,7 +26,7 @@ internal static class ScriptCommands
         new("SCRIPT", -2, CommandFlags.None)
         {
             Syntax = "LOAD script | EXISTS sha1 … | FLUSH [ASYNC | SYNC] | KILL",
-            Group = Group,
+            Group = CommandSpec.ScriptingGroup,
             Since = "2.6.0",
             Subcommands = ["EXISTS", "FLUSH", "KILL", "LOAD"],
             Summary = "Manages the script cache. LOAD compiles a script and returns its SHA-1 hash.",
@@ -38,9 +36,6 @@ internal static class ScriptCommands
             Plan = Manage,
         },
     ];
-
-    /// <summary>Returns true for EVAL and its variants.</summary>
-    public static bool RunsScript(CommandSpec spec) => spec.Keys.CountAt > 0 && spec.Group == Group;
 
     private static bool TakesHash(CommandSpec spec) => spec.Name is "EVALSHA" or "EVALSHA_RO";
 
@@ -52,7 +47,7 @@ internal static class ScriptCommands
         new(name, -3, flags)
         {
             Syntax = $"{(name.Contains("SHA", StringComparison.Ordinal) ? "sha1" : "script")} numkeys [key …] [argument …]",
-            Group = Group,
+            Group = CommandSpec.ScriptingGroup,
             Since = flags == CommandFlags.ReadOnly ? "7.0.0" : "2.6.0",
             Keys = new KeyPositions { CountAt = 2 },
             Summary = summary,

@@ -1,11 +1,11 @@
 using System.Globalization;
 using System.Text;
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Ranges;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Server.Shared;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -76,7 +76,7 @@ internal static class ServerCommands
             Differences =
                 "The command is not allowed inside a transaction. In a cluster with cells, a key that is moving can be "
                 + "counted twice.",
-            Run = call => RangeCommands.RunAsync(call, CountKeysAsync),
+            Run = call => call.RunOnRangesAsync(CountKeysAsync),
         },
         new("MEMORY", -2, CommandFlags.ReadOnly)
         {
@@ -144,7 +144,7 @@ internal static class ServerCommands
     }
 
     // Returns the Redis parameters that client libraries query. They are informational and do not affect Firecloud's behavior.
-    private static IEnumerable<(string Name, string Value)> GetConfigParameters(RespServer server) =>
+    private static IEnumerable<(string Name, string Value)> GetConfigParameters(ServerContext server) =>
         [
             ("appendonly", "yes"),
             ("databases", "1"),

@@ -1,4 +1,6 @@
 using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Execution;
+using Firecloud.Server.Resp.Wire;
 using static Firecloud.Server.Resp.Commands.CollectionCommands;
 
 namespace Firecloud.Server.Resp.Commands;

@@ -1,8 +1,8 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 using static Firecloud.Server.Resp.Commands.CollectionCommands;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 

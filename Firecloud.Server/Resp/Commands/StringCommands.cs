@@ -1,7 +1,7 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -331,8 +331,4 @@ internal static class StringCommands
         }
         return null;
     }
-
-    /// <summary>Returns the first failure among the requests, or null if none of them failed.</summary>
-    public static string? FirstError(RespRequest[] requests) =>
-        requests.Select(r => r.Failure).FirstOrDefault(e => e is not null);
 }

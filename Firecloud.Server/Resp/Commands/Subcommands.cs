@@ -1,3 +1,4 @@
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Commands;

@@ -1,7 +1,7 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -74,7 +74,7 @@ internal static class SubstringCommands
         if (call[3].Length == 0)
             return RespondWithLength(call.Submit(call[1], Operation.Get));
         if (offset > int.MaxValue)
-            return Fail(RespErrors.ValueTooLong(call));
+            return Fail(ValueTooLong(call));
         var update = new Update { Change = UpdateChange.SetRange, Offset = (int)offset };
         return RespondWithNewLength(call, call.Submit(call[1], Operation.FromUpdate(update, call[3])));
     }
@@ -87,7 +87,7 @@ internal static class SubstringCommands
             else if (update.Applied)
                 writer.Integer(update.Result.Number);
             else
-                writer.Error(RespErrors.ValueTooLong(call));
+                writer.Error(ValueTooLong(call));
         };
 
     private static ResponseWriter RespondWithLength(RespRequest get) =>

@@ -1,7 +1,8 @@
 using System.Text;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
 
@@ -31,7 +32,7 @@ internal static class TrackingCommands
             else
                 return Fail(RespErrors.Syntax);
         }
-        var pushes = call.Connection.Notifications;
+        var pushes = call.Client.Notifications;
         if (call.Is(2, "OFF"))
             return PushCommands.OkOrError(await PushCommands.ApplyAsync(call, [], pushes.DisableTracking));
         if (!call.Is(2, "ON"))
@@ -52,7 +53,7 @@ internal static class TrackingCommands
     /// <summary>Handles CLIENT CACHING, which decides whether the keys of the next command or transaction are tracked.</summary>
     public static ResponseWriter Caching(CommandCall call)
     {
-        if (call.Connection.Notifications.Tracking is not { } tracking)
+        if (call.Client.Notifications.Tracking is not { } tracking)
             return Fail(
                 "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
             );

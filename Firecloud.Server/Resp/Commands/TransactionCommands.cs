@@ -1,81 +1,11 @@
 // The commands between MULTI and EXEC are queued in the session. EXEC plans them and runs them as an ExecCommand.
-using System.Diagnostics;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
-using static Firecloud.Server.Resp.Commands.Responses;
+using static Firecloud.Server.Resp.Execution.Responses;
 
 namespace Firecloud.Server.Resp.Commands;
-
-/// <summary>The commands that a client has queued between MULTI and EXEC.</summary>
-internal sealed class QueuedCommands
-{
-    // A placeholder definition that is passed to the audit log when a command is queued. The placeholder has no write or admin
-    // flag, so the command is not audited until EXEC runs it.
-    private static readonly CommandSpec Queued = new("QUEUED", -1, CommandFlags.None) { Summary = "", Group = "" };
-
-    private readonly List<CommandCall> _calls = [];
-    private int _keyArguments;
-
-    /// <summary>Gets the number of queued commands.</summary>
-    public int Count => _calls.Count;
-
-    /// <summary>Gets the size of the queued commands, in bytes.</summary>
-    public long Bytes { get; private set; }
-
-    /// <summary>Gets the queued commands in the order in which the client sent them.</summary>
-    public IReadOnlyList<CommandCall> Calls => _calls;
-
-    /// <summary>True if a command was rejected while queuing, in which case EXEC aborts the transaction.</summary>
-    public bool IsRefused { get; private set; }
-
-    /// <summary>Queues a command, or marks the transaction as failed if the command is not allowed.</summary>
-    /// <param name="call">The command to queue.</param>
-    /// <param name="error">
-    /// The error that the caller found when it validated the command, or null if the command is valid.
-    /// </param>
-    /// <returns>The call to audit. Its response is QUEUED or an error.</returns>
-    public CommandCall Add(CommandCall call, string? error)
-    {
-        error ??= GetRejectionReason(call);
-        if (error is not null)
-        {
-            Refuse(call);
-            call.Response = Fail(error);
-            return call;
-        }
-        if (!IsRefused)
-            _calls.Add(call);
-        call.Connection.ChargeQueuedBytes(IsRefused ? 0 : Bytes);
-        return call with { Spec = Queued, Response = writer => writer.Simple("QUEUED") };
-    }
-
-    private string? GetRejectionReason(CommandCall call)
-    {
-        var (spec, settings) = (call.Spec, call.Server.Settings);
-        if (spec.GetPlan(call) is null || call.IsAdmin || spec.Group is "firecloud" or UnsupportedCommands.Group)
-            return $"ERR {spec.Name} is not allowed inside a transaction.";
-        // EXEC creates a request for each key argument, which takes much more memory than the argument.
-        _keyArguments += spec.Keys.GetKeys(call.Arguments).Count();
-        if (_keyArguments > CommandRules.MaxArguments)
-            return $"ERR The commands of the transaction have {_keyArguments} key arguments, but the limit is {CommandRules.MaxArguments}. Split it into smaller ones.";
-        Bytes += call.Arguments.Sum(a => (long)a.Length + RespParser.ArgumentOverheadBytes);
-        return _calls.Count >= CommandRules.MaxArguments
-                ? $"ERR A transaction can contain at most {CommandRules.MaxArguments} commands. Split it into smaller ones."
-            : Bytes > settings.MaxQueryBytes
-                ? $"ERR A transaction can contain at most {settings.MaxQueryBytes} bytes (firecloud.advanced.resp.max-query-buffer)."
-            : null;
-    }
-
-    /// <summary>Discards the queued commands and makes EXEC abort.</summary>
-    public void Refuse(CommandCall call)
-    {
-        IsRefused = true;
-        _calls.Clear();
-        call.Connection.ChargeQueuedBytes(0);
-    }
-}
 
 /// <summary>Implements the Redis commands MULTI, EXEC, DISCARD, WATCH and UNWATCH.</summary>
 internal static class TransactionCommands
@@ -141,8 +71,8 @@ internal static class TransactionCommands
     /// <summary>Discards the session's transaction, if there is one, and clears the watched keys.</summary>
     public static ResponseWriter Discard(CommandCall call)
     {
+        call.Session.Transaction?.Release();
         call.Session.Transaction = null;
-        call.Connection.ChargeQueuedBytes(0);
         return Unwatch(call.Session);
     }
 
@@ -156,9 +86,9 @@ internal static class TransactionCommands
             var reason = error.StartsWith("ERR ", StringComparison.Ordinal) ? error["ERR ".Length..] : error;
             return Fail($"EXECABORT Transaction discarded because of: {reason}");
         }
-        session.Transaction?.Refuse(call);
+        session.Transaction?.Refuse();
         if (call.Spec.Name == "WATCH" && session.User is not null && !RespErrors.IsRaisedByRedis(error))
-            (session.Watched ??= new WatchedKeys(call.Connection.MemoryAccount)).MarkFailed();
+            (session.Watched ??= new WatchedKeys(call.Client)).MarkFailed();
         return Fail(error);
     }
 
@@ -166,7 +96,7 @@ internal static class TransactionCommands
     {
         if (call.Session.Transaction is not null)
             return Fail("ERR MULTI calls can not be nested");
-        call.Session.Transaction = new QueuedCommands();
+        call.Session.Transaction = new QueuedCommands(call.Client);
         return writer => writer.Ok();
     }
 
@@ -183,12 +113,12 @@ internal static class TransactionCommands
         if (session.Transaction is not null)
             return Fail("ERR WATCH inside MULTI is not allowed");
         var peeks = call.Arguments[1..].Select(key => call.Submit(key, TransactionStep.WaitingPeek)).ToArray();
-        return (session.Watched ??= new WatchedKeys(call.Connection.MemoryAccount)).Add(peeks);
+        return (session.Watched ??= new WatchedKeys(call.Client)).Add(peeks);
     }
 
     private static async Task PlanExecAsync(CommandCall call)
     {
-        var (session, connection) = (call.Session, call.Connection);
+        var session = call.Session;
         var (transaction, watched) = (session.Transaction, session.Watched);
         if (transaction is null)
         {
@@ -202,22 +132,9 @@ internal static class TransactionCommands
             : watched is { HasFailed: true } ? "EXECABORT Transaction discarded because WATCH failed."
             : watched?.MayBeReadBy(session.User) == false ? "NOPERM No permissions to access a key" // The user may have changed.
             : null;
-        if (error is not null)
-        {
+        if (error is null)
+            call.Command = new ExecCommand(call, await transaction.PlanAsync(), watched);
+        else
             call.Response = Fail(error);
-            return;
-        }
-        connection.Batch.ChargeQueuedBytes(transaction.Bytes);
-        List<StoreCommand> commands = [];
-        foreach (var queued in transaction.Calls)
-        {
-            if (connection.Cpu.MustWait(queued) && !await connection.Cpu.TakeTurn(canRefuse: false))
-                throw new OperationCanceledException();
-            var startedAt = Stopwatch.GetTimestamp();
-            queued.Plan();
-            commands.Add(queued.Command ?? new PlannedCommand(queued) { IsInExec = true });
-            connection.Cpu.Charge(startedAt);
-        }
-        call.Command = new ExecCommand(call, commands, watched);
     }
 }

@@ -1,3 +1,5 @@
+using Firecloud.Server.Resp.Execution;
+
 namespace Firecloud.Server.Resp.Commands;
 
 /// <summary>
@@ -6,9 +8,6 @@ namespace Firecloud.Server.Resp.Commands;
 /// </summary>
 internal static class UnsupportedCommands
 {
-    /// <summary>The command group that marks a command as unsupported.</summary>
-    public const string Group = "refused";
-
     /// <summary>Gets the categories of unsupported commands, each with a suggested alternative and the command names.</summary>
     public static IReadOnlyList<(string Family, string Alternative, string[] Names)> Families { get; } =
     [
@@ -157,7 +156,7 @@ internal static class UnsupportedCommands
     private static CommandSpec CreateSpec(string name, string alternative) =>
         new(name, -1, CommandFlags.None)
         {
-            Group = Group,
+            Group = CommandSpec.UnsupportedGroup,
             Summary = alternative,
             Plan = _ => writer => writer.Error($"ERR {name} is not supported by Firecloud. {alternative}"),
         };

@@ -1,6 +1,6 @@
 using System.IO.Pipelines;
+using Firecloud.Server.Listeners;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Server.Shared;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
 
@@ -10,12 +10,14 @@ namespace Firecloud.Server.Resp.Connections;
 /// <param name="connection">The connection that is charged for unread output.</param>
 /// <param name="context">The transport of the connection.</param>
 /// <param name="input">The input, which is still read while the output is waiting.</param>
+/// <param name="reader">The reader that charges for that input.</param>
 /// <param name="writer">The writer that fills the output buffer.</param>
 /// <param name="evicted">A token that is canceled when the client is evicted.</param>
 internal sealed class ClientOutput(
     RespConnection connection,
     ConnectionContext context,
     ClientInput input,
+    CommandReader reader,
     RespWriter writer,
     CancellationToken evicted
 )
@@ -47,14 +49,14 @@ internal sealed class ClientOutput(
         if (!flush.IsCompletedSuccessfully)
         {
             ChargeUnflushed(written);
-            connection.Reservations.Output?.BeginWaitForClient();
+            connection.Account.Reservation.BeginWaitForClient();
         }
         var result = flush.IsCompletedSuccessfully ? flush.Result : await WaitForFlushAsync(flush.AsTask());
         ChargeUnflushed(0);
         return !result.IsCompleted && !result.IsCanceled;
     }
 
-    private bool ChargeUnflushed(long bytes) => connection.MemoryAccount.SetUsage(ref _unflushedBytes, bytes);
+    private bool ChargeUnflushed(long bytes) => connection.Account.SetUsage(ref _unflushedBytes, bytes);
 
     private async ValueTask FlushOrThrowAsync()
     {
@@ -77,9 +79,9 @@ internal sealed class ClientOutput(
 
     // This input has no reservation, so it may use only memory that is far from causing an eviction.
     private bool TryBufferInput(long bytes) =>
-        connection.ChargeInput(bytes)
+        reader.Charge(bytes)
         && bytes < connection.Server.Settings.MaxQueryBytes
-        && connection.Server.Memory.Bytes < connection.Server.Settings.MemoryBytes / 4;
+        && connection.Server.Budget.Memory.Bytes < connection.Server.Settings.MemoryBytes / 4;
 
     private async Task<FlushResult> WaitWhileClientReadsAsync(Task<FlushResult> flush, CancellationToken cancellationToken)
     {
@@ -104,7 +106,7 @@ internal sealed class ClientOutput(
                 }
                 ackedBefore = ackedNow;
             }
-            catch (OperationCanceledException) when (connection.MemoryAccount.IsEvicted)
+            catch (OperationCanceledException) when (connection.Account.IsEvicted)
             {
                 // Abort the connection, because that is the only way to free the unread responses.
                 throw new ConnectionAbortedException(RespErrors.Evicted);

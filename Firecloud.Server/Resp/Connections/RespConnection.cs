@@ -3,17 +3,16 @@
 //
 // Per client, memory is limited to max-pipeline in-flight operations, max-query-buffer bytes of unparsed input, and
 // max-output bytes of responses. Exceeding a size limit closes the connection. ClientInput limits unauthenticated clients
-// further, and RespMemory limits all clients together. Large buffers are reserved before they are filled (ClientReservations),
-// and expensive steps wait for their turn (CpuMeter).
-using System.Buffers;
-using System.Diagnostics;
+// further, and ClientAccount limits all clients together.
 using System.IO.Pipelines;
+using System.Net;
 using System.Runtime.CompilerServices;
 using Firecloud.Actors.Settings;
+using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Resp.Wire;
-using Firecloud.Server.Shared;
 using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Connections;
@@ -22,84 +21,64 @@ using Microsoft.AspNetCore.Connections.Features;
 namespace Firecloud.Server.Resp.Connections;
 
 /// <summary>Serves one Redis protocol client connection.</summary>
-internal sealed class RespConnection
+internal sealed class RespConnection : IClientContext
 {
     // The end of the input does not show whether the client has gone or still reads, so long reads continue for this time.
     private static readonly TimeSpan ReadGracePeriod = TimeSpan.FromSeconds(1);
 
+    private readonly RespServer _server;
     private readonly ConnectionContext _context;
     private readonly ConnectionSlot _slot;
     private readonly ClientInput _input;
+    private readonly CommandReader _reader;
     private readonly ClientOutput _output;
-    private readonly RespParser _parser;
     private readonly RespWriter _writer;
-    private readonly List<(byte[][] Arguments, string? Rejection)> _commands = [];
+    private readonly ResponseQueue _responses;
     private readonly CancellationTokenSource _eviction = new();
     private readonly CancellationTokenSource _termination = new();
     private readonly CancellationTokenSource _readsStopped = new();
     private (byte[] Name, CommandSpec? Spec) _lastLookup = ([], null);
     private bool _closing;
-
-    // The client's memory usage in bytes, by category: unprocessed input, commands queued for EXEC, and data held for a pending
-    // response.
-    private long _inputBytes;
-    private long _queuedBytes;
-    private long _retainedBytes;
+    private long _retainedBytes; // The data that a non-pipelined command holds for its response.
 
     public RespConnection(RespServer server, ConnectionContext context, ConnectionSlot slot, RespSession session)
     {
-        (Server, _context, _slot, Session) = (server, context, slot, session);
+        (_server, _context, _slot, Session) = (server, context, slot, session);
+        Account = new ClientAccount(server.Budget, slot.Address, principal: $"{(session.RemoteEndPoint as IPEndPoint)?.Address}")
+        {
+            Terminated = _termination.Token,
+            ReadsStopped = _readsStopped.Token,
+            OnEvicted = OnEvicted,
+        };
         _input = new ClientInput(context.Transport.Input);
-        _parser = new RespParser(server.Settings.MaxQueryBytes, CommandRules.SizeRule);
+        _reader = new CommandReader(_input, server, Account);
         _writer = new RespWriter(context.Transport.Output);
-        _output = new ClientOutput(this, context, _input, _writer, _eviction.Token);
-        MemoryAccount = new ClientMemoryAccount(server.Memory, slot.Address, () => session.User?.Name ?? "", OnEvicted);
+        _output = new ClientOutput(this, context, _input, _reader, _writer, _eviction.Token);
+        _responses = new ResponseQueue(this, _writer, _output);
         Batch = new RespBatch(this, context.Features.Get<PipeScheduler>() ?? PipeScheduler.ThreadPool);
-        PendingResponses = new ResponseQueue(this, _writer, _output);
-        Notifications = new ClientNotifications(this, _input.Wake);
-        var timeout = TimeSpan.FromMilliseconds(server.Node.Settings.RequestTimeoutMs);
-        Cpu = new CpuMeter(server.Work, server.CpuDebts, session, timeout, ReadsStopped);
-        Reservations = new ClientReservations(server, session, Terminated);
+        Notifications = new ClientNotifications(this, server.Channels, server.Watches, _input.Wake, _output.FlushIfFullAsync);
     }
 
-    public RespServer Server { get; }
+    public ServerContext Server => _server;
 
     public RespSession Session { get; }
 
     public RespBatch Batch { get; }
 
-    public ResponseQueue PendingResponses { get; }
-
-    public CpuMeter Cpu { get; }
-
-    public ClientReservations Reservations { get; }
-
     /// <summary>Gets the client's subscriptions and queued push messages.</summary>
     public ClientNotifications Notifications { get; }
 
-    /// <summary>Gets the account that tracks this client's share of the memory limit for all clients.</summary>
-    public ClientMemoryAccount MemoryAccount { get; }
+    public ClientAccount Account { get; }
 
-    /// <summary>True if the connection has been aborted and is closing.</summary>
+    public Principal? User => Session.User;
+
     public bool IsAborted { get; private set; }
-
-    /// <summary>
-    /// Gets a token that is canceled when the server aborts or evicts the connection. The end of the client's input does not
-    /// cancel the token, because a client may close its sending side and still read responses.
-    /// </summary>
-    public CancellationToken Terminated => _termination.Token;
-
-    /// <summary>Gets a token that is canceled shortly after the client's input has ended. It stops long reads.</summary>
-    public CancellationToken ReadsStopped => _readsStopped.Token;
 
     /// <summary>True if the connection is waiting for input and has no command in flight.</summary>
     public bool IsWaiting { get; private set; }
 
-    /// <summary>Closes the connection after the current response has been written.</summary>
     public void Close() => _closing = true;
 
-    /// <summary>Aborts the connection immediately. This method is thread-safe.</summary>
-    /// <param name="reason">The reason for the abort, which is logged.</param>
     public void Abort(string reason)
     {
         IsAborted = true;
@@ -108,24 +87,13 @@ internal sealed class RespConnection
         StopWork();
     }
 
-    /// <summary>Charges the client for the memory that a non-pipelined command holds until its response is written.</summary>
-    /// <param name="bytes">The total number of bytes that the command retains.</param>
-    /// <returns>False if the client has been evicted, in which case the command must stop.</returns>
-    public bool ChargeRetainedBytes(long bytes) => MemoryAccount.SetUsage(ref _retainedBytes, bytes);
+    public bool ChargeRetainedBytes(long bytes) => Account.SetUsage(ref _retainedBytes, bytes);
 
-    /// <summary>Charges the client for the memory of the commands that are queued for EXEC.</summary>
-    /// <param name="bytes">The total size of the queued commands, in bytes.</param>
-    public void ChargeQueuedBytes(long bytes) => MemoryAccount.SetUsage(ref _queuedBytes, bytes);
+    public void AddResponseElement(CommandCall element) => _responses.AddElement(element);
 
-    /// <summary>Charges the client for its input, and returns false if the client has been evicted.</summary>
-    /// <param name="unparsedBytes">The size of the buffered input that the parser has not consumed, in bytes.</param>
-    public bool ChargeInput(long unparsedBytes) => MemoryAccount.SetUsage(ref _inputBytes, unparsedBytes + _parser.RetainedBytes);
-
-    /// <summary>Marks the connection as authenticated as the given user.</summary>
-    /// <returns>Null on success. If the client limit has been reached, returns an error and closes the connection.</returns>
     public string? LogIn(Principal user)
     {
-        if (!Server.TryLogIn(_slot, user))
+        if (!_server.TryLogIn(_slot, user))
         {
             Close();
             return RespErrors.TooManyClients;
@@ -134,32 +102,19 @@ internal sealed class RespConnection
         if (Session.User is { } previous && (previous.Name, previous.IsAnonymous) != (user.Name, user.IsAnonymous))
             Notifications.OnUserChanged();
         Session.User = user;
-        Cpu.ChangeUser(user.Name);
+        Account.ChangeUser(user.Name);
         Session.AbortOnRevocation(Abort);
         return null;
     }
 
-    /// <summary>Ends all of the client's subscriptions, tracking and watches.</summary>
-    public Task StopNotificationsAsync()
-    {
-        Notifications.Reset();
-        Server.Watches.UnsubscribeAll(Notifications);
-        return Task.CompletedTask;
-    }
-
-    /// <summary>Returns the connection to the unauthenticated state.</summary>
     public void LogOut()
     {
         Session.User = null;
+        Account.ChangeUser(null);
         _input.ResetUnauthenticatedBytes();
-        Server.LogOut(_slot);
+        _server.LogOut(_slot);
     }
 
-    /// <summary>Awaits an operation, such as a password check, that may run before the client has authenticated.</summary>
-    /// <param name="operation">
-    /// The operation to await. Its token is canceled if the client disconnects or exceeds the input limit for unauthenticated
-    /// clients.
-    /// </param>
     public Task<T> RunWhileReadingAsync<T>(Func<CancellationToken, Task<T>> operation) =>
         Session.User is null ? _input.RunWhileReadingAsync(operation) : operation(_context.ConnectionClosed);
 
@@ -174,20 +129,18 @@ internal sealed class RespConnection
         finally
         {
             // A script that ends from now on commits nothing, so the audit log cannot miss its keys.
-            Session.Flow.Close();
+            Account.Flow.Close();
             Interlocked.MemoryBarrier();
             await LeaveEventLoop(); // Removing many subscriptions takes milliseconds.
-            PendingResponses.AuditAsUnknown();
+            _responses.AuditAsUnknown();
             // Release the client's memory and subscriptions explicitly. Garbage collection is not enough, because the node still
             // references the batch while any of its operations is in flight.
             Notifications.MarkDisconnected();
-            Server.Watches.UnsubscribeAll(Notifications);
-            MemoryAccount.Release();
-            Reservations.Close();
-            Cpu.ChangeUser(null);
+            _reader.ReleaseReservations();
+            Account.Close();
             Batch.Clear();
-            if (MemoryAccount.IsEvicted)
-                Server.RecordEviction(Session);
+            if (Account.IsEvicted)
+                _server.RecordEviction(Session);
         }
     }
 
@@ -211,7 +164,7 @@ internal sealed class RespConnection
 
     private void StopWork()
     {
-        Session.Flow.Close();
+        Account.Flow.Close();
         Batch.Abandon(); // Cancels the wait for operations that the node is still running.
         _ = _termination.CancelAsync(); // The callbacks must not run on this thread, which may hold a lock.
     }
@@ -220,32 +173,20 @@ internal sealed class RespConnection
     {
         while (!_closing)
         {
-            Cpu.ChargeRejectedInput(_parser.TakeDiscardedBytes());
-            if (Cpu.IsInDebt)
-                await Cpu.PayDebtAsync();
-            if (Reservations.MustReserveInput(_parser))
-                await ReserveInputAsync();
+            await _reader.AdmitAsync();
             IsWaiting = true;
             var read = await _input.ReadAsync();
             IsWaiting = false;
             Session.LastActivityMs = Server.Time.MonotonicMs();
-            var buffer = read.Buffer;
             var isUnauthenticated = Session.User is null;
-            // Parse one command at a time before authentication, because a login changes the limits for the commands that follow.
-            _parser.IsUnauthenticated = isUnauthenticated;
-            var hasMore = Parse(ref buffer, isUnauthenticated ? 1 : Reservations.MaxUnreservedCommands);
-            if (hasMore && !isUnauthenticated && !buffer.IsEmpty)
-                hasMore = Parse(ref buffer, await Reservations.ReserveCommandsAsync(_commands.Count, read.Buffer, buffer));
-            var hasCommands = _commands.Count > 0;
-            if (hasCommands)
-                Reservations.Input?.EndWaitForClient();
             var exceedsInputLimit = isUnauthenticated && _input.ExceedsUnauthenticatedLimit(read.Buffer.Length);
-            var unparsedBytes = buffer.Length;
-            if (Reservations.Input is null)
-                Cpu.ChargeRead(read.Buffer.Length - unparsedBytes);
-            _input.Advance(read.Buffer, buffer, hasMore, isUnauthenticated);
-            ChargeInput(unparsedBytes);
-            var evictionError = MemoryAccount.IsEvicted ? RespErrors.Evicted : null;
+            var hasMore = await _reader.ParseAsync(read.Buffer, isUnauthenticated);
+            if (_reader.IsHttp)
+            {
+                _closing = true;
+                _server.LogHttpRequestWarning(Session);
+            }
+            var evictionError = Account.IsEvicted ? RespErrors.Evicted : null;
             try
             {
                 if (evictionError is null)
@@ -257,17 +198,13 @@ internal sealed class RespConnection
                     await WriteResponsesAsync();
                 }
             }
-            catch (OperationCanceledException e) when (MemoryAccount.IsEvicted && e is not ConnectionAbortedException)
+            catch (OperationCanceledException e) when (Account.IsEvicted && e is not ConnectionAbortedException)
             {
                 evictionError = RespErrors.EvictedWithCommandsInFlight;
             }
-            _parser.Release();
-            ClientOverhead.Trim(this, _commands);
-            if (hasCommands)
-                Reservations.ReleaseInput();
-            ChargeInput(Math.Max(unparsedBytes, _input.ReadAheadBytes));
+            EndBatch();
             var error = evictionError
-                ?? _parser.Error
+                ?? _reader.Error
                 ?? (exceedsInputLimit && Session.User is null ? RespErrors.UnauthenticatedInputTooLarge : null);
             if (error is not null && !_closing)
             {
@@ -276,142 +213,118 @@ internal sealed class RespConnection
                 _writer.Error(error);
                 _closing = true;
             }
-            await Notifications.WriteAsync(_writer, _output);
+            try
+            {
+                await Notifications.WriteAsync(_writer, Session.Protocol);
+            }
+            catch (OperationCanceledException e) when (Account.IsEvicted && e is not ConnectionAbortedException)
+            {
+                // The client still receives the eviction error, from this iteration or the next.
+            }
             // Give up the thread after a full pipeline, and do not use the work queue's thread for network I/O.
             if ((hasMore && !isUnauthenticated) || Server.Work.IsCurrentThread)
                 await Task.Yield();
             if (!await _output.FlushAsync() || (read.IsCompleted && !hasMore))
                 break;
-            Reservations.ReleaseOutput();
+            Account.Reservation.Release();
             Session.LastActivityMs = Server.Time.MonotonicMs();
         }
     }
 
-    private async Task ReserveInputAsync()
+    // Frees the parsed input. If the server has many clients, the capacity that a long pipeline has left is freed too.
+    private void EndBatch()
     {
-        try
-        {
-            await Reservations.ReserveInputAsync(_parser);
-        }
-        catch (OperationCanceledException) when (MemoryAccount.IsEvicted)
-        {
-            // The next read returns immediately, and the client is then told about the eviction.
-        }
-    }
-
-    /// <returns>True if parsing stopped at the command limit, so that the buffer may contain more commands.</returns>
-    private bool Parse(ref ReadOnlySequence<byte> buffer, int maxCommands)
-    {
-        while (_commands.Count < maxCommands)
-        {
-            if (_parser.TryRead(ref buffer, out var command) != ParseStatus.Command)
-                return false;
-            _commands.Add((command, _parser.Rejection));
-            if (!HttpGuard.IsHttp(command))
-                continue;
-            // Discard the HTTP request and every command that arrived with it.
-            _commands.Clear();
-            _closing = true;
-            Server.LogHttpRequestWarning(Session);
-            return false;
-        }
-        return true;
+        _reader.Release();
+        if (_server.Limiter.ClientCount <= ClientOverhead.MaxClientsWithSpareCapacity)
+            return;
+        ClientOverhead.Trim(_reader.Commands);
+        _responses.Trim();
+        Batch.Trim();
     }
 
     private async Task ExecuteAsync()
     {
-        foreach (var (arguments, rejection) in _commands)
+        foreach (var (arguments, rejection) in _reader.Commands)
         {
             if (_closing)
                 break;
-            if (Cpu.IsInDebt)
-                await Cpu.PayDebtAsync();
-            Cpu.ChargeCommand();
+            await Account.AdmitCommandAsync();
             var spec = FindCommand(arguments[0]);
-            var call = new CommandCall(this, spec ?? CommandTable.Unknown, arguments);
-            await CommandAudit.WaitForLogAsync(call, Terminated);
+            var call = new CommandCall(this, spec ?? CommandSpec.Unknown, arguments);
+            await CommandAudit.WaitForLogAsync(call);
             if (spec is not null)
                 Session.LastCommand = spec.LowerName;
-            var isMeasured = CpuMeter.MustMeasure(call, 0);
-            if (isMeasured)
-                await LeaveEventLoop();
-            if (isMeasured && Cpu.MustWait(call) && !await Cpu.TakeTurn(canRefuse: false))
-                throw new OperationCanceledException();
-            var startedAt = isMeasured ? Stopwatch.GetTimestamp() : 0;
-            var error = rejection
-                ?? (spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call));
-            call.Rejection = error;
-            Notifications.Tracking?.OnCommand(call);
-            if (isMeasured)
-                Cpu.Charge(startedAt);
+            var cost = call.GetStepCost();
+            await LeaveEventLoop(cost);
+            using (await Account.BeginStepAsync(cost))
+            {
+                call.Rejection = rejection
+                    ?? (spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call));
+                CommandTracking.RecordReads(call);
+            }
             if (Session.Transaction is { } transaction && !TransactionCommands.BypassesQueue(call.Spec))
             {
-                PendingResponses.Add(transaction.Add(call, error));
+                _responses.Add(transaction.Add(call, call.Rejection));
             }
-            else if (error is not null)
+            else if (call.Rejection is { } error)
             {
                 call.Response = TransactionCommands.Reject(call, error);
-                PendingResponses.Add(call);
+                _responses.Add(call);
             }
             else if (spec!.PlanInSteps is not null || spec.GetPlan(call) is not null)
             {
                 if (spec.UsesVersions)
                     await CompleteBatchAsync();
-                PendingResponses.Add(call);
+                _responses.Add(call);
                 if (spec.PlanInSteps is not null)
                     await spec.PlanInSteps(call);
-                AddToBatch(call, isMeasured);
+                using (Account.BeginStep(cost))
+                {
+                    if (spec.Plan is not null)
+                        call.Plan();
+                    Batch.Add(call);
+                }
                 if (spec.UsesVersions || Batch.IsFull)
                     await CompleteBatchAsync();
             }
             else
             {
-                await RunAloneAsync(call, isMeasured);
+                await RunAloneAsync(call, cost);
             }
         }
-        Server.Counters.CountCommands(_commands.Count);
-        _commands.Clear();
+        Server.Counters.CountCommands(_reader.Commands.Count);
     }
 
     /// <summary>Continues on the thread pool if this thread serves other clients, which would wait for a long step.</summary>
-    public static ConfiguredTaskAwaitable LeaveEventLoop() =>
+    public static ConfiguredTaskAwaitable LeaveEventLoop(StepCost cost = StepCost.Normal) =>
         Task.CompletedTask.ConfigureAwait(
-            InlineWorkQueue.IsInlineThread ? ConfigureAwaitOptions.ForceYielding : ConfigureAwaitOptions.None
+            cost != StepCost.Negligible && InlineWorkQueue.IsInlineThread
+                ? ConfigureAwaitOptions.ForceYielding
+                : ConfigureAwaitOptions.None
         );
 
-    private void AddToBatch(CommandCall call, bool isMeasured)
-    {
-        var startedAt = isMeasured ? Stopwatch.GetTimestamp() : 0;
-        if (call.Spec.Plan is not null)
-            call.Plan();
-        Batch.Add(call);
-        if (isMeasured)
-            Cpu.Charge(startedAt);
-    }
-
-    private async Task RunAloneAsync(CommandCall call, bool isMeasured)
+    private async Task RunAloneAsync(CommandCall call, StepCost cost)
     {
         await CompleteBatchAsync();
-        if (isMeasured)
-            await LeaveEventLoop(); // A small batch completes on the loop.
-        PendingResponses.Add(call);
+        await LeaveEventLoop(cost); // A small batch completes on the loop.
+        _responses.Add(call);
         if (call.Spec.AccessesKeys && await Batch.FenceAsync() is { } refusal)
         {
             call.Fail(refusal);
         }
         else
         {
-            var startedAt = Stopwatch.GetTimestamp();
-            var running = call.Spec.Run!(call);
-            Cpu.Charge(startedAt);
+            Task<ResponseWriter> running;
+            using (Account.BeginStep())
+                running = call.Spec.Run!(call);
             call.Response = await running.WaitAsync(_eviction.Token);
         }
         if (Notifications.MustPrecedeResponse)
-            await Notifications.WriteAsync(_writer, _output);
+            await Notifications.WriteAsync(_writer, Session.Protocol);
         ThrowIfEvicted();
-        await PendingResponses.WriteNextAsync(isMeasured);
+        await _responses.WriteNextAsync(Account.BeginStep(cost));
         ChargeRetainedBytes(0);
-        Reservations.ReleaseOutput();
+        Account.Reservation.Release();
     }
 
     // The parser reuses one name array for consecutive commands with the same name, so a reference comparison can skip the
@@ -427,7 +340,7 @@ internal sealed class RespConnection
     {
         await Batch.RunAsync();
         await WriteResponsesAsync();
-        Reservations.ReleaseOutput();
+        Account.Reservation.Release();
     }
 
     private Task WriteResponsesAsync()
@@ -441,14 +354,14 @@ internal sealed class RespConnection
                     + "(firecloud.advanced.resp.max-output). Request fewer keys at a time."
             );
         }
-        return PendingResponses.WriteAllAsync(Batch.Bytes + _retainedBytes);
+        return _responses.WriteAllAsync(Batch.Bytes + _retainedBytes);
     }
 
     // Throws if the client was evicted to free memory. No further responses may be written, because eviction can discard the
     // values that those responses would contain.
     private void ThrowIfEvicted()
     {
-        if (MemoryAccount.IsEvicted)
+        if (Account.IsEvicted)
             throw new OperationCanceledException(RespErrors.EvictedWithCommandsInFlight);
     }
 }

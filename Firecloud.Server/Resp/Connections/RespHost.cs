@@ -2,8 +2,9 @@
 // and leaves signal handling to the node (see NoOpHostLifetime).
 using System.Net;
 using Firecloud.Actors.Settings;
+using Firecloud.Server.Limits;
+using Firecloud.Server.Listeners;
 using Firecloud.Server.Resp.Sockets;
-using Firecloud.Server.Shared;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Hosting;

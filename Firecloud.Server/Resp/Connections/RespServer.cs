@@ -12,10 +12,10 @@ using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Server.Access;
+using Firecloud.Server.Limits;
+using Firecloud.Server.Listeners;
 using Firecloud.Server.Resp.Commands;
-using Firecloud.Server.Resp.Push;
-using Firecloud.Server.Resp.Scripts;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Storage;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
@@ -31,22 +31,16 @@ using Microsoft.Extensions.Hosting;
 namespace Firecloud.Server.Resp.Connections;
 
 /// <summary>The Redis protocol (RESP) server of a node.</summary>
-internal sealed class RespServer : IAsyncDisposable
+internal sealed class RespServer : ServerContext, IAsyncDisposable
 {
     private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan TimeoutCheckInterval = TimeSpan.FromSeconds(1);
 
     private readonly ConcurrentDictionary<long, RespConnection> _clients = new();
-    private readonly ConcurrentDictionary<string, UserScripts> _scripts = new(StringComparer.Ordinal);
     private readonly CancellationTokenSource _stopping = new();
     private readonly WebApplication _web;
     private readonly ITimer _timeoutTimer;
     private readonly ServerTls? _tls;
-    private readonly RateLimitedWarning _httpWarning;
-    private readonly RateLimitedWarning _unauthenticatedDisconnectWarning;
-    private readonly RateLimitedWarning _disconnectWarning;
-    private readonly RateLimitedWarning _evictionWarning;
-    private readonly RateLimitedWarning _certificateWarning;
     private readonly ClientIds _ids = new(TimeProvider.System);
 
     private RespServer(
@@ -57,11 +51,9 @@ internal sealed class RespServer : IAsyncDisposable
         ServerTls? tls,
         TimeProvider time
     )
+        : base(system, node, users, time)
     {
-        var settings = node.Settings.Resp;
-        (Node, Settings, Time) = (node, settings, time);
-        StartedMs = Time.MonotonicMs();
-        Log = Logging.GetLogger(system, "resp");
+        var settings = Settings;
         var limits = ComputeConnectionLimits(settings);
         if (limits.Clients < settings.MaxClients)
         {
@@ -75,43 +67,16 @@ internal sealed class RespServer : IAsyncDisposable
             );
         }
         (MaxClients, Limiter) = (limits.Clients, new ConnectionLimiter(limits));
-        (_httpWarning, _unauthenticatedDisconnectWarning, _disconnectWarning, _evictionWarning) = (
-            new RateLimitedWarning(Log, 306, Time),
-            new RateLimitedWarning(Log, 307, Time),
-            new RateLimitedWarning(Log, 308, Time),
-            new RateLimitedWarning(Log, 309, Time)
-        );
-        Memory = new RespMemory(settings.MemoryBytes);
         // Large commands beyond a few windows would only wait in the gateway, where each garbage collection must copy them.
-        InputReservations = MemoryReservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
-        CommandReservations = MemoryReservation.CreatePool(4L * settings.MaxPipeline, Time);
-        OutputReservations = MemoryReservation.CreatePool(settings.MemoryBytes / 4, Time);
-        PublishReservations = MemoryReservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 8 << 20), Time);
-        Channels = new ChannelHub(Work, node.Counters);
-        (ScanAnchors, Groups) = (new ScanAnchors(node), new GroupExecutor(this));
-        Users = users;
-        Watches = new KeyWatches(StoreOperations.ForLocalNode(system), Work, Time, new RateLimitedWarning(Log, 315, Time).Log);
-        Audit = new AuditLog(node.Settings.Security.Audit, Log, Time);
-        _certificateWarning = new RateLimitedWarning(Log, 310, Time);
+        InputReservations = Reservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
+        CommandReservations = Reservation.CreatePool(4L * settings.MaxPipeline, Time);
         _tls = tls;
         _web = RespHost.Create(address, settings, limits, usesTls: tls is not null, listen => ConfigurePipeline(listen, tls));
         _timeoutTimer = Time.CreateTimer(_ => CloseTimedOutConnections(), null, TimeoutCheckInterval, TimeoutCheckInterval);
     }
 
-    public FirecloudNode Node { get; }
-
-    public RespSettings Settings { get; }
-
-    /// <summary>
-    /// Gets the maximum number of concurrent clients. This is below the configured value if descriptors or memory are scarce.
-    /// </summary>
-    public int MaxClients { get; }
-
     /// <summary>Gets the limiter for authenticated and unauthenticated connections.</summary>
     public ConnectionLimiter Limiter { get; }
-
-    /// <summary>Gets the memory limit that all clients share.</summary>
-    public RespMemory Memory { get; }
 
     /// <summary>Gets the part of the memory limit from which large commands are reserved.</summary>
     public FairSemaphore InputReservations { get; }
@@ -119,44 +84,7 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>Gets the pool that limits the number of parsed commands in long pipelines.</summary>
     public FairSemaphore CommandReservations { get; }
 
-    /// <summary>Gets the part of the memory limit from which large results are reserved.</summary>
-    public FairSemaphore OutputReservations { get; }
-
-    /// <summary>Gets the pool that limits the published messages for which clients are waiting, in bytes.</summary>
-    public FairSemaphore PublishReservations { get; }
-
-    /// <summary>Gets the queue in which the expensive steps of all connections and the delivery of notifications run.</summary>
-    public FairWorkQueue Work { get; } = new();
-
-    /// <summary>Gets the processor time that closed connections have left unpaid.</summary>
-    public CpuDebts CpuDebts { get; } = new();
-
-    public UserRegistry Users { get; }
-
-    /// <summary>Gets the key watches that supply clients with change notifications.</summary>
-    public KeyWatches Watches { get; }
-
-    /// <summary>Gets the subscriptions to published messages.</summary>
-    public ChannelHub Channels { get; }
-
-    /// <summary>Gets the positions of recent SCAN iterations.</summary>
-    public ScanAnchors ScanAnchors { get; }
-
-    public GroupExecutor Groups { get; }
-
-    public AuditLog Audit { get; }
-
-    public RespCounters Counters { get; } = new();
-
-    public ILoggingAdapter Log { get; }
-
-    /// <summary>The clock of the server.</summary>
-    public TimeProvider Time { get; }
-
-    public long StartedMs { get; }
-
-    /// <summary>Gets a token that is canceled when the server stops.</summary>
-    public CancellationToken Stopping => _stopping.Token;
+    public override CancellationToken Stopping => _stopping.Token;
 
     /// <summary>
     /// True if remote clients can connect. False if protected mode restricts the server to loopback connections.
@@ -164,13 +92,9 @@ internal sealed class RespServer : IAsyncDisposable
     public bool AcceptsRemoteClients =>
         !Node.Settings.Security.IsProtected || Users.HasUsers || Node.Settings.Security.ClientCa.Length > 0;
 
-    /// <summary>Gets the endpoint that the server listens on.</summary>
-    public IPEndPoint Address { get; private set; } = new(IPAddress.None, 0);
+    public override IEnumerable<RespConnection> Clients => _clients.Values.Where(c => !c.IsAborted).OrderBy(c => c.Session.Id);
 
-    /// <summary>Gets the connected clients, ordered by client ID. Aborted connections are excluded.</summary>
-    public IEnumerable<RespConnection> Clients => _clients.Values.Where(c => !c.IsAborted).OrderBy(c => c.Session.Id);
-
-    public int ClientCount => _clients.Count;
+    public override int ClientCount => _clients.Count;
 
     /// <summary>Computes how many connections the open-file limit and the memory of this process allow.</summary>
     /// <exception cref="ConfigurationException">The limit is too low for any client.</exception>
@@ -239,17 +163,11 @@ internal sealed class RespServer : IAsyncDisposable
         using var shutdownTimeout = new CancellationTokenSource(ShutdownTimeout);
         await _web.StopAsync(shutdownTimeout.Token);
         await _web.DisposeAsync();
-        Audit.LogRefusalCounts();
-        Work.Dispose();
-        Watches.Dispose();
-        foreach (var scripts in _scripts.Values)
-            scripts.Close();
+        StopServices();
         _stopping.Dispose();
     }
 
-    /// <summary>Returns the scripts of a session's user.</summary>
-    public UserScripts GetScripts(RespSession session) =>
-        _scripts.GetOrAdd(session.User!.Name, static (_, server) => new UserScripts(server.Settings.Scripts, server.Work), this);
+    public override CommandSpec? FindCommand(ReadOnlySpan<byte> name) => CommandTable.Find(name);
 
     /// <summary>Gives a client slot to a connection, and closes a connection of another user if that is necessary.</summary>
     /// <returns>False if all slots are in use and no other user holds more of them.</returns>
@@ -280,7 +198,8 @@ internal sealed class RespServer : IAsyncDisposable
 
     /// <summary>Logs a rate-limited warning that a client sent an HTTP request to the Redis port.</summary>
     public void LogHttpRequestWarning(RespSession session) =>
-        _httpWarning.Log(
+        Warnings.LogWarning(
+            306,
             $"Disconnected client {session.RemoteEndPoint} because it sent an HTTP request to the Redis protocol port. No commands from the request were run. "
                 + "A web page may be trying to reach this node through a user's browser"
         );
@@ -289,7 +208,8 @@ internal sealed class RespServer : IAsyncDisposable
     public void RecordEviction(RespSession session)
     {
         Counters.CountEvicted();
-        _evictionWarning.Log(
+        Warnings.LogWarning(
+            309,
             $"Disconnected client {session.RemoteEndPoint} because clients used more than {Settings.MemoryBytes} bytes in total (firecloud.resp.memory), "
                 + $"and user {session.User?.Name ?? "(none)"} at this address was the largest consumer"
         );
@@ -353,8 +273,8 @@ internal sealed class RespServer : IAsyncDisposable
         }
         catch (ConnectionAbortedException e)
         {
-            if (session.User is not null && !connection.MemoryAccount.IsEvicted)
-                _disconnectWarning.Log($"Disconnected client {session.RemoteEndPoint}: {e.Message}");
+            if (session.User is not null && !connection.Account.IsEvicted)
+                Warnings.LogWarning(308, $"Disconnected client {session.RemoteEndPoint}: {e.Message}");
             context.Abort(e);
         }
         catch (Exception e) when (e is OperationCanceledException or IOException)
@@ -447,9 +367,7 @@ internal sealed class RespServer : IAsyncDisposable
         if (slot is null)
             return;
         Counters.CountRejected();
-        _unauthenticatedDisconnectWarning.Log(
-            $"Closed an unauthenticated connection from {slot.Context.RemoteEndPoint}: {reason}"
-        );
+        Warnings.LogWarning(307, $"Closed an unauthenticated connection from {slot.Context.RemoteEndPoint}: {reason}");
         slot.Context.Abort(new ConnectionAbortedException(reason));
     }
 
@@ -457,7 +375,9 @@ internal sealed class RespServer : IAsyncDisposable
     {
         listen.Use(next => context => HoldSlotAsync(context, next));
         if (tls is not null)
-            new TlsListener(tls, TimeSpan.FromMilliseconds(Settings.LoginTimeoutMs), _certificateWarning.Log).AddTo(listen);
+            new TlsListener(tls, TimeSpan.FromMilliseconds(Settings.LoginTimeoutMs), text =>
+                Warnings.LogWarning(310, text)
+            ).AddTo(listen);
         listen.Run(ServeAsync);
     }
 }

@@ -1,5 +1,5 @@
-using System.Diagnostics;
-using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Limits;
+using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Connections;
@@ -15,11 +15,9 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
 
     private RespSession Session => connection.Session;
 
-    private CpuMeter Cpu => connection.Cpu;
-
     public void Add(CommandCall call) => _calls.Enqueue(call);
 
-    /// <summary>Adds an element of the array whose header is being written. Each element is written as a separate step.</summary>
+    /// <inheritdoc cref="IClientContext.AddResponseElement"/>
     public void AddElement(CommandCall element) => _elements.Enqueue(element);
 
     /// <summary>Writes all responses, and clears the connection's batch.</summary>
@@ -28,25 +26,31 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
     {
         while (_elements.TryPeek(out var call) || _calls.TryPeek(out call))
         {
-            await CommandAudit.WaitForLogAsync(call, connection.Terminated);
-            var (spec, isMeasured) = (call.Spec, CpuMeter.MustMeasure(call, valueBytes));
-            var canRefuse = spec.IsSlowRead && _elements.Count == 0; // The elements belong to a committed transaction.
-            if (isMeasured)
-                await RespConnection.LeaveEventLoop();
-            if (isMeasured && (Cpu.MustWait(call) || spec.IsExpensive) && !await Cpu.TakeTurn(canRefuse))
-                call.Response =
-                    Session.Flow.IsClosed || !canRefuse
-                        ? throw new OperationCanceledException()
-                        : Responses.Fail(RespErrors.NoTurn(call));
-            await WriteNextAsync(isMeasured);
+            await CommandAudit.WaitForLogAsync(call);
+            var cost = call.GetStepCost(valueBytes);
+            var canRefuse = call.Spec.IsSlowRead && _elements.Count == 0; // The elements belong to a committed transaction.
+            await RespConnection.LeaveEventLoop(cost);
+            WorkStep step = default;
+            try
+            {
+                step = await call.Account.BeginStepAsync(
+                    cost == StepCost.Normal && call.Spec.IsExpensive ? StepCost.High : cost,
+                    canRefuse
+                );
+            }
+            catch (TimeoutException)
+            {
+                call.Response = Responses.Fail(Responses.NoTurn(call));
+            }
+            await WriteNextAsync(step);
         }
     }
 
-    /// <summary>Writes the next response without waiting for processor time.</summary>
-    public async Task WriteNextAsync(bool isMeasured)
+    /// <summary>Writes the next response as the given step, and ends the step.</summary>
+    public async Task WriteNextAsync(WorkStep step)
     {
         var isElement = _elements.Count > 0;
-        Write((isElement ? _elements : _calls).Dequeue(), isMeasured, isElement);
+        Write((isElement ? _elements : _calls).Dequeue(), step, isElement);
         for (; writer.HasPending; writer.WritePending())
             await output.FlushIfFullAsync();
         // After the last response, all values have been copied to the output buffer. Clear the batch before flushing, so that the
@@ -73,23 +77,23 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
         }
     }
 
-    private void Write(CommandCall call, bool isMeasured, bool isElement)
+    private void Write(CommandCall call, WorkStep step, bool isElement)
     {
-        var (startedAt, writtenBefore) = (isMeasured ? Stopwatch.GetTimestamp() : 0, writer.BytesWritten);
+        var writtenBefore = writer.BytesWritten;
         if (!isElement)
         {
             writer.Protocol = Session.Protocol;
             writer.IsMuted = !Session.WantsReplies || Session.RepliesToSkip > 0;
             if (Session.RepliesToSkip > 0)
                 Session.RepliesToSkip--;
-            connection.Notifications.Tracking?.WriteOwnInvalidations(call, writer);
+            CommandTracking.WriteOwnInvalidations(call, writer);
         }
         writer.FirstError = null;
         call.Response(writer);
-        if (isMeasured)
-            Cpu.Charge(startedAt, writer.BytesWritten - writtenBefore);
-        if (writer.FirstError is { } error)
-            Cpu.ChargeFailedCommand(call, error);
+        step.End(writer.BytesWritten - writtenBefore);
+        // Receiving a large command was of no use if it has failed through the client's own fault.
+        if (writer.FirstError is { } error && (call.IsRejected || error.StartsWith("ERR", StringComparison.Ordinal)))
+            call.Account.ChargeRejectedInput(call.GetSize() is >= Reservation.MinBytes and var bytes ? bytes : 0);
         CommandAudit.Log(call, writer.FirstError);
     }
 }

@@ -1,7 +1,7 @@
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.PubSub;
-using Firecloud.Server.Resp.Commands;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Limits;
+using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Push;
 

@@ -10,8 +10,8 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
-using Firecloud.Server.Resp.Commands;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Limits;
+using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Push;
 

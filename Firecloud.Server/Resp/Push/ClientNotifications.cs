@@ -6,26 +6,38 @@
 //
 // Handling an event takes bounded time. Pattern matching does not, so it runs from a queue of its own and is charged to the
 // connection's user. The subscriptions and both queues are bounded and count toward the client's memory usage. A subscriber that
-// exceeds a bound is disconnected. Encoding the messages is charged to the connection like encoding responses (CpuMeter).
-using System.Diagnostics;
+// exceeds a bound is disconnected. Encoding the messages is charged to the connection like encoding responses.
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;
-using Firecloud.Server.Resp.Commands;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Push;
 
 /// <summary>Holds the subscriptions, the tracking state and the queued push messages of one client.</summary>
-internal sealed class ClientNotifications : IKeySubscriber
+/// <param name="client">The client's connection.</param>
+/// <param name="hub">The subscriptions to published messages.</param>
+/// <param name="watches">The subscriptions to key changes.</param>
+/// <param name="wake">Wakes the connection if it is waiting for input, so that it writes the queued messages.</param>
+/// <param name="flushIfFull">Sends the output if enough of it has been written.</param>
+internal sealed class ClientNotifications(
+    IPushClient client,
+    ChannelHub hub,
+    KeyWatches watches,
+    Action wake,
+    Func<ValueTask> flushIfFull
+) : IKeySubscriber
 {
     // The maximum number of channels and patterns of one client. A SignalR server needs a channel for each of its own clients.
     private const int MaxSubscriptions = 100_000;
 
     // The maximum number of patterns, and also of subscriptions to key changes, of one client.
     private const int MaxExpensiveSubscriptions = 1024;
+
+    // Encoding a push message of this size takes tens of microseconds at most, even for a hash with many small fields.
+    private const int MaxInlinePushBytes = 2048;
 
     // The maximum total size of the queued messages, in bytes.
     private const long MaxBufferedBytes = 8 << 20;
@@ -35,10 +47,8 @@ internal sealed class ClientNotifications : IKeySubscriber
     private static readonly byte[] KeySpace = Encoding.ASCII.GetBytes(ChannelNames.KeySpace);
     private static readonly byte[] KeyEvent = Encoding.ASCII.GetBytes(ChannelNames.KeyEvent);
 
-    private readonly RespConnection _connection;
-    private readonly Action _wake;
     private readonly Lock _lock = new();
-    private readonly ClientSubscriptions _subscriptions;
+    private readonly ClientSubscriptions _subscriptions = new(hub);
 
     // Maps each subscribed channel or pattern that receives key changes to the common prefix of the keys that it covers.
     private readonly Dictionary<byte[], string> _channels = new(BytesComparer.Instance);
@@ -55,18 +65,11 @@ internal sealed class ClientNotifications : IKeySubscriber
     private long _accountedBytes; // The number of bytes last reported to the connection's memory account.
     private int _isWakePending;
 
-    /// <param name="connection">The client's connection.</param>
-    /// <param name="wake">
-    /// A callback that wakes the connection if it is waiting for input, so that it writes the queued messages.
-    /// </param>
-    public ClientNotifications(RespConnection connection, Action wake) =>
-        (_connection, _wake, _subscriptions) = (connection, wake, new ClientSubscriptions(connection.Server.Channels));
-
     /// <inheritdoc/>
     public bool IsDisconnected { get; private set; }
 
     /// <inheritdoc/>
-    public string User => _connection.Session.User?.Name ?? "";
+    public string User => client.User?.Name ?? "";
 
     /// <summary>Gets the number of channels and patterns that the client has subscribed to.</summary>
     public int SubscriptionCount => _subscriptions.Count;
@@ -103,7 +106,7 @@ internal sealed class ClientNotifications : IKeySubscriber
 
     /// <summary>Enables tracking for client-side caching, or changes its options and adds prefixes if it is enabled.</summary>
     public void EnableTracking(TrackingMode mode, bool isNoLoop, IEnumerable<string> prefixes) =>
-        (_tracking ??= new ClientTracking(_connection.MemoryAccount)).Configure(mode, isNoLoop, prefixes);
+        (_tracking ??= new ClientTracking(client.Account)).Configure(mode, isNoLoop, prefixes);
 
     /// <summary>Disables tracking and discards the set of tracked keys.</summary>
     public void DisableTracking()
@@ -147,7 +150,7 @@ internal sealed class ClientNotifications : IKeySubscriber
         {
             if (IsDisconnected)
                 return;
-            _subscriptions.Add(new Subscription(this, _connection.Session.User!, channel, isPattern));
+            _subscriptions.Add(new Subscription(this, client.User!, channel, isPattern));
             if (prefix is not null && GetSubscriptionMap(isPattern).TryAdd(channel, prefix))
                 OnSubscriptionsChanged(GetSubscriptionBytes(channel, prefix));
             UpdateMemoryUsage();
@@ -182,7 +185,7 @@ internal sealed class ClientNotifications : IKeySubscriber
         var ((channel, payload), pattern) = (message, subscription.IsPattern ? subscription.Name : null);
         lock (_lock)
         {
-            if (subscription.HasEnded || _connection.IsAborted || !CanSee(channel))
+            if (subscription.HasEnded || client.IsAborted || !CanSee(channel))
                 return false;
             Enqueue(CreatePubSubMessage(pattern, channel, payload), (pattern?.Length ?? 0) + channel.Length + payload.Length);
             UpdateMemoryUsage();
@@ -193,7 +196,7 @@ internal sealed class ClientNotifications : IKeySubscriber
     /// <summary>Disconnects the client, because published messages for one of its subscriptions were discarded.</summary>
     public void OnMessagesLost(Subscription subscription, string reason)
     {
-        if (!subscription.HasEnded && !_connection.IsAborted)
+        if (!subscription.HasEnded && !client.IsAborted)
             Disconnect(reason);
     }
 
@@ -204,7 +207,7 @@ internal sealed class ClientNotifications : IKeySubscriber
     public void OnWatchEvent(string prefix, in WatchEvent watchEvent)
     {
         var isGap = watchEvent.Kind == WatchEventKind.Gap;
-        if (_connection.IsAborted || !(isGap || CanSee(watchEvent.Key.Bytes)))
+        if (client.IsAborted || !(isGap || CanSee(watchEvent.Key.Bytes)))
             return;
         if (_tracking?.OnWatchEvent(prefix, watchEvent) == true)
             Wake();
@@ -219,19 +222,19 @@ internal sealed class ClientNotifications : IKeySubscriber
     }
 
     /// <inheritdoc/>
-    public void Disconnect(string reason) => _connection.Abort(reason);
+    public void Disconnect(string reason) => client.Abort(reason);
 
     /// <summary>
     /// Writes the queued push messages, and may continue on the thread of the work queue. No command may be in flight.
     /// </summary>
     /// <exception cref="OperationCanceledException">The client has disconnected or stopped reading.</exception>
-    public ValueTask WriteAsync(RespWriter writer, ClientOutput output)
+    public ValueTask WriteAsync(RespWriter writer, int protocol)
     {
         // CLIENT REPLY OFF suppresses only responses and not notifications. The next response mutes the writer again.
-        (writer.Protocol, writer.IsMuted, MustPrecedeResponse) = (_connection.Session.Protocol, false, false);
+        (writer.Protocol, writer.IsMuted, MustPrecedeResponse) = (protocol, false, false);
         var isWoken = Volatile.Read(ref _isWakePending) != 0 && Interlocked.Exchange(ref _isWakePending, 0) != 0;
         if (isWoken)
-            return WriteQueuedAsync(writer, output);
+            return WriteQueuedAsync(writer);
         _tracking?.WriteTo(writer);
         return default;
     }
@@ -249,6 +252,7 @@ internal sealed class ClientNotifications : IKeySubscriber
             _unmatched?.Clear();
             OnSubscriptionsChanged(-_subscriptionBytes);
         }
+        watches.UnsubscribeAll(this);
     }
 
     /// <summary>Marks the client as disconnected, and stops the work that is queued for it.</summary>
@@ -259,14 +263,12 @@ internal sealed class ClientNotifications : IKeySubscriber
     }
 
     // A message stays in the queue while it waits for its turn, so that it still counts toward the limits.
-    private async ValueTask WriteQueuedAsync(RespWriter writer, ClientOutput output)
+    private async ValueTask WriteQueuedAsync(RespWriter writer)
     {
-        var cpu = _connection.Cpu;
         if (_tracking is { } tracking)
         {
-            if (cpu.IsExhausted && !await cpu.TakeTurn(canRefuse: false))
-                return;
-            WriteMeasured(tracking.WriteTo, writer);
+            using (await client.Account.BeginStepAsync())
+                tracking.WriteTo(writer);
         }
         int count;
         lock (_lock)
@@ -276,8 +278,8 @@ internal sealed class ClientNotifications : IKeySubscriber
             (ResponseWriter Write, long Bytes) message;
             lock (_lock)
                 _pendingMessages.TryPeek(out message);
-            if (cpu.MustWaitForPush(message.Bytes) && !await cpu.TakeTurn(canRefuse: false))
-                return;
+            var mustWait = message.Bytes > MaxInlinePushBytes && !client.Account.Budget.Work.IsCurrentThread;
+            var step = await client.Account.BeginStepAsync(mustWait ? StepCost.High : StepCost.Normal);
             lock (_lock)
             {
                 if (!_pendingMessages.TryDequeue(out message))
@@ -287,23 +289,16 @@ internal sealed class ClientNotifications : IKeySubscriber
                     _pendingMessages = [];
                 UpdateMemoryUsage();
             }
-            WriteMeasured(message.Write, writer);
-            await output.FlushIfFullAsync();
+            message.Write(writer);
+            step.End(); // No time is free for the sent bytes, because the client did not wait for the store to receive them.
+            await flushIfFull();
         }
-    }
-
-    // No time is free for the bytes that are sent, because the client did not wait for the store to receive them.
-    private void WriteMeasured(ResponseWriter write, RespWriter writer)
-    {
-        var startedAt = Stopwatch.GetTimestamp();
-        write(writer);
-        _connection.Cpu.Charge(startedAt);
     }
 
     private static long GetSubscriptionBytes(byte[] channel, string prefix) =>
         channel.Length + (prefix.Length * sizeof(char)) + EntryOverheadBytes;
 
-    private bool CanSee(byte[] key) => _connection.Session.User?.CanSeeKey(key) == true;
+    private bool CanSee(byte[] key) => client.User?.CanSeeKey(key) == true;
 
     private Dictionary<byte[], string> GetSubscriptionMap(bool isPattern) => isPattern ? _patterns : _channels;
 
@@ -344,7 +339,7 @@ internal sealed class ClientNotifications : IKeySubscriber
         }
         if (_patterns.Count == 0)
             return;
-        _unmatched ??= new(_connection.Server.Work, User, e => MatchPatterns(e.Prefix, e.Key, e.Name));
+        _unmatched ??= new(client.Account.Budget.Work, User, e => MatchPatterns(e.Prefix, e.Key, e.Name));
         if (_unmatched.Add((prefix, key, name), key.Length).Count > 0)
             Disconnect(
                 $"Matching the client's {_patterns.Count} patterns is more than {_unmatched.MaxDelay.TotalSeconds} s or "
@@ -405,11 +400,11 @@ internal sealed class ClientNotifications : IKeySubscriber
     private void Wake()
     {
         if (Interlocked.Exchange(ref _isWakePending, 1) == 0)
-            ThreadPool.UnsafeQueueUserWorkItem(static w => w(), _wake, preferLocal: false);
+            ThreadPool.UnsafeQueueUserWorkItem(static w => w(), wake, preferLocal: false);
     }
 
     private void UpdateMemoryUsage() =>
-        _connection.MemoryAccount.SetUsage(
+        client.Account.SetUsage(
             ref _accountedBytes,
             _subscriptions.Bytes + _subscriptionBytes + _pendingBytes + (_unmatched?.Bytes ?? 0)
         );

@@ -1,5 +1,5 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Limits;
 
 namespace Firecloud.Server.Resp.Push;
 

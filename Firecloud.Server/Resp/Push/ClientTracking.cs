@@ -4,8 +4,7 @@
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Commands;
-using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Push;
@@ -26,12 +25,24 @@ internal enum TrackingMode
     Broadcast,
 }
 
+/// <summary>An operation of the client. Its result is valid when the response is written.</summary>
+internal interface ITrackedRequest
+{
+    Key Key { get; }
+
+    Operation Operation { get; }
+
+    OperationResult Result { get; }
+
+    bool Applied { get; }
+}
+
 /// <summary>
 /// The state of CLIENT TRACKING on one connection. Only the connection calls the members, except where a member is documented as
 /// thread-safe.
 /// </summary>
 /// <param name="account">The memory account that is charged for the state.</param>
-internal sealed class ClientTracking(ClientMemoryAccount account)
+internal sealed class ClientTracking(ClientAccount account)
 {
     // If the state exceeds this size in bytes, the client's entire cache is invalidated.
     private const long MaxBytes = 8 << 20;
@@ -42,7 +53,7 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
     private readonly HashSet<byte[]> _readKeys = new(BytesComparer.Instance);
 
     // The connection's writes in the current batch, and the recent changes that its earlier writes have made.
-    private readonly List<RespRequest> _ownWrites = [];
+    private readonly List<ITrackedRequest> _ownWrites = [];
     private readonly HashSet<KeyChange> _ownChanges = [];
     private readonly Queue<KeyChange> _ownChangeOrder = [];
     private Dictionary<string, byte[]> _prefixes = [];
@@ -84,12 +95,9 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
         }
     }
 
-    /// <summary>Records the keys that a command is about to read. Must be called for every command, in order.</summary>
-    public void OnCommand(CommandCall call)
+    /// <summary>Ends the effect of CLIENT CACHING, and returns true if the keys of the current command are tracked.</summary>
+    public bool TakeCachingDecision()
     {
-        var (name, transaction) = (call.Spec.Name, call.Session.Transaction);
-        if (transaction is null ? name is "MULTI" or "CLIENT" && !call.IsRejected : name is not ("EXEC" or "DISCARD"))
-            return;
         var isCached = Mode switch
         {
             TrackingMode.OptIn => HasCachingRequest,
@@ -97,25 +105,24 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
             _ => Mode == TrackingMode.Default,
         };
         HasCachingRequest = false;
-        if (!isCached || call.IsRejected || name == "DISCARD")
-            return;
+        return isCached;
+    }
+
+    /// <summary>Records keys that the client is about to read.</summary>
+    public void OnRead(IEnumerable<byte[]> keys)
+    {
         lock (_lock)
         {
-            foreach (var read in transaction?.Calls ?? [call])
+            foreach (var key in keys)
             {
-                if (!read.Spec.Flags.HasFlag(CommandFlags.ReadOnly) && !ScriptCommands.RunsScript(read.Spec))
-                    continue;
-                foreach (var key in read.Spec.Keys.GetKeys(read.Arguments))
-                {
-                    if (_readKeys.Add(key))
-                        Charge(key.Length + EntryOverheadBytes);
-                }
+                if (_readKeys.Add(key))
+                    Charge(key.Length + EntryOverheadBytes);
             }
         }
     }
 
     /// <summary>Remembers an operation of the current batch, so that its change can be recognized as the client's own.</summary>
-    public void OnSubmitted(RespRequest request)
+    public void OnSubmitted(ITrackedRequest request)
     {
         // A watch may merge another client's write into a later write of this client. With NOLOOP the client receives nothing for
         // a recognized change, which is safe only if its write has replaced the whole value.
@@ -127,25 +134,24 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
     /// Writes the invalidations for the keys that a command may have changed, whatever its outcome. Must be called directly
     /// before the response is written. The keys stay tracked, because a later command of the batch may have read them.
     /// </summary>
-    public void WriteOwnInvalidations(CommandCall call, RespWriter writer)
+    /// <param name="writes">The keys of each writing command. A command without keys may have changed any key.</param>
+    /// <param name="isTransaction">True if the response is that of EXEC.</param>
+    /// <param name="writer">The writer for the client's connection.</param>
+    public void WriteOwnInvalidations(IEnumerable<byte[]>[] writes, bool isTransaction, RespWriter writer)
     {
         if (_ownWrites.Count > 0)
         {
             lock (_lock)
                 RecordOwnChanges();
         }
-        if (IsNoLoop || call.IsRejected)
+        if (IsNoLoop || writes.Length == 0)
             return;
-        var transaction = call.Queued;
-        if (transaction is null && call.ChangedKeys is null)
-            return;
-        var writes = (transaction ?? [call]).Where(c => c.ChangedKeys is not null).ToArray();
-        if (Array.Exists(writes, c => !c.ChangedKeys!.Any()))
+        if (Array.Exists(writes, keys => !keys.Any()))
         {
             WriteInvalidation(writer, null);
             return;
         }
-        foreach (var key in writes.SelectMany(c => c.ChangedKeys!).Distinct(BytesComparer.Instance))
+        foreach (var key in writes.SelectMany(keys => keys).Distinct(BytesComparer.Instance))
         {
             lock (_lock)
             {
@@ -153,7 +159,7 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
                     continue;
                 // The response of a transaction can contain a value that the transaction then replaced, so the key is invalidated
                 // again after the response.
-                if (transaction is not null)
+                if (isTransaction)
                     AddChange(new KeyChange(new Key(key), RecordVersion.None, Exists: false));
             }
             WriteInvalidation(writer, key);
@@ -251,8 +257,7 @@ internal sealed class ClientTracking(ClientMemoryAccount account)
             Charge(-oldest.SizeInBytes);
         }
         _ownWrites.Clear();
-        if (_ownWrites.Capacity > ClientOverhead.SmallCapacity)
-            _ownWrites.TrimExcess();
+        ClientOverhead.Trim(_ownWrites);
     }
 
     private bool MayBeCached(byte[] key) =>

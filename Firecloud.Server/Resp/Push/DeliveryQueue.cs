@@ -1,6 +1,6 @@
 using System.Diagnostics;
 using Firecloud.Protocol.Fairness;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Limits;
 
 namespace Firecloud.Server.Resp.Push;
 

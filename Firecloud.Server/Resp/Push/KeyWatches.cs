@@ -2,7 +2,8 @@ using Firecloud.Client;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Watch;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Access;
+using Firecloud.Server.Limits;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Push;
@@ -114,7 +115,7 @@ internal sealed class KeyWatches(StoreOperations store, FairWorkQueue work, Time
             established = [.. prefixes.Select(p => _byPrefix[p].Established)];
         }
         return (await Task.WhenAll(established)).FirstOrDefault(e => e is not null) is { } error
-            ? $"NOQUORUM This node cannot watch these keys now; retry later or use another node. {LogText.Sanitize(error)}"
+            ? $"NOQUORUM This node cannot watch these keys now; retry later or use another node. {ClientWarnings.Sanitize(error)}"
             : null;
     }
 

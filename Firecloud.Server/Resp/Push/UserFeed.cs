@@ -1,5 +1,5 @@
 using Firecloud.Client;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Limits;
 
 namespace Firecloud.Server.Resp.Push;
 

@@ -2,7 +2,7 @@ using System.Diagnostics;
 using System.Diagnostics.CodeAnalysis;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Fairness;
-using Firecloud.Server.Shared;
+using Firecloud.Server.Limits;
 
 namespace Firecloud.Server.Resp.Scripts;
 

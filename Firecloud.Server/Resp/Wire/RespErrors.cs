@@ -1,7 +1,6 @@
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
-using Firecloud.Server.Resp.Commands;
 
 namespace Firecloud.Server.Resp.Wire;
 
@@ -121,21 +120,6 @@ internal static class RespErrors
         };
         return $"{prefix} {command}: {result.Message}";
     }
-
-    /// <summary>
-    /// Returns the error for an update that would exceed the maximum value size. The message starts with the same text as the
-    /// Redis error.
-    /// </summary>
-    public static string ValueTooLong(CommandCall call) =>
-        $"ERR string exceeds maximum allowed size: {call.Spec.Name} would make the value longer than {call.Server.Node.Settings.Limits.MaxValueBytes} bytes (firecloud.limits.value). The value was not changed.";
-
-    /// <summary>Returns the error for a read that was stopped because it got no turn or because the input has ended.</summary>
-    public static string NoTurn(CommandCall call) =>
-        call.Connection.ReadsStopped.IsCancellationRequested
-            ? $"ERR {call.Spec.Name} was stopped, because the client closed its side of the connection. Keep the connection open "
-                + "until the response arrives."
-            : $"BUSY {call.Spec.Name} waited for processor time for {call.Server.Node.Settings.RequestTimeoutMs} ms "
-                + "(firecloud.request-timeout). Retry with fewer concurrent expensive commands.";
 
     /// <summary>Returns the Redis error for an unknown command.</summary>
     public static string UnknownCommand(byte[][] arguments)

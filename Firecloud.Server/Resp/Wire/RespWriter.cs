@@ -6,6 +6,12 @@ using System.Text;
 namespace Firecloud.Server.Resp.Wire;
 
 /// <summary>
+/// Writes the response to a command. The delegate is invoked after all of the command's operations have completed.
+/// </summary>
+/// <param name="writer">The writer for the client's connection.</param>
+internal delegate void ResponseWriter(RespWriter writer);
+
+/// <summary>
 /// Writes responses to one client in the protocol version, RESP2 or RESP3, that the client selected with HELLO.
 /// </summary>
 /// <param name="output">The buffer that receives the encoded responses.</param>

@@ -1,0 +1,239 @@
+// A connection executes commands in steps: planning a command, writing a response, matching one key, or evaluating one operation
+// of a transaction. The steps are measured instead of estimated, so that a new command is covered without declaring its cost. A
+// connection that has used up its slice continues in the node's FairWorkQueue, and stays there while its steps are expensive.
+//
+// Three kinds of time become a debt, which the connection pays with empty turns before it continues: the time for receiving input
+// that is rejected, the time that earlier connections of the same user have left unpaid (see ClientBudget), and overhead.
+//
+// Overhead is the time of steps that are cheap but can be repeated without limit: reading input, dispatching a command, and the
+// first microseconds of a measured step. An operation that is sent to the store pays for a fixed amount of overhead, because the
+// store already makes it wait for its user's share. Overhead therefore adds up only for commands that fail, are served locally,
+// or repeat a key. Without this debt, their connection would never wait, and would keep the thread that serves all sockets.
+// Reads and commands have fixed prices, because a clock would also count garbage collections and the time of other processes.
+using System.Diagnostics;
+using System.Net;
+using Firecloud.Protocol.Fairness;
+
+namespace Firecloud.Server.Limits;
+
+/// <summary>
+/// Charges the processor time and the memory of one Redis connection or HTTP request to its user. Any thread may charge memory,
+/// but only one thread at a time may run steps.
+/// </summary>
+/// <param name="budget">The resources that all clients share.</param>
+/// <param name="address">The client address, as normalized by <see cref="ConnectionLimiter.NormalizeAddress"/>.</param>
+/// <param name="principal">The name to which work is charged unless <see cref="ChangeUser"/> has set a user.</param>
+internal sealed class ClientAccount(ClientBudget budget, IPAddress address, string principal)
+{
+    // Several times the cost of receiving a byte, so that rejected input takes only a small part of a core.
+    private const int NanosecondsPerRejectedByte = 8;
+
+    // The prices of overhead, and the amounts that a store operation pays for.
+    private const long NanosecondsPerRead = 10_000;
+    private const long NanosecondsPerReadByte = 4;
+    private const long NanosecondsPerCommand = 2_000;
+    private const long CreditNanosecondsPerOperation = 50_000;
+    private const long CreditNanosecondsPerByte = 8;
+    private const long MaxCreditNanoseconds = 2_000_000;
+
+    private static readonly TimeSpan Slice = TimeSpan.FromMilliseconds(1);
+    private static readonly TimeSpan MaxInlineEstimate = TimeSpan.FromMicroseconds(205);
+
+    // This much of a measured step counts as overhead. One nanosecond for each byte that the step sends to the client is free.
+    private static readonly TimeSpan MaxOverheadPerStep = TimeSpan.FromMicroseconds(5);
+
+    private readonly string _anonymousName = principal;
+    private TimeSpan _used;
+    private TimeSpan _usedInline;
+    private TimeSpan _debt;
+    private long _overheadNanoseconds; // Negative if store operations have paid in advance.
+    private (FairWorkQueue.Turn? Turn, TimeSpan Inline) _lastTurn;
+    private long _usage;
+    private volatile bool _isEvicted;
+    private volatile bool _isClosed;
+
+    public ClientBudget Budget => budget;
+
+    public IPAddress Address => address;
+
+    public string? User { get; private set; }
+
+    /// <summary>Gets the flow to which the client's work is charged.</summary>
+    public Flow Flow { get; private set; } = new(principal);
+
+    /// <summary>
+    /// Gets a token that is canceled when the client is aborted or evicted. The end of a Redis client's input does not cancel the
+    /// token, because a client may close its sending side and still read responses.
+    /// </summary>
+    public CancellationToken Terminated { get; init; }
+
+    /// <summary>Gets a token that is canceled shortly after the client's input has ended. It stops long reads.</summary>
+    public CancellationToken ReadsStopped { get; init; }
+
+    /// <summary>Gets or sets the callback that closes the connection after an eviction. It runs on the thread pool.</summary>
+    public Action? OnEvicted { get; set; }
+
+    /// <summary>Gets the reservation for the values that are being read or sent.</summary>
+    public Reservation Reservation => field ??= new Reservation(this, budget.Pool);
+
+    /// <summary>Gets the total size of the client's buffers in bytes, or 0 if the client was evicted or has ended.</summary>
+    public long Usage => _isClosed ? 0 : Math.Max(0, Volatile.Read(ref _usage));
+
+    /// <summary>True if the client was evicted to free memory. No further responses may be written to it.</summary>
+    public bool IsEvicted => _isEvicted;
+
+    public bool IsInDebt => _debt >= Slice;
+
+    /// <summary>Changes the client's memory usage by a positive or negative number of bytes.</summary>
+    /// <returns>False if the client was evicted or has ended, in which case it must not retain more memory.</returns>
+    public bool Charge(long bytes)
+    {
+        if (bytes == 0)
+            return !_isClosed;
+        var usage = Interlocked.Add(ref _usage, bytes);
+        if (usage / MemoryLimit.GranularityBytes != (usage - bytes) / MemoryLimit.GranularityBytes)
+            budget.Memory.Update(this);
+        return !_isClosed;
+    }
+
+    /// <summary>Stores the new size of a buffer, and charges the difference. Only one thread at a time may update it.</summary>
+    /// <inheritdoc cref="Charge" path="/returns"/>
+    public bool SetUsage(ref long trackedBytes, long currentBytes)
+    {
+        var change = currentBytes - trackedBytes;
+        trackedBytes = currentBytes;
+        return Charge(change);
+    }
+
+    /// <summary>Waits for a turn in the work queue if one is due, and starts a step. The caller must dispose the step.</summary>
+    /// <param name="cost">The expected processor time of the step.</param>
+    /// <param name="canRefuse">True if the wait may end after the timeout or <see cref="ReadsStopped"/>.</param>
+    /// <exception cref="TimeoutException">The step was refused.</exception>
+    /// <exception cref="OperationCanceledException">The client has ended.</exception>
+    public PendingStep BeginStepAsync(StepCost cost = StepCost.Normal, bool canRefuse = false) =>
+        cost == StepCost.Negligible
+            ? default
+            : new(this, cost == StepCost.High || _used > Slice ? TakeTurn(canRefuse) : null, canRefuse);
+
+    /// <summary>Starts a step without waiting. The next step waits for its time.</summary>
+    public WorkStep BeginStep(StepCost cost = StepCost.Normal) => new(cost == StepCost.Negligible ? null : this);
+
+    /// <summary>Runs a step whose time is charged in advance, because an HTTP request may have no later step.</summary>
+    /// <param name="cost">The approximate processor time. A cheap step runs immediately, and any other waits for a turn.</param>
+    /// <param name="run">A function that performs the computation before it first waits.</param>
+    /// <exception cref="OperationCanceledException">The client has ended.</exception>
+    public async Task RunStepAsync(TimeSpan cost, Func<Task> run)
+    {
+        if (cost <= MaxInlineEstimate)
+            await run();
+        else if (await budget.Work.TakeTurn(Flow, cost))
+            await run().ConfigureAwait(ConfigureAwaitOptions.ForceYielding); // Leaves the thread of the queue.
+        else
+            throw new OperationCanceledException();
+    }
+
+    /// <summary>Waits in the work queue until the client has no debt or has ended.</summary>
+    public Task PayDebtAsync() => IsInDebt ? TakeEmptyTurnsAsync() : Task.CompletedTask;
+
+    /// <summary>Charges a step that has ended.</summary>
+    /// <param name="startedAt">The <see cref="Stopwatch"/> timestamp of the start of the step.</param>
+    /// <param name="outputBytes">The number of bytes that the step wrote to the client.</param>
+    public void ChargeStep(long startedAt, long outputBytes = 0)
+    {
+        var elapsed = Stopwatch.GetElapsedTime(startedAt) - TimeSpan.FromTicks(outputBytes / TimeSpan.NanosecondsPerTick);
+        AddOverhead(Math.Clamp(elapsed.Ticks, 0, MaxOverheadPerStep.Ticks) * TimeSpan.NanosecondsPerTick);
+        var excess = elapsed - MaxOverheadPerStep;
+        if (excess <= TimeSpan.Zero)
+            return;
+        _used += excess;
+        if (!budget.Work.IsCurrentThread)
+            _usedInline += excess;
+    }
+
+    /// <summary>Charges the overhead of reading and parsing input, and of flushing the output afterward.</summary>
+    /// <param name="bytes">The size of the parsed input, in bytes.</param>
+    public void ChargeRead(long bytes) => AddOverhead(NanosecondsPerRead + (bytes * NanosecondsPerReadByte));
+
+    /// <summary>Charges the overhead of one command regardless of its outcome, and waits until the command may start.</summary>
+    public Task AdmitCommandAsync()
+    {
+        AddOverhead(NanosecondsPerCommand);
+        return PayDebtAsync();
+    }
+
+    /// <summary>Charges the overhead of sending published messages to other members.</summary>
+    /// <param name="bytes">The total size of all copies, in bytes.</param>
+    public void ChargeForwarding(long bytes) => AddOverhead(bytes * NanosecondsPerReadByte);
+
+    /// <summary>Reduces the overhead for an operation that is sent to the store.</summary>
+    /// <param name="bytes">The size of the operation's key and value, in bytes.</param>
+    public void CreditOperation(long bytes) =>
+        _overheadNanoseconds = Math.Max(
+            -MaxCreditNanoseconds,
+            _overheadNanoseconds - CreditNanosecondsPerOperation - (bytes * CreditNanosecondsPerByte)
+        );
+
+    /// <summary>Charges for receiving input that was of no use.</summary>
+    /// <param name="bytes">The size of the input, in bytes.</param>
+    public void ChargeRejectedInput(long bytes) =>
+        _debt += TimeSpan.FromTicks(bytes * NanosecondsPerRejectedByte / TimeSpan.NanosecondsPerTick);
+
+    /// <summary>Leaves the unpaid time to the previous user, and takes over debt of the new user.</summary>
+    /// <param name="user">The name of the user who has logged in, or null after a logout.</param>
+    public void ChangeUser(string? user)
+    {
+        LeaveDebt();
+        (User, Flow, _debt) = (user, new Flow(user ?? _anonymousName), user is null ? TimeSpan.Zero : budget.TakeDebt(user));
+    }
+
+    /// <summary>Stops charging the client, and closes its connection. Any thread may call this method.</summary>
+    public void Evict()
+    {
+        (_isEvicted, _isClosed) = (true, true);
+        ThreadPool.UnsafeQueueUserWorkItem(static account => account.OnEvicted?.Invoke(), this, preferLocal: false);
+    }
+
+    /// <summary>Releases the memory of a client that has ended, and leaves its unpaid time to its user.</summary>
+    public void Close()
+    {
+        (_isClosed, OnEvicted) = (true, null); // A remaining reference to the account must not keep the connection alive.
+        budget.Memory.Update(this);
+        Reservation.Close();
+        LeaveDebt();
+    }
+
+    private void LeaveDebt()
+    {
+        var inline = _usedInline + (_lastTurn.Turn is { IsCompleted: false } ? _lastTurn.Inline : TimeSpan.Zero);
+        var overhead = TimeSpan.FromTicks(Math.Max(0, _overheadNanoseconds) / TimeSpan.NanosecondsPerTick);
+        if (User is not null)
+            budget.AddDebt(User, _debt + overhead + (inline < FairWorkQueue.MaxPause ? inline : FairWorkQueue.MaxPause));
+        (_used, _usedInline, _debt, _lastTurn, _overheadNanoseconds) = (TimeSpan.Zero, TimeSpan.Zero, TimeSpan.Zero, default, 0);
+    }
+
+    private async Task TakeEmptyTurnsAsync()
+    {
+        while (IsInDebt && await budget.Work.TakeTurn(Flow, Slice, spentElsewhere: Slice))
+            _debt -= Slice;
+        await Task.Yield(); // Leaves the thread of the queue.
+    }
+
+    private FairWorkQueue.Turn TakeTurn(bool canRefuse)
+    {
+        var queuedAt = Stopwatch.GetTimestamp();
+        var turn = budget.Work.TakeTurn(Flow, _used + Slice, _usedInline, canRefuse ? IsObsolete : null);
+        (_lastTurn, _used, _usedInline) = ((turn, _usedInline), TimeSpan.Zero, TimeSpan.Zero);
+        return turn;
+
+        bool IsObsolete() => ReadsStopped.IsCancellationRequested || Stopwatch.GetElapsedTime(queuedAt) > budget.Timeout;
+    }
+
+    private void AddOverhead(long nanoseconds)
+    {
+        _overheadNanoseconds += nanoseconds;
+        if (_overheadNanoseconds < Slice.Ticks * TimeSpan.NanosecondsPerTick)
+            return;
+        _debt += TimeSpan.FromTicks(_overheadNanoseconds / TimeSpan.NanosecondsPerTick);
+        _overheadNanoseconds = 0;
+    }
+}

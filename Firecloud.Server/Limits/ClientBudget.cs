@@ -1,0 +1,47 @@
+using Firecloud.Actors.Shared;
+
+namespace Firecloud.Server.Limits;
+
+/// <summary>The processor time and the memory that all clients of a server share. The class is thread-safe.</summary>
+/// <param name="Work">The queue for expensive computation.</param>
+/// <param name="Memory">The limit above which clients are evicted.</param>
+/// <param name="Pool">The memory for which clients wait before they read values, in bytes.</param>
+/// <param name="Timeout">The time after which work that can be refused stops waiting.</param>
+/// <param name="Time">The clock of the server.</param>
+internal sealed record ClientBudget(
+    FairWorkQueue Work,
+    MemoryLimit Memory,
+    FairSemaphore Pool,
+    TimeSpan Timeout,
+    TimeProvider Time
+)
+{
+    // These limits bound the delay of one new connection, and the total delay that remains after an abuse has ended.
+    private static readonly TimeSpan MaxDebtPerConnection = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan MaxDebtPerUser = TimeSpan.FromSeconds(5);
+
+    private readonly Lock _lock = new();
+    private readonly Dictionary<string, TimeSpan> _debts = [];
+
+    /// <summary>Leaves unpaid processor time to the next connections of a user, so that reconnecting gains nothing.</summary>
+    public void AddDebt(string user, TimeSpan debt)
+    {
+        lock (_lock)
+        {
+            debt += _debts.GetValueOrDefault(user);
+            _debts[user] = debt < MaxDebtPerUser ? debt : MaxDebtPerUser;
+        }
+    }
+
+    /// <summary>Removes and returns the part of a user's debt that one connection takes over.</summary>
+    public TimeSpan TakeDebt(string user)
+    {
+        lock (_lock)
+        {
+            if (!_debts.Remove(user, out var debt) || debt <= MaxDebtPerConnection)
+                return debt;
+            _debts[user] = debt - MaxDebtPerConnection;
+            return MaxDebtPerConnection;
+        }
+    }
+}

@@ -1,0 +1,48 @@
+// Some memory of a connection is not charged to its account: the connection's objects, Kestrel's buffers, the usage below the
+// accounting granularity, and the spare capacity of collections. This class keeps that memory small, and limits the number of
+// clients so that it fits into the heap.
+using Firecloud.Actors.Settings;
+
+namespace Firecloud.Server.Limits;
+
+/// <summary>Bounds the memory of client connections that does not count toward the shared memory limit.</summary>
+internal static class ClientOverhead
+{
+    /// <summary>The estimated maximum of uncharged bytes per connection, with the smallest read-ahead.</summary>
+    public const int BytesPerClient = 64 * 1024;
+
+    /// <summary>The number of unsent bytes from which a flush waits, so that the client is charged for its output.</summary>
+    public const int WriteBufferBytes = 4 * 1024;
+
+    /// <summary>The number of clients up to which connections keep the collections of a long pipeline for reuse.</summary>
+    public const int MaxClientsWithSpareCapacity = 256;
+
+    /// <summary>The capacity up to which a collection is never trimmed, in elements.</summary>
+    public const int SmallCapacity = 64;
+
+    private const int MinReadAheadBytes = 16 * 1024;
+    private const int MaxReadAheadBytes = 64 * 1024;
+
+    /// <summary>Returns the number of clients whose uncharged memory fits into half of the available memory.</summary>
+    /// <param name="availableBytes">The memory that is available to the runtime, in bytes.</param>
+    public static int GetMaxClients(long availableBytes) => (int)Math.Clamp(availableBytes / 2 / BytesPerClient, 1, int.MaxValue);
+
+    /// <summary>Returns the number of bytes that Kestrel may read ahead from the socket of a busy connection.</summary>
+    public static long GetReadAheadBytes(RespSettings settings) =>
+        Math.Clamp(settings.MemoryBytes / settings.MaxClients, MinReadAheadBytes, MaxReadAheadBytes);
+
+    /// <summary>Frees the spare capacity of a large list.</summary>
+    public static void Trim<T>(List<T> list)
+    {
+        if (list.Capacity > SmallCapacity)
+            list.TrimExcess();
+    }
+
+    /// <summary>Frees the spare capacity of a large dictionary that is less than a quarter full.</summary>
+    public static void Trim<TKey, TValue>(Dictionary<TKey, TValue> dictionary)
+        where TKey : notnull
+    {
+        if (dictionary.Capacity > Math.Max(SmallCapacity, 4 * dictionary.Count))
+            dictionary.TrimExcess();
+    }
+}

@@ -1,0 +1,191 @@
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Client;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Server.Ranges;
+
+/// <summary>The exception that is thrown when the node refuses a range read.</summary>
+/// <param name="result">The refusal.</param>
+internal sealed class RangeRefusedException(in OperationResult result) : Exception(result.Message)
+{
+    public OperationResult Result { get; } = result;
+}
+
+/// <summary>Reads, counts and deletes ranges of keys for one user. Keys that the user may not access are skipped.</summary>
+/// <param name="node">The local node.</param>
+/// <param name="user">The user, whose access level the caller has already checked.</param>
+/// <param name="cancellationToken">A token that stops the work.</param>
+/// <param name="flow">The flow to which the work is charged, or null for a new flow of the user.</param>
+internal sealed class UserRanges(FirecloudNode node, Principal user, CancellationToken cancellationToken, Flow? flow = null)
+{
+    /// <summary>The limit of an operation that processes its whole range.</summary>
+    public const long NoLimit = long.MaxValue;
+
+    private const int MaxConcurrentDeletes = 256;
+    private const int MinResponses = 2;
+    private const int MaxCountDelayMs = 128;
+
+    // A response in leaf order ends where the shards of another cell begin, so it can be short.
+    private const int ExtraLeafResponses = 6;
+
+    // A few keys beyond the requested count usually complete the last leaf, which saves a request.
+    private const int ExtraLeafKeys = 8;
+
+    public Principal User => user;
+
+    public Flow Flow { get; } = flow ?? new Flow(user.Name);
+
+    public CancellationToken CancellationToken => cancellationToken;
+
+    /// <summary>Reads a range as a sequence of at least one page. A page can be empty although keys remain.</summary>
+    /// <remarks>The limit also bounds the number of pages, so the sequence can end before the limit is reached.</remarks>
+    /// <param name="interval">The keys to read.</param>
+    /// <param name="limit">The maximum number of keys in all pages together, at least 1.</param>
+    /// <param name="isReverse">True to read in descending order.</param>
+    /// <param name="withValues">True to read the values.</param>
+    /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
+    public IAsyncEnumerable<RangeResponse> ReadPagesAsync(
+        KeyInterval interval,
+        long limit,
+        bool isReverse = false,
+        bool withValues = false
+    ) => ReadResponsesAsync(interval, limit, NoLimit, isReverse, withValues).Select(ThrowIfRefused);
+
+    /// <summary>Reads the first keys of a range. Fewer keys than the limit are returned only if the range has no more.</summary>
+    /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
+    public async Task<List<RangeEntry>> ReadKeysAsync(KeyInterval interval, int limit, bool isReverse = false)
+    {
+        var entries = new List<RangeEntry>();
+        for (var remaining = interval; remaining is not null && entries.Count < limit; )
+        {
+            var page = ThrowIfRefused(await ReadPageAsync(remaining, limit - entries.Count, isReverse, withValues: false));
+            entries.AddRange(page.Entries);
+            remaining = page.Remaining;
+        }
+        return entries;
+    }
+
+    /// <summary>Reads whole leaves in <see cref="LeafOrder"/>, so that a read from the next leaf repeats no key.</summary>
+    /// <remarks>
+    /// The read can end early to bound its work, or before an unavailable cell. It never does so for a user with key prefixes,
+    /// because the result must not depend on the keys of other users.
+    /// </remarks>
+    /// <param name="first">The first leaf to read.</param>
+    /// <param name="end">The leaf before which the read ends at the latest.</param>
+    /// <param name="count">The read ends with the leaf in which it reaches this number of keys.</param>
+    /// <returns>The keys, and the first leaf that was not read.</returns>
+    /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
+    public async Task<(List<RangeEntry> Entries, long End)> ReadLeavesAsync(long first, long end, int count)
+    {
+        var (entries, shards) = (new List<RangeEntry>(), node.Configuration.Shards);
+        var responses = GetMaxResponses(count) + ExtraLeafResponses;
+        for (var remaining = LeafOrder.GetInterval(first, end); remaining is not null; responses--)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            var leaf = LeafOrder.GetLeaves(remaining, shards).First;
+            var canEndEarly = user.Prefixes.Count == 0 && leaf > first;
+            if (canEndEarly && responses <= 0)
+                return EndBefore(leaf);
+            var limit = entries.Count < count ? count - entries.Count + ExtraLeafKeys : int.MaxValue;
+            var request = new RangeRequest(remaining, limit, node.Settings.RequestTimeoutMs) { InLeafOrder = true };
+            var page = await node.ReadRangeAsync(request, user, cancellationToken, Flow);
+            if (canEndEarly && page.Refusal is not null)
+                return EndBefore(leaf);
+            entries.AddRange(ThrowIfRefused(page).Entries);
+            if (entries.Count >= count)
+                end = LeafOrder.GetLeaf(entries[count - 1].Key, shards) + 1;
+            remaining = page.Remaining?.Intersect(LeafOrder.GetInterval(first, end));
+        }
+        return EndBefore(end);
+
+        (List<RangeEntry>, long) EndBefore(long next) => (entries.FindAll(e => LeafOrder.GetLeaf(e.Key, shards) < next), next);
+    }
+
+    /// <summary>Counts the keys of a range up to a limit, and returns the part of the range that was not counted.</summary>
+    /// <exception cref="RangeRefusedException">The node refused to read a page.</exception>
+    public async Task<(long Count, KeyInterval? Remaining)> CountAsync(KeyInterval interval, long limit, bool isReverse)
+    {
+        var (count, remaining) = (0L, default(KeyInterval));
+        await foreach (var page in ReadPagesAsync(interval, limit, isReverse))
+            (count, remaining) = (count + page.Entries.Count, page.Remaining);
+        return (count, remaining);
+    }
+
+    /// <summary>Returns the number of keys of all users, and the number of those that expire.</summary>
+    /// <param name="timeoutMs">The maximum time to wait for a quorum of each cell, in milliseconds.</param>
+    /// <param name="waitsForReplicas">
+    /// True to repeat the read for a short time until the replicas agree. Under continuous writes, they may never agree.
+    /// </param>
+    /// <exception cref="RangeRefusedException">A cell did not respond.</exception>
+    public async Task<(long Keys, long Expiring)> CountAllAsync(int timeoutMs, bool waitsForReplicas)
+    {
+        for (var delayMs = 1; ; delayMs *= 2)
+        {
+            var request = RangeRequest.ForStatistics(timeoutMs);
+            var page = await node.ReadRangeAsync(request, AccessPolicy.Member, cancellationToken, Flow);
+            var statistics = ThrowIfRefused(page).Statistics!;
+            if (statistics.IsCurrent || !waitsForReplicas || delayMs > MaxCountDelayMs)
+                return (statistics.Keys, statistics.Expiring);
+            await Task.Delay(TimeSpan.FromMilliseconds(delayMs), node.Time, cancellationToken);
+        }
+    }
+
+    /// <summary>Deletes the keys of a range in order, until the range ends, the limit is reached or a step fails.</summary>
+    /// <param name="interval">The keys to delete.</param>
+    /// <param name="limit">The maximum number of keys to delete, which also bounds the number of pages that are read.</param>
+    public Task<RangeDeletion> DeleteAsync(KeyInterval interval, long limit)
+    {
+        var pages = ReadResponsesAsync(interval, limit, MaxConcurrentDeletes, isReverse: false, withValues: false);
+        return PrefixDeletion.DeletePagesAsync(interval, pages, DeleteKeysAsync, progress: null, cancellationToken);
+    }
+
+    private static RangeResponse ThrowIfRefused(RangeResponse page) =>
+        page.Refusal is { } refusal ? throw new RangeRefusedException(refusal) : page;
+
+    // Returns how many responses an operation may request from the node. The work for one response is bounded, so the work of
+    // the operation is proportional to its limit even if the range holds only tombstones.
+    private static long GetMaxResponses(long limit) => MinResponses + limit / MaxConcurrentDeletes;
+
+    // A refusal is the last response, because it has no remaining interval.
+    private async IAsyncEnumerable<RangeResponse> ReadResponsesAsync(
+        KeyInterval interval,
+        long limit,
+        long maxPageKeys,
+        bool isReverse,
+        bool withValues
+    )
+    {
+        var responses = GetMaxResponses(limit);
+        for (var remaining = interval; remaining is not null && limit > 0 && responses > 0; responses--)
+        {
+            var page = await ReadPageAsync(remaining, Math.Min(limit, maxPageKeys), isReverse, withValues);
+            yield return page;
+            (remaining, limit) = (page.Remaining, limit - page.Entries.Count);
+        }
+    }
+
+    private Task<RangeResponse> ReadPageAsync(KeyInterval interval, long limit, bool isReverse, bool withValues)
+    {
+        cancellationToken.ThrowIfCancellationRequested();
+        var request = new RangeRequest(interval, (int)Math.Min(limit, int.MaxValue), node.Settings.RequestTimeoutMs)
+        {
+            IsReverse = isReverse,
+            WithValues = withValues,
+        };
+        return node.ReadRangeAsync(request, user, cancellationToken, Flow);
+    }
+
+    private Task<OperationResult[]> DeleteKeysAsync(RangeEntry[] entries)
+    {
+        cancellationToken.ThrowIfCancellationRequested();
+        var deletes = entries
+            .Select(e => new PendingCall(e.Key, ClientOperations.Delete, node.Settings.RequestTimeoutMs) { Flow = Flow })
+            .ToArray();
+        node.Submit(deletes);
+        return Task.WhenAll(deletes.Select(delete => delete.Task)).WaitAsync(cancellationToken);
+    }
+}

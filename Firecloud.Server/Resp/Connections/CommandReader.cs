@@ -1,0 +1,117 @@
+using System.Buffers;
+using Firecloud.Server.Limits;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Connections;
+
+/// <summary>Parses the input of one client within the limits of its account.</summary>
+/// <remarks>
+/// Input and output are reserved from separate pools, and a connection never waits for input memory while it holds output memory,
+/// so connections cannot deadlock.
+/// </remarks>
+internal sealed class CommandReader(ClientInput input, RespServer server, ClientAccount account)
+{
+    private const int MaxUnreservedCommands = 32;
+
+    private readonly RespParser _parser = new(server.Settings.MaxQueryBytes, CommandTable.SizeRule);
+    private readonly Reservation _largeCommand = new(account, server.InputReservations);
+    private readonly Reservation _longPipeline = new(account, server.CommandReservations);
+    private long _chargedBytes;
+    private long _unparsedBytes;
+
+    /// <summary>Gets the commands that <see cref="ParseAsync"/> has found.</summary>
+    public List<(byte[][] Arguments, string? Rejection)> Commands { get; } = [];
+
+    /// <summary>Gets the protocol error after which the connection must close, or null.</summary>
+    public string? Error => _parser.Error;
+
+    /// <summary>True if the client has sent an HTTP request. The commands that arrived with it were discarded.</summary>
+    public bool IsHttp { get; private set; }
+
+    /// <summary>Waits until more input may be read. A large command is discarded if no memory becomes free for it.</summary>
+    public async Task AdmitAsync()
+    {
+        account.ChargeRejectedInput(_parser.TakeDiscardedBytes());
+        await account.PayDebtAsync();
+        // A command that exceeds the whole memory limit gets no reservation, because its connection is evicted in any case.
+        var bytes = _parser.ExpectedBytes;
+        if (bytes < Reservation.MinBytes || bytes > server.Settings.MemoryBytes || _largeCommand.IsActive)
+            return;
+        try
+        {
+            if (await _largeCommand.TryReplaceAsync(bytes))
+                _largeCommand.BeginWaitForClient();
+            else
+                _parser.DiscardCommand(RespErrors.NoMemory);
+        }
+        catch (OperationCanceledException) when (account.IsEvicted)
+        {
+            // The next read returns immediately, and the client then receives the eviction error.
+        }
+    }
+
+    /// <summary>Parses the result of a read, and returns true if the buffer may contain more commands.</summary>
+    public async ValueTask<bool> ParseAsync(ReadOnlySequence<byte> buffer, bool isUnauthenticated)
+    {
+        var remaining = buffer;
+        // Parse one command at a time before authentication, because a login changes the limits for the commands that follow.
+        _parser.IsUnauthenticated = isUnauthenticated;
+        var hasMore = Parse(ref remaining, isUnauthenticated ? 1 : Math.Min(MaxUnreservedCommands, server.Settings.MaxPipeline));
+        if (hasMore && !isUnauthenticated && !remaining.IsEmpty)
+        {
+            // Parsed commands that wait in the gateway survive garbage collections, and the resulting pauses make the other
+            // members suspect this node. The commands therefore wait as unparsed bytes. The wait needs no timeout, because a
+            // reservation lasts at most a second.
+            var estimate = 1 + (Commands.Count * buffer.Length / (buffer.Length - remaining.Length));
+            var count = (int)Math.Min(estimate, server.Settings.MaxPipeline);
+            await _longPipeline.TryReplaceAsync(count, Timeout.InfiniteTimeSpan);
+            _longPipeline.BeginWaitForClient();
+            hasMore = Parse(ref remaining, count);
+        }
+        _unparsedBytes = remaining.Length;
+        if (!_largeCommand.IsActive)
+            account.ChargeRead(buffer.Length - _unparsedBytes);
+        else if (Commands.Count > 0)
+            _largeCommand.EndWaitForClient();
+        input.Advance(buffer, remaining, hasMore, isUnauthenticated);
+        Charge(_unparsedBytes);
+        return hasMore;
+    }
+
+    /// <summary>Frees the parsed commands after they have run.</summary>
+    public void Release()
+    {
+        _parser.Release();
+        if (Commands.Count > 0)
+            ReleaseReservations();
+        Commands.Clear();
+        Charge(Math.Max(_unparsedBytes, input.ReadAheadBytes));
+    }
+
+    public void ReleaseReservations()
+    {
+        _largeCommand.Release();
+        _longPipeline.Release();
+    }
+
+    /// <summary>Charges the client for its parsed and unparsed input, and returns false if the client has been evicted.</summary>
+    public bool Charge(long unparsedBytes) => account.SetUsage(ref _chargedBytes, unparsedBytes + _parser.RetainedBytes);
+
+    // Returns true if parsing stopped at the command limit.
+    private bool Parse(ref ReadOnlySequence<byte> buffer, int maxCommands)
+    {
+        while (Commands.Count < maxCommands)
+        {
+            if (_parser.TryRead(ref buffer, out var command) != ParseStatus.Command)
+                return false;
+            Commands.Add((command, _parser.Rejection));
+            if (!HttpGuard.IsHttp(command))
+                continue;
+            Commands.Clear();
+            IsHttp = true;
+            return false;
+        }
+        return true;
+    }
+}

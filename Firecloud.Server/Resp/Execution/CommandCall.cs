@@ -1,0 +1,210 @@
+using System.Text;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Server.Limits;
+using Firecloud.Server.Ranges;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>An invocation of a Redis command by a client, with the context that is needed to execute it.</summary>
+/// <param name="Client">The client that sent the command.</param>
+/// <param name="Spec">The definition of the command.</param>
+/// <param name="Arguments">
+/// The command name followed by its arguments. The count is checked against the command's arity before the command runs.
+/// </param>
+internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte[][] Arguments)
+{
+    private const int MaxUnmeasuredArguments = 16;
+    private const int MaxUnmeasuredValueBytes = 16 * 1024;
+
+    // Sorting this many arguments takes about one slice.
+    private const int MaxInlineArguments = 4096;
+
+    // Stands in for an empty or oversized key. Such a request is always refused, so this placeholder is never sent.
+    private static readonly Key PlaceholderKey = new([0]);
+
+    private RespRequest? _lastRequest;
+    private string? _violation;
+
+    /// <summary>Gets or sets the response, which is valid after the command's operations have completed.</summary>
+    public ResponseWriter Response { get; set; } = static _ => { };
+
+    /// <summary>Gets the first of the command's operations, which form a linked list.</summary>
+    public RespRequest? FirstRequest { get; private set; }
+
+    /// <summary>Gets or sets the message that the command publishes, or null.</summary>
+    public PendingMessage? Message { get; set; }
+
+    /// <summary>Gets or sets the form in which a group evaluates the command, or null if it has none yet.</summary>
+    public StoreCommand? Command { get; set; }
+
+    /// <summary>Gets or sets the commands of an EXEC that have not yet been written to the audit log.</summary>
+    public IReadOnlyList<CommandCall>? Queued { get; set; }
+
+    /// <summary>True if a script has called the command. The limits of the script then bound the response.</summary>
+    public bool IsInScript { get; init; }
+
+    /// <summary>The error with which the command was rejected before it was planned, or null.</summary>
+    public string? Rejection { get; set; }
+
+    /// <summary>True if the command was rejected, so that it has changed nothing.</summary>
+    public bool IsRejected => Rejection is not null;
+
+    /// <summary>
+    /// The keys and channels that a script has written in its latest complete run, or null if there is no such run.
+    /// </summary>
+    public IReadOnlyList<byte[]>? WrittenKeys { get; set; }
+
+    /// <summary>
+    /// Gets the keys or channels that the command may have written, or null if it does not write. The list is empty if any key
+    /// may have changed.
+    /// </summary>
+    public IEnumerable<byte[]>? ChangedKeys =>
+        Spec.HasChannel ? Arguments.Skip(1).Take(1)
+        : Spec.Flags.HasFlag(CommandFlags.Write) ? Spec.Keys.GetKeys(Arguments)
+        : WrittenKeys is { Count: > 0 } ? WrittenKeys
+        : null;
+
+    /// <summary>Gets the node's Redis protocol server.</summary>
+    public ServerContext Server => Client.Server;
+
+    /// <summary>Gets the session state of the client.</summary>
+    public RespSession Session => Client.Session;
+
+    /// <summary>Gets the account that pays for the command. Handlers use <see cref="RunStepsAsync"/> instead.</summary>
+    public ClientAccount Account => Client.Account;
+
+    /// <summary>Gets the number of arguments, including the command name.</summary>
+    public int Count => Arguments.Length;
+
+    /// <summary>True if this is an admin command, which requires the admin permission and is written to the audit log.</summary>
+    public bool IsAdmin =>
+        Spec.Flags.HasFlag(CommandFlags.Admin)
+        || (Spec.AdminSubcommands.Count > 0 && Count > 1 && Spec.AdminSubcommands.Any(name => Is(1, name)));
+
+    /// <summary>Gets the argument at the given index. Index 0 is the command name.</summary>
+    public byte[] this[int index] => Arguments[index];
+
+    /// <summary>Returns the argument at the given index, decoded as UTF-8.</summary>
+    public string Text(int index) => Encoding.UTF8.GetString(Arguments[index]);
+
+    /// <summary>Returns true if the argument at the given index equals the word, ignoring ASCII case.</summary>
+    public bool Is(int index, string word) => Is(Arguments[index], word);
+
+    /// <summary>Returns true if the argument equals the word, ignoring ASCII case.</summary>
+    public static bool Is(ReadOnlySpan<byte> argument, string word) => Ascii.EqualsIgnoreCase(argument, word);
+
+    /// <summary>Parses the argument at the given index as a 64-bit integer.</summary>
+    public bool TryGetInteger(int index, out long number) => RespNumber.TryParse(Arguments[index], out number);
+
+    /// <summary>Returns the memory of the arguments, in bytes.</summary>
+    public long GetSize() => Arguments.Sum(static argument => (long)argument.Length + RespParser.ArgumentOverheadBytes);
+
+    /// <summary>Returns the cost of one step of the command, which is negligible only for a small command on keys.</summary>
+    /// <param name="valueBytes">An upper bound for the size of the values that the step processes.</param>
+    public StepCost GetStepCost(long valueBytes = 0) =>
+        Count > MaxInlineArguments ? StepCost.High
+        : Count > MaxUnmeasuredArguments || valueBytes > MaxUnmeasuredValueBytes ? StepCost.Normal
+        : Spec.Keys.First == 0 || (Spec.Flags & (CommandFlags.Fast | CommandFlags.Write)) == 0 ? StepCost.Normal
+        : StepCost.Negligible;
+
+    /// <summary>Runs a long computation as one step for each item, so that other clients can run between the steps.</summary>
+    /// <exception cref="TimeoutException">A step that can be refused did not get a turn in the work queue.</exception>
+    public async Task RunStepsAsync<T>(IEnumerable<T> items, bool canRefuse, Action<T> step)
+    {
+        foreach (var item in items)
+        {
+            await Account.PayDebtAsync();
+            using (await Account.BeginStepAsync(StepCost.Normal, canRefuse))
+                step(item);
+        }
+    }
+
+    /// <summary>Returns the range operations of the client's user.</summary>
+    public UserRanges CreateRanges(CancellationToken stop) => new(Server.Node, Session.User!, stop, Account.Flow);
+
+    /// <summary>
+    /// Runs a handler that reads ranges, and converts a refused read to an error response. The handler stops when the server
+    /// stops or closes the connection. A handler that only reads also stops soon after the client's input has ended.
+    /// </summary>
+    public async Task<ResponseWriter> RunOnRangesAsync(Func<CommandCall, UserRanges, Task<ResponseWriter>> run)
+    {
+        var readsStopped = Spec.IsSlowRead ? Account.ReadsStopped : CancellationToken.None;
+        using var stop = CancellationTokenSource.CreateLinkedTokenSource(Server.Stopping, Account.Terminated, readsStopped);
+        try
+        {
+            return await run(this, CreateRanges(stop.Token));
+        }
+        catch (RangeRefusedException e)
+        {
+            return Responses.Fail(RespErrors.FromResult(Spec.Name, e.Result));
+        }
+        catch (Exception e)
+            when (e is TimeoutException || (e is OperationCanceledException && readsStopped.IsCancellationRequested))
+        {
+            return Responses.Fail(Responses.NoTurn(this));
+        }
+    }
+
+    /// <summary>Runs the command's handler, which adds the operations and sets the response.</summary>
+    public void Plan()
+    {
+        Response = Spec.Plan!(this);
+        if (_violation is null)
+            return;
+        FirstRequest = null;
+        Fail(OperationResult.Refused(RefusalCode.BadRequest, _violation));
+    }
+
+    /// <summary>Replaces the response with the error for a result that is refused or unknown.</summary>
+    public void Fail(in OperationResult result) =>
+        Response = Responses.Fail(
+            Queued is not null && result.Reason == RefusalCode.BadRequest
+                ? $"EXECABORT Transaction discarded because of: {result.Message}"
+                : RespErrors.FromResult(Spec.Name, result)
+        );
+
+    /// <summary>Returns the use that one of the command's operations makes of its key.</summary>
+    public KeyUse GetUse(RespRequest request) =>
+        new(request.Key, !request.Operation.IsRead, !request.Operation.IsBlind && !Spec.IgnoresValues);
+
+    /// <summary>Adds an operation to the command. A key or value that violates a size limit fails the whole command.</summary>
+    /// <param name="key">The key to operate on.</param>
+    /// <param name="operation">The operation to perform on the key.</param>
+    public RespRequest Submit(byte[] key, Operation operation) =>
+        SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.Validate(key, operation.Value?.Length ?? 0));
+
+    /// <summary>Adds a write that depends on the results of the command's earlier operations.</summary>
+    /// <param name="key">The key that may be written.</param>
+    /// <param name="createOperation">
+    /// Returns the operation, or null to leave the key unchanged. The operation may depend on whether the key exists, but must
+    /// replace or delete its whole value unless the command also reads the key.
+    /// </param>
+    public RespRequest SubmitDependent(byte[] key, Func<Operation?> createOperation) =>
+        SubmitOrRefuse(key, Operation.Delete(), Server.Node.Settings.Limits.Validate(key, 0), createOperation);
+
+    /// <summary>Adds an operation on a lock to the command, as <see cref="Submit"/> does for a data key.</summary>
+    /// <param name="name">The name of the lock.</param>
+    /// <param name="operation">The operation to perform on the key that stores the lock.</param>
+    public RespRequest SubmitToLock(byte[] name, Operation operation)
+    {
+        var key = LockNames.ToKey(name);
+        return SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.ValidateKeyOrLock(key, operation.Value?.Length ?? 0));
+    }
+
+    private RespRequest SubmitOrRefuse(byte[] key, Operation operation, string? violation, Func<Operation?>? create = null)
+    {
+        _violation ??= violation;
+        var name = violation is null ? new Key(key) : PlaceholderKey;
+        var request = new RespRequest(Client.Batch, Spec, name, operation, Server.Node.Settings.RequestTimeoutMs)
+        {
+            Flow = Account.Flow,
+            CreateOperation = create,
+        };
+        FirstRequest ??= request;
+        _lastRequest?.Next = request;
+        return _lastRequest = request;
+    }
+}

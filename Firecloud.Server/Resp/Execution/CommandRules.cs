@@ -1,0 +1,127 @@
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>
+/// Validates a command before it runs. Arity, authentication and permissions are checked in the same order as in Redis.
+/// Firecloud's limit on the number of keys is checked last.
+/// </summary>
+internal static class CommandRules
+{
+    /// <summary>The maximum length of an argument of a command that has no keys and carries no values, in bytes.</summary>
+    public const int MaxOptionBytes = RespParser.MaxLineLength;
+
+    /// <summary>
+    /// The maximum number of arguments of a command, including its name. It bounds the time that a single step can take. An
+    /// inline command is too short to exceed it.
+    /// </summary>
+    public const int MaxArguments = 32 * 1024;
+
+    /// <summary>Returns the error for a command whose announced sizes exceed a limit, or null.</summary>
+    public static string? ValidateSize(CommandSpec? spec, long count, long bytes)
+    {
+        var subject = spec?.Name ?? "An unknown command";
+        if (count > MaxArguments)
+            return $"ERR {subject} was called with {count} arguments, but the limit is {MaxArguments}. Split it into several commands.";
+        return bytes > MaxOptionBytes && (spec is null || HasOnlyOptions(spec))
+            ? $"ERR {subject} was called with an argument of {bytes} bytes, but the limit is {MaxOptionBytes}. Use a shorter argument."
+            : null;
+    }
+
+    /// <summary>Returns the error with which the command must be rejected, or null if the command may run.</summary>
+    public static string? GetRejectionReason(CommandCall call)
+    {
+        var spec = call.Spec;
+        if (!spec.AcceptsArgumentCount(call.Count))
+            return RespErrors.WrongArity(spec.LowerName);
+        // A subscribed RESP2 client cannot distinguish responses from published messages, so most commands are not allowed in
+        // that state.
+        if (
+            call.Session.Protocol == 2
+            && call.Client.Notifications.SubscriptionCount > 0
+            && !(spec.Group == "pubsub" && spec.Name.EndsWith("SUBSCRIBE", StringComparison.Ordinal))
+            && spec.Name is not ("PING" or "QUIT" or "RESET")
+        )
+        {
+            return $"ERR Can't execute '{spec.LowerName}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
+        }
+        if (Authorize(call) is { } denied)
+            return denied;
+        if (
+            spec.Group == CommandSpec.ScriptingGroup
+            && !(call.Server.Settings.Scripts.IsEnabled && call.Session.User!.MayRunScripts)
+        )
+            return $"NOPERM User {call.Session.User!.Name} has no permissions to run the '{spec.LowerName}' command. Scripts need firecloud.resp.scripts.enabled and a user without /no-scripts.";
+        if (GetDatabaseError(call) is { } wrongDatabase)
+            return wrongDatabase;
+        // A script is refused with its own error if it has too many keys.
+        var hasKeyCount = spec.Keys.CountAt > 0 && !spec.RunsScript;
+        if (spec.Keys.Last >= 0 && !hasKeyCount)
+            return null;
+        var keyCount = hasKeyCount
+            ? spec.Keys.GetKeys(call.Arguments).Count()
+            : (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
+        return keyCount > Transaction.MaxKeys
+            ? $"ERR {spec.Name} was called with {keyCount} keys, but the limit is {Transaction.MaxKeys}. Use fewer keys per command."
+            : null;
+    }
+
+    // Some clients continue after a refused SELECT, and would then use database 0 in place of the one that they selected.
+    private static string? GetDatabaseError(CommandCall call)
+    {
+        var (spec, session) = (call.Spec, call.Session);
+        if (session.Database != 0 && UsesKeys(spec))
+            return $"ERR {spec.Name} was refused, because this connection selected database {session.Database}, but Firecloud"
+                + " has only database 0. Send SELECT 0 first.";
+        if (session.Transaction is null || spec.Name != "SELECT" || !call.TryGetInteger(1, out var database) || database == 0)
+            return null;
+        var error = RespErrors.NoSuchDatabase(database);
+        return RespErrors.IsRaisedByRedis(error) ? null : error;
+    }
+
+    private static bool UsesKeys(CommandSpec spec) =>
+        !spec.Keys.IsEmpty
+        || (
+            (spec.Flags & (CommandFlags.Write | CommandFlags.ReadOnly)) != 0
+            && spec.Group != "pubsub"
+            && spec.Name != "FIRECLOUD.UNWATCH"
+        );
+
+    // Handlers decode, copy and compare their options, so the length is bounded here for all of them.
+    private static bool HasOnlyOptions(CommandSpec spec) =>
+        spec.Keys.IsEmpty
+        && spec.Name is not ("PING" or "ECHO")
+        && spec.Group is not (CommandSpec.ScriptingGroup or "pubsub" or CommandSpec.UnsupportedGroup);
+
+    // Checks the user's rights for a command. Commands inside MULTI and scripts are also checked here, before they are queued or
+    // run.
+    private static string? Authorize(CommandCall call)
+    {
+        var (spec, user) = (call.Spec, call.Session.User);
+        var required =
+            spec.Flags.HasFlag(CommandFlags.NoAuth) ? AccessLevel.None
+            : call.IsAdmin ? AccessLevel.Admin
+            : spec.Flags.HasFlag(CommandFlags.Write) ? AccessLevel.Write
+            : spec.Name is "PING" or "INFO" ? AccessLevel.Status
+            : AccessLevel.Read;
+        var decision = AccessPolicy.Authorize(user, required);
+        if (decision == AccessDecision.Allowed)
+            return user is { Prefixes.Count: > 0 } ? AuthorizeKeys(user, required, call) : null;
+        if (user is null)
+            return RespErrors.NotLoggedIn;
+        var isSubcommand = call.IsAdmin && spec.AdminSubcommands.Count > 0;
+        var command = isSubcommand ? $"{spec.LowerName}|{call.Text(1).ToLowerInvariant()}" : spec.LowerName;
+        var error = $"NOPERM User {user.Name} has no permissions to run the '{command}' command";
+        return decision == AccessDecision.Unauthenticated ? $"{error}. {AccessPolicy.Remedy}" : error;
+    }
+
+    private static string? AuthorizeKeys(Principal user, AccessLevel required, CommandCall call) =>
+        call.Spec.HasChannel && AccessPolicy.Authorize(user, required, call[1]) != AccessDecision.Allowed
+            ? ChannelNames.NoPermission
+        : call.Spec.Keys.GetKeys(call.Arguments).All(key => AccessPolicy.Authorize(user, required, key) == AccessDecision.Allowed)
+            ? null
+        : "NOPERM No permissions to access a key";
+}

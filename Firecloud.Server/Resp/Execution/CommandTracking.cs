@@ -1,0 +1,35 @@
+using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>Reports the keys of commands to the client's <see cref="ClientTracking"/>, if tracking is on.</summary>
+internal static class CommandTracking
+{
+    /// <summary>Records the keys that a command is about to read. Must be called for every command, in order.</summary>
+    public static void RecordReads(CommandCall call)
+    {
+        if (call.Client.Notifications.Tracking is not { } tracking)
+            return;
+        var (name, transaction) = (call.Spec.Name, call.Session.Transaction);
+        if (transaction is null ? name is "MULTI" or "CLIENT" && !call.IsRejected : name is not ("EXEC" or "DISCARD"))
+            return;
+        if (!tracking.TakeCachingDecision() || call.IsRejected || name == "DISCARD")
+            return;
+        foreach (var read in transaction?.Calls ?? [call])
+        {
+            if (read.Spec.Flags.HasFlag(CommandFlags.ReadOnly) || read.Spec.RunsScript)
+                tracking.OnRead(read.Spec.Keys.GetKeys(read.Arguments));
+        }
+    }
+
+    /// <inheritdoc cref="ClientTracking.WriteOwnInvalidations" path="/summary"/>
+    public static void WriteOwnInvalidations(CommandCall call, RespWriter writer) =>
+        call.Client.Notifications.Tracking?.WriteOwnInvalidations(GetWrites(call), call.Queued is not null, writer);
+
+    private static IEnumerable<byte[]>[] GetWrites(CommandCall call) =>
+        call.IsRejected ? []
+        : call.Queued is { } queued ? [.. queued.SelectMany(GetWrites)]
+        : call.ChangedKeys is { } keys ? [keys]
+        : [];
+}

@@ -1,0 +1,69 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>An EXEC, which evaluates its queued commands as one unit unless a watched key has changed.</summary>
+internal sealed class ExecCommand : StoreCommand
+{
+    private static readonly OperationResult WatchedKeyChanged = new(ResultKind.Done) { Outcome = Outcome.NotMatched };
+
+    private readonly List<StoreCommand> _commands;
+    private readonly WatchedKeys? _watched;
+
+    /// <param name="call">The EXEC command.</param>
+    /// <param name="commands">The queued commands, whose keys have been authorized.</param>
+    /// <param name="watched">The keys that must not have changed, or null.</param>
+    public ExecCommand(CommandCall call, List<StoreCommand> commands, WatchedKeys? watched)
+        : base(call)
+    {
+        (_commands, _watched) = (commands, watched);
+        foreach (var command in commands)
+        {
+            Keys.AddRange(command.Keys);
+            Bytes += command.Bytes;
+            UndeclaredKeys ??= command.UndeclaredKeys;
+            MayUseAnyKey |= command.MayUseAnyKey;
+            Publishes |= command.Publishes;
+        }
+        foreach (var key in watched?.Keys ?? [])
+            Declare(new KeyUse(key, MayWrite: false, NeedsValue: false), 0);
+    }
+
+    /// <inheritdoc/>
+    public override IEnumerable<PendingMessage> Messages => _commands.SelectMany(command => command.Messages);
+
+    /// <inheritdoc/>
+    public override ResponseWriter Response =>
+        writer =>
+        {
+            Call.Queued = null; // Each element is audited when it is written.
+            writer.Array(_commands.Count);
+            foreach (var command in _commands)
+            {
+                command.Call.Response = command.Response;
+                Call.Client.AddResponseElement(command.Call);
+            }
+        };
+
+    /// <inheritdoc/>
+    public override async ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline)
+    {
+        if (_watched?.HasAnyChanged(workspace) == true)
+        {
+            Abort = WatchedKeyChanged;
+            return 0;
+        }
+        var bytes = 0L;
+        for (var i = 0; i < _commands.Count; i++)
+        {
+            bytes += await _commands[i].EvaluateAsync(workspace, pipeline);
+            Abort = workspace.Violation;
+            if (!pipeline.Admit(this, bytes, expectedBytes: bytes * _commands.Count / (i + 1)))
+                return 0;
+        }
+        Publishes = _commands.Exists(command => command.Publishes);
+        return bytes;
+    }
+}

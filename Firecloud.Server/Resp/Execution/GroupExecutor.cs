@@ -1,0 +1,94 @@
+using System.Collections.Concurrent;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>
+/// Hosts the <see cref="CommandGroup"/> state machines of a node, which run every pipeline, EXEC, script and command with several
+/// keys. The class is thread-safe.
+/// </summary>
+/// <param name="server">The server whose node executes the operations.</param>
+internal sealed class GroupExecutor(ServerContext server)
+{
+    private readonly ConcurrentDictionary<string, GroupQueue> _queuesByUser = new(StringComparer.Ordinal);
+
+    // Timeouts use the system clock, like those of other requests.
+    private readonly TransactionContext _context = new(
+        () => TimeProvider.System.MonotonicMs(),
+        RandomId.Next128,
+        () => server.Node.Limits,
+        () => server.Node.Cells.Placement.Map
+    );
+
+    /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>
+    public long CreatePriority() => _context.CreatePriority(server.Time.UnixMs());
+
+    /// <summary>Runs a pipeline after the earlier ones of the same user that share a key with it.</summary>
+    public void Submit(RespPipeline pipeline)
+    {
+        var user = pipeline.Client.Account.Flow.Principal;
+        var queue = _queuesByUser.GetOrAdd(
+            user,
+            static (_, state) => new GroupQueue(state._context, state.RequestTimeoutMs),
+            (_context, server.Node.Settings.RequestTimeoutMs)
+        );
+        CommandGroup? group;
+        lock (queue)
+            group = queue.Add(pipeline);
+        if (group is not null)
+            _ = RunAsync(queue, group, user);
+    }
+
+    /// <summary>Submits the requests of a phase before it returns, and completes when all of them have a result.</summary>
+    public Task SendAsync(Phase phase, Flow flow)
+    {
+        var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var requests = new List<PendingRequest>(phase.Requests.Count);
+        phase.Start(requests.Add, flow, done.SetResult);
+        server.Node.Submit(requests);
+        return done.Task;
+    }
+
+    private async Task RunAsync(GroupQueue queue, CommandGroup group, string user)
+    {
+        // The requests of a single connection are discarded when it ends, but its locks must still be removed.
+        var sharedFlow = new Flow(user);
+        var flow = group.Pipelines is [RespPipeline only] ? only.Client.Account.Flow : sharedFlow;
+        try
+        {
+            foreach (var phase in group.Run(phases => _ = FinishAsync(phases, sharedFlow)))
+            {
+                if (phase == Phase.Evaluation)
+                    await ((RespPipeline)group.Current.Pipeline).EvaluateAsync(
+                        (StoreCommand)group.Current.Command,
+                        group.Workspace
+                    );
+                else if (phase == Phase.Publication)
+                    await MessagePublisher.SendAsync(server, [.. group.Publishers.SelectMany(c => ((StoreCommand)c).Messages)]);
+                else
+                    await SendAsync(phase, phase.IsCancellable ? flow : sharedFlow);
+            }
+        }
+        catch (Exception e)
+        {
+            foreach (var pipeline in group.Pipelines)
+                ((RespPipeline)pipeline).Fail(e);
+        }
+        List<CommandGroup> ready;
+        lock (queue)
+            ready = queue.Remove(group);
+        // A group without store operations completes synchronously, so starting it here could overflow the stack.
+        foreach (var next in ready)
+            _ = Task.Run(() => RunAsync(queue, next, user));
+    }
+
+    private async Task FinishAsync(IEnumerator<Phase> phases, Flow flow)
+    {
+        do await SendAsync(phases.Current, flow);
+        while (phases.MoveNext());
+    }
+}

@@ -1,0 +1,42 @@
+using Firecloud.Actors.Settings;
+using Firecloud.Server.Resp.Push;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>The client that has sent a command. The interface exposes no input or output.</summary>
+internal interface IClientContext : IPushClient
+{
+    ServerContext Server { get; }
+
+    RespSession Session { get; }
+
+    ClientNotifications Notifications { get; }
+
+    /// <summary>Gets the commands that have not run yet. Handlers use <see cref="CommandCall.Submit"/> instead.</summary>
+    RespBatch Batch { get; }
+
+    /// <summary>Closes the connection after the current response has been written.</summary>
+    void Close();
+
+    /// <summary>Marks the connection as authenticated as the given user.</summary>
+    /// <returns>Null on success. If the client limit has been reached, returns an error and closes the connection.</returns>
+    string? LogIn(Principal user);
+
+    /// <summary>Returns the connection to the unauthenticated state.</summary>
+    void LogOut();
+
+    /// <summary>Awaits an operation, such as a password check, that may run before the client has authenticated.</summary>
+    /// <param name="operation">
+    /// The operation to await. Its token is canceled if the client disconnects or exceeds the input limit for unauthenticated
+    /// clients.
+    /// </param>
+    Task<T> RunWhileReadingAsync<T>(Func<CancellationToken, Task<T>> operation);
+
+    /// <summary>Charges the client for the memory that a non-pipelined command holds until its response is written.</summary>
+    /// <param name="bytes">The total number of bytes that the command retains.</param>
+    /// <returns>False if the client has been evicted, in which case the command must stop.</returns>
+    bool ChargeRetainedBytes(long bytes);
+
+    /// <summary>Adds an element of the array whose header is being written. Each element is written as a separate step.</summary>
+    void AddResponseElement(CommandCall element);
+}

@@ -1,0 +1,79 @@
+using Firecloud.Protocol.PubSub;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>A message of a PUBLISH command, with its result.</summary>
+/// <param name="client">The connection that has received the command.</param>
+/// <param name="message">The message.</param>
+internal sealed class PendingMessage(IClientContext client, ChannelMessage message)
+{
+    public IClientContext Client => client;
+
+    public ChannelMessage Message => message;
+
+    /// <summary>Gets or sets the number of receivers in the cluster, or null if the message has not been sent.</summary>
+    public int? Receivers { get; set; }
+}
+
+/// <summary>Sends the messages of a committed group to the subscribers at all nodes.</summary>
+internal static class MessagePublisher
+{
+    // Messages are sent in parts of about this size, which bounds the time of one step and the memory of one reservation.
+    private const int PartBytes = 128 * 1024;
+
+    /// <summary>Sends the messages of one user in order, and sets their receiver counts.</summary>
+    public static async Task SendAsync(ServerContext server, List<PendingMessage> messages)
+    {
+        var nodes = server.Node.Configuration.Placement.Map.LiveCells.Sum(cell => cell.Members.Count());
+        for (int start = 0, end; start < messages.Count; start = end)
+        {
+            var (first, bytes) = (messages[start].Client, 0L);
+            for (end = start; end < messages.Count && bytes < PartBytes; end++)
+                bytes += messages[end].Message.Size;
+            if (!await TryReserveAsync(first, bytes))
+            {
+                messages.RemoveRange(0, start);
+                messages.RemoveAll(message => message.Client == first);
+                end = 0;
+                continue;
+            }
+            var part = messages[start..end];
+            part.ForEach(pending => pending.Client.Account.ChargeForwarding(pending.Message.Size * (nodes - 1L)));
+            await SendPartAsync(server, part, first, bytes);
+        }
+    }
+
+    // A connection that has ended does not wait, so that reconnecting does not increase the number of queued messages.
+    private static async Task<bool> TryReserveAsync(IClientContext client, long bytes)
+    {
+        try
+        {
+            await client.Account.PayDebtAsync();
+            var pool = client.Server.PublishReservations;
+            return await pool.TryAcquireAsync(client.Account.Flow, bytes, Timeout.InfiniteTimeSpan, client.Account.Terminated);
+        }
+        catch (OperationCanceledException)
+        {
+            return false;
+        }
+    }
+
+    private static async Task SendPartAsync(ServerContext server, List<PendingMessage> part, IClientContext payer, long bytes)
+    {
+        var (user, step) = (payer.Account.Flow.Principal, payer.Account.BeginStep());
+        try
+        {
+            var publication = new Publication(user, part.ConvertAll(pending => pending.Message));
+            server.Node.Publish(publication);
+            var localDelivery = server.Channels.DeliverAsync(user, publication.Messages);
+            step.End();
+            var (local, remote) = (await localDelivery, await publication.Task);
+            for (var i = 0; i < part.Count; i++)
+                part[i].Receivers = local[i] + remote[i];
+        }
+        finally
+        {
+            server.PublishReservations.Release(user, bytes);
+        }
+    }
+}

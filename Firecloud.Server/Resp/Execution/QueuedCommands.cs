@@ -1,0 +1,87 @@
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>The commands that a client has queued between MULTI and EXEC.</summary>
+internal sealed class QueuedCommands(IClientContext client)
+{
+    // A placeholder definition that is passed to the audit log when a command is queued. The placeholder has no write or admin
+    // flag, so the command is not audited until EXEC runs it.
+    private static readonly CommandSpec Queued = new("QUEUED", -1, CommandFlags.None) { Summary = "", Group = "" };
+
+    private readonly List<CommandCall> _calls = [];
+    private int _keyArguments;
+    private long _bytes;
+    private long _chargedBytes;
+
+    /// <summary>Gets the number of queued commands.</summary>
+    public int Count => _calls.Count;
+
+    /// <summary>Gets the queued commands in the order in which the client sent them.</summary>
+    public IReadOnlyList<CommandCall> Calls => _calls;
+
+    /// <summary>True if a command was rejected while queuing, in which case EXEC aborts the transaction.</summary>
+    public bool IsRefused { get; private set; }
+
+    /// <summary>Queues a command, or marks the transaction as failed if the command is not allowed.</summary>
+    /// <param name="call">The command to queue.</param>
+    /// <param name="error">
+    /// The error that the caller found when it validated the command, or null if the command is valid.
+    /// </param>
+    /// <returns>The call to audit. Its response is QUEUED or an error.</returns>
+    public CommandCall Add(CommandCall call, string? error)
+    {
+        error ??= GetRejectionReason(call);
+        if (error is not null)
+        {
+            Refuse();
+            call.Response = Responses.Fail(error);
+            return call;
+        }
+        if (!IsRefused)
+            _calls.Add(call);
+        client.Account.SetUsage(ref _chargedBytes, IsRefused ? 0 : _bytes);
+        return call with { Spec = Queued, Response = writer => writer.Simple("QUEUED") };
+    }
+
+    private string? GetRejectionReason(CommandCall call)
+    {
+        var (spec, settings) = (call.Spec, call.Server.Settings);
+        if (spec.GetPlan(call) is null || call.IsAdmin || spec.Group is "firecloud" or CommandSpec.UnsupportedGroup)
+            return $"ERR {spec.Name} is not allowed inside a transaction.";
+        // EXEC creates a request for each key argument, which takes much more memory than the argument.
+        _keyArguments += spec.Keys.GetKeys(call.Arguments).Count();
+        if (_keyArguments > CommandRules.MaxArguments)
+            return $"ERR The commands of the transaction have {_keyArguments} key arguments, but the limit is {CommandRules.MaxArguments}. Split it into smaller ones.";
+        _bytes += call.GetSize();
+        return _calls.Count >= CommandRules.MaxArguments
+                ? $"ERR A transaction can contain at most {CommandRules.MaxArguments} commands. Split it into smaller ones."
+            : _bytes > settings.MaxQueryBytes
+                ? $"ERR A transaction can contain at most {settings.MaxQueryBytes} bytes (firecloud.advanced.resp.max-query-buffer)."
+            : null;
+    }
+
+    /// <summary>Discards the queued commands and makes EXEC abort.</summary>
+    public void Refuse()
+    {
+        IsRefused = true;
+        _calls.Clear();
+        Release();
+    }
+
+    /// <summary>Releases the memory that is charged for the commands.</summary>
+    public void Release() => client.Account.SetUsage(ref _chargedBytes, 0);
+
+    /// <summary>Plans the commands for EXEC, and charges their memory to the client's batch.</summary>
+    public async ValueTask<List<StoreCommand>> PlanAsync()
+    {
+        client.Batch.ChargeQueuedBytes(_bytes);
+        List<StoreCommand> commands = [];
+        foreach (var call in _calls)
+        {
+            // Small commands are measured too, because they are not admitted one at a time.
+            using var step = await call.Account.BeginStepAsync(call.GetStepCost(valueBytes: long.MaxValue));
+            call.Plan();
+            commands.Add(call.Command ?? new PlannedCommand(call) { IsInExec = true });
+        }
+        return commands;
+    }
+}

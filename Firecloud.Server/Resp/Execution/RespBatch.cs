@@ -1,0 +1,286 @@
+// A batch holds the commands that a connection has received together. They take effect in the order sent, either as operations
+// that are sent directly to the owners one after another, or as a pipeline in the GroupExecutor. For an unordered user, the
+// operations whose keys no other command of the batch uses are sent concurrently, before the pipeline.
+//
+// A write with an unknown outcome could still take effect after later commands, so the next batch fences it first.
+using System.IO.Pipelines;
+using System.Runtime.InteropServices;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Server.Limits;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>The planned commands of one connection that use the store and have not run yet.</summary>
+/// <param name="client">The connection.</param>
+/// <param name="smallBatchScheduler">
+/// The scheduler on which the connection continues after a small batch. Other batches continue on the thread pool.
+/// </param>
+internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchScheduler)
+{
+    private const long MaxExpectedBytes = 4 << 20;
+    private const int MaxSmallCount = 64;
+    private const int MaxShortSequence = 3;
+    private const int MinBusyConnections = 24;
+
+    // A group writes two records for each key, so it loses its advantage for writes with fewer connections.
+    private const int WriteCostFactor = 3;
+
+    private readonly List<CommandCall> _calls = [];
+    private readonly List<RespRequest> _direct = [];
+    private readonly Dictionary<Key, int> _useCounts = [];
+    private volatile TaskCompletionSource? _completion;
+    private volatile bool _isAbandoned;
+    private UnknownWrite? _writeToFence;
+    private RespRequest[]? _sequence; // The direct operations, if each is sent only when the previous one is done.
+    private bool _hasWrites;
+    private int _operationCount;
+    private int _pendingCount;
+    private long _bytes;
+    private long _queuedBytes; // The size of the commands that were queued for the batch's EXECs.
+    private long _expectedBytes; // The size of the large values that the commands may read.
+
+    /// <summary>True if the batch must run before more commands are added.</summary>
+    public bool IsFull =>
+        _operationCount >= Server.Settings.MaxPipeline
+        || _expectedBytes + _queuedBytes >= Math.Min(MaxExpectedBytes, Server.Settings.MaxOutputBytes / 4);
+
+    /// <summary>Gets the total size of the values that the responses retain, in bytes.</summary>
+    public long Bytes => Interlocked.Read(ref _bytes);
+
+    private ServerContext Server => client.Server;
+
+    private bool IsOrdered => client.Session.User is not { IsUnordered: true };
+
+    /// <summary>Adds a planned command, unless it needs neither a key nor the delivery of a message.</summary>
+    public void Add(CommandCall call)
+    {
+        if (call is { FirstRequest: null, Message: null, Command: null })
+            return;
+        var (expectedBefore, command) = (_expectedBytes, call.Command);
+        HashSet<Key>? largeKeys = null;
+        for (var request = call.FirstRequest; request is not null; request = request.Next)
+            AddUse(call.GetUse(request), request.Operation.Value?.Length ?? 0, ref largeKeys);
+        foreach (var use in CollectionsMarshal.AsSpan(command?.Keys))
+            AddUse(use, 0, ref largeKeys);
+        if (_expectedBytes - expectedBefore is var bytes && bytes > Server.Settings.MaxOutputBytes)
+        {
+            _expectedBytes = expectedBefore;
+            call.Fail(RespPipeline.CreateSizeRefusal(Server, "read", bytes));
+            return;
+        }
+        _operationCount += call.FirstRequest is null ? 1 : 0;
+        _calls.Add(call);
+    }
+
+    /// <summary>Takes over the charge for the commands that an EXEC of this batch runs.</summary>
+    public void ChargeQueuedBytes(long bytes) => client.Account.SetUsage(ref _queuedBytes, _queuedBytes + bytes);
+
+    /// <summary>Runs the commands and sets their responses.</summary>
+    /// <returns>A task that is canceled if the batch is abandoned.</returns>
+    public Task RunAsync() =>
+        _calls switch
+        {
+            [] => Task.CompletedTask,
+            [var only] when IsDirect(only) && _writeToFence is null && _expectedBytes < Reservation.MinBytes => SendDirectAsync(
+                only
+            ),
+            _ => RunInStepsAsync(),
+        };
+
+    /// <summary>Ensures that no earlier write of the connection can still take effect.</summary>
+    /// <returns>The refusal for the next command if that is not possible now, or null.</returns>
+    public async Task<OperationResult?> FenceAsync()
+    {
+        if (_writeToFence is not { } write)
+            return null;
+        var fence = Phase.CreateFence(write, Server.Node.Settings.RequestTimeoutMs);
+        await Server.Groups.SendAsync(fence, client.Account.Flow).WaitAsync(client.Account.Terminated);
+        if (fence.IsDone)
+        {
+            _writeToFence = null;
+            return null;
+        }
+        // On a new connection, the client can use the cells that are still available.
+        if (Server.Node.Configuration.Placement.HasOtherCells)
+            client.Close();
+        var cell = Server.Node.Cells.Placement.Map is { Cells.Count: > 1 } map ? $" in cell {map.Locate(write.Key).Cell}" : "";
+        var reason = fence.Results[0].Reason;
+        return OperationResult.Refused(
+            reason is RefusalCode.None ? RefusalCode.NoQuorum : reason,
+            "An earlier write of this connection has an unknown outcome and could still take effect, because its key"
+                + $"{cell} is unavailable. Nothing was written. Retry later, or use a new connection."
+        );
+    }
+
+    /// <summary>Cancels the wait for directly sent operations, now and in the future. This method is thread-safe.</summary>
+    public void Abandon()
+    {
+        _isAbandoned = true;
+        PipeScheduler.ThreadPool.Schedule(static done => ((TaskCompletionSource?)done)?.TrySetCanceled(), _completion);
+    }
+
+    /// <summary>Resets the batch for reuse and releases the memory that was charged for it.</summary>
+    public void Clear()
+    {
+        _calls.Clear();
+        _direct.Clear();
+        _useCounts.Clear();
+        client.Account.Charge(-Interlocked.Exchange(ref _bytes, 0) - _queuedBytes);
+        (_operationCount, _expectedBytes, _queuedBytes, _hasWrites) = (0, 0, 0, false);
+    }
+
+    /// <summary>Frees the capacity that a large batch has left behind.</summary>
+    public void Trim()
+    {
+        ClientOverhead.Trim(_useCounts);
+        ClientOverhead.Trim(_calls);
+        ClientOverhead.Trim(_direct);
+    }
+
+    /// <summary>Changes <see cref="Bytes"/>, and returns false if the client may not retain that much. It is thread-safe.</summary>
+    public bool TryCharge(long bytes)
+    {
+        var totalBytes = Interlocked.Add(ref _bytes, bytes);
+        return client.Account.Charge(bytes) && totalBytes <= Server.Settings.MaxOutputBytes;
+    }
+
+    internal void OnCompleted(in OperationResult result)
+    {
+        if (result.UnknownWrite is not null && IsOrdered)
+            _writeToFence = result.UnknownWrite;
+        var pendingCount = Interlocked.Decrement(ref _pendingCount);
+        if (pendingCount > 0 && _sequence is null)
+            return;
+        if (pendingCount > 0 && result.Kind == ResultKind.Done && !_isAbandoned)
+        {
+            Server.Node.Submit(_sequence![^pendingCount]);
+            return;
+        }
+        var isSmall = _operationCount <= MaxSmallCount && Bytes < Reservation.MinBytes;
+        var scheduler = isSmall ? smallBatchScheduler : PipeScheduler.ThreadPool;
+        scheduler.Schedule(static done => ((TaskCompletionSource)done!).TrySetResult(), _completion);
+    }
+
+    private static bool IsDirect(CommandCall call) =>
+        call.Spec.UsesVersions || call is { Command: null, FirstRequest: { Next: null, CreateOperation: null } };
+
+    private void AddUse(KeyUse use, int valueBytes, ref HashSet<Key>? largeKeys)
+    {
+        _operationCount++;
+        _hasWrites |= use.MayWrite;
+        // A command reads each value once, however often it uses the key.
+        if (use.NeedsValue && Server.Node.LargeValues.Get(use.Key) is > 0 and var bytes && (largeKeys ??= []).Add(use.Key))
+            _expectedBytes += bytes;
+        // Further uses of a key cause no store operation that would make the connection wait for its share.
+        if (CollectionsMarshal.GetValueRefOrAddDefault(_useCounts, use.Key, out _)++ == 0)
+            client.Account.CreditOperation(use.Key.Length + valueBytes);
+    }
+
+    private async Task RunInStepsAsync()
+    {
+        if ((await FenceAsync() ?? await ReserveAsync(_expectedBytes)) is { } refusal)
+        {
+            _calls.ForEach(call => call.Fail(refusal));
+            return;
+        }
+        var busyConnections = Server.Counters.AddBusyConnections(1);
+        try
+        {
+            var remaining = IsOrdered ? await SendInSequenceAsync(busyConnections) : await SendConcurrentlyAsync();
+            await RunInGroupsAsync(remaining.ConvertAll(call => call.Command ??= new PlannedCommand(call)));
+        }
+        finally
+        {
+            Server.Counters.AddBusyConnections(-1);
+        }
+    }
+
+    // A group takes three round trips for any number of commands, but several times the processor time for each key. Sending the
+    // operations one after another is therefore faster if there are few, or if enough other connections keep the node busy.
+    // Returns the calls that have not run.
+    private async ValueTask<List<CommandCall>> SendInSequenceAsync(int busyConnections)
+    {
+        var load = _hasWrites ? WriteCostFactor * busyConnections : busyConnections;
+        var isFaster = _calls.Count <= MaxShortSequence || load >= Math.Max(MinBusyConnections, _calls.Count / 2);
+        if (!isFaster || 2 * _useCounts.Count <= _calls.Count || !_calls.TrueForAll(IsDirect))
+            return _calls;
+        _calls.ForEach(AddDirect);
+        _sequence = _calls.Count > 1 ? [.. _direct] : null;
+        await SubmitDirectAsync();
+        _sequence = null;
+        return _calls[^_pendingCount..]; // The sequence stops at the first failure.
+    }
+
+    // Returns the calls that have not run.
+    private async ValueTask<List<CommandCall>> SendConcurrentlyAsync()
+    {
+        List<CommandCall> remaining = [];
+        foreach (var call in _calls)
+        {
+            if (IsDirect(call) && (_calls.Count == 1 || _useCounts[call.FirstRequest!.Key] == 1))
+                AddDirect(call);
+            else
+                remaining.Add(call);
+        }
+        if (_direct.Count > 0)
+            await SubmitDirectAsync();
+        return remaining;
+    }
+
+    private async Task RunInGroupsAsync(List<StoreCommand> commands)
+    {
+        var (reservedBytes, wantedBytes) = (_expectedBytes, 0L);
+        while (commands.Count > 0)
+        {
+            var refusal = await FenceAsync();
+            if (wantedBytes > reservedBytes)
+                refusal ??= await ReserveAsync(reservedBytes = wantedBytes);
+            if (refusal is { } failure)
+            {
+                commands.ForEach(command => command.Call.Fail(failure));
+                return;
+            }
+            var pipeline = new RespPipeline(client, commands, reservedBytes);
+            await pipeline.RunAsync();
+            (commands, _writeToFence) = (commands[pipeline.CompletedCount..], IsOrdered ? pipeline.WriteToFence : null);
+            wantedBytes = pipeline.WantedBytes;
+        }
+    }
+
+    private async ValueTask<OperationResult?> ReserveAsync(long bytes) =>
+        bytes < Reservation.MinBytes || await client.Account.Reservation.TryReplaceAsync(bytes)
+            ? null
+            : OperationResult.Refused(RefusalCode.Busy, RespErrors.NoMemoryReason);
+
+    private Task SendDirectAsync(CommandCall call)
+    {
+        AddDirect(call);
+        return SubmitDirectAsync();
+    }
+
+    private void AddDirect(CommandCall call)
+    {
+        for (var request = call.FirstRequest; request is not null; request = request.Next)
+        {
+            client.Notifications.Tracking?.OnSubmitted(request);
+            _direct.Add(request);
+        }
+    }
+
+    private Task SubmitDirectAsync()
+    {
+        var done = new TaskCompletionSource(); // The scheduler completes it, because the connection continues on that thread.
+        (_completion, _pendingCount) = (done, _direct.Count);
+        if (_isAbandoned)
+            done.TrySetCanceled();
+        else if (_direct.Count == 1 || _sequence is not null)
+            Server.Node.Submit(_direct[0]);
+        else
+            // Submit a copy of the list. The original is cleared when the batch completes, which can happen while the node is
+            // still iterating.
+            Server.Node.Submit(_direct.ToArray());
+        return done.Task;
+    }
+}

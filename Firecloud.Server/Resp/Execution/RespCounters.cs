@@ -1,0 +1,48 @@
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>The statistics of the Redis protocol server, which the INFO command reports.</summary>
+internal sealed class RespCounters
+{
+    private int _busyConnections;
+    private long _connections;
+    private long _commands;
+    private long _rejected;
+    private long _protocolErrors;
+    private long _output;
+    private long _evicted;
+
+    /// <summary>Gets the total number of accepted connections.</summary>
+    public long Connections => Interlocked.Read(ref _connections);
+
+    /// <summary>Gets the total number of commands received, including invalid commands.</summary>
+    public long Commands => Interlocked.Read(ref _commands);
+
+    /// <summary>Gets the total number of rejected connections.</summary>
+    public long Rejected => Interlocked.Read(ref _rejected);
+
+    /// <summary>Gets the number of connections that were closed because of a protocol error.</summary>
+    public long ProtocolErrors => Interlocked.Read(ref _protocolErrors);
+
+    /// <summary>Gets the total number of bytes written to clients.</summary>
+    public long Output => Interlocked.Read(ref _output);
+
+    /// <summary>
+    /// Gets the number of clients that were disconnected because the memory limit for all clients was exceeded.
+    /// </summary>
+    public long Evicted => Interlocked.Read(ref _evicted);
+
+    public void CountConnection() => Interlocked.Increment(ref _connections);
+
+    public void CountCommands(int count) => Interlocked.Add(ref _commands, count);
+
+    public void CountRejected() => Interlocked.Increment(ref _rejected);
+
+    public void CountProtocolError() => Interlocked.Increment(ref _protocolErrors);
+
+    public void CountOutput(long bytes) => Interlocked.Add(ref _output, bytes);
+
+    public void CountEvicted() => Interlocked.Increment(ref _evicted);
+
+    /// <summary>Changes the number of connections that are running a pipeline, and returns the new number.</summary>
+    public int AddBusyConnections(int count) => Interlocked.Add(ref _busyConnections, count);
+}

@@ -1,0 +1,62 @@
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>One operation of a Redis command. It is either sent to the key's owner or evaluated in a group.</summary>
+/// <param name="batch">The batch that receives the result if the request is sent.</param>
+/// <param name="spec">The command that issued the request.</param>
+/// <param name="key">The key to operate on.</param>
+/// <param name="operation">The operation to perform on the key.</param>
+/// <param name="timeoutMs">The timeout in milliseconds, measured from when the request is sent.</param>
+internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Operation operation, int timeoutMs)
+    : PendingRequest(key, operation, timeoutMs),
+        ITrackedRequest
+{
+    /// <summary>Gets or sets the result of the operation. The result is valid when the response is written.</summary>
+    public OperationResult Result { get; set; }
+
+    /// <summary>True if the operation completed and was applied.</summary>
+    public bool Applied => Result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
+
+    /// <summary>Gets the Redis error if the operation was refused or its outcome is unknown, or null if it completed.</summary>
+    public string? Failure => Result.Kind == ResultKind.Done ? null : RespErrors.FromResult(spec.Name, Result);
+
+    /// <summary>
+    /// Gets the error for the client, or null if there is none. This is <see cref="Failure"/>, or WRONGTYPE if the key holds a
+    /// different type than the command requires.
+    /// </summary>
+    public string? Error => Failure ?? (HasWrongType ? RespErrors.WrongType : null);
+
+    /// <summary>Gets the function that creates the operation from earlier results, or null if the operation is fixed.</summary>
+    public Func<Operation?>? CreateOperation { get; init; }
+
+    /// <summary>Gets or sets the next request of the same command.</summary>
+    public RespRequest? Next { get; set; }
+
+    // True if the key holds a different type than the command requires. The store reports NotANumber both for a wrong type and
+    // for an increment of a non-numeric string. For increments, the value's type is inspected to distinguish the two cases.
+    private bool HasWrongType
+    {
+        get
+        {
+            if (spec.RequiredKind is not { } requiredKind)
+                return false;
+            var isOtherType = Result.Value is not null && Result.ValueKind != requiredKind;
+            var addsNumber =
+                Operation.Kind == OperationKind.Increment
+                || Operation.Update?.Change is UpdateChange.AddDecimal or UpdateChange.HashAdd or UpdateChange.HashAddDecimal
+                || CollectionEdit.IsIncrement(Operation);
+            return Result.Outcome == Outcome.NotANumber ? isOtherType || !addsNumber : Operation.IsGet && isOtherType;
+        }
+    }
+
+    /// <inheritdoc/>
+    public override void Complete(in OperationResult result)
+    {
+        Result = batch.TryCharge(result.Value?.Length ?? 0) ? result : result with { Value = null };
+        batch.OnCompleted(result);
+    }
+}

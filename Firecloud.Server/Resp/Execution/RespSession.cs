@@ -1,0 +1,115 @@
+using System.Globalization;
+using System.Net;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Server.Resp.Push;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>
+/// The state of one client connection. Only that client's commands modify the state. CLIENT LIST reads it from other connections
+/// and may see stale values.
+/// </summary>
+/// <param name="time">The clock of the server.</param>
+internal sealed class RespSession(TimeProvider time)
+{
+    private CancellationTokenRegistration _revocation;
+
+    /// <summary>The client ID, which is unique on this node.</summary>
+    public required long Id { get; init; }
+
+    /// <summary>The remote endpoint of the connection.</summary>
+    public required EndPoint? RemoteEndPoint { get; init; }
+
+    /// <summary>The local endpoint of the connection.</summary>
+    public required EndPoint? LocalEndPoint { get; init; }
+
+    /// <summary>The monotonic time at which the client connected, in milliseconds.</summary>
+    public long ConnectedMs { get; } = time.MonotonicMs();
+
+    /// <summary>The monotonic time of the last activity on the connection, in milliseconds.</summary>
+    public long LastActivityMs { get; set; } = time.MonotonicMs();
+
+    /// <summary>The RESP protocol version of the connection, 2 or 3.</summary>
+    public int Protocol { get; set; } = 2;
+
+    /// <summary>The database of the latest SELECT. If it is not 0, that SELECT was refused and no key is accessible.</summary>
+    public long Database { get; set; }
+
+    /// <summary>The connection name that the client set with CLIENT SETNAME.</summary>
+    public string Name { get; set; } = "";
+
+    /// <summary>The name of the client library, as set with CLIENT SETINFO.</summary>
+    public string Library { get; set; } = "";
+
+    /// <summary>The version of the client library, as set with CLIENT SETINFO.</summary>
+    public string LibraryVersion { get; set; } = "";
+
+    /// <summary>The user of the connection, or null if the client has not authenticated.</summary>
+    public Principal? User
+    {
+        get => field?.Credential?.User ?? field;
+        set
+        {
+            IgnoreRevocation();
+            field = value;
+        }
+    }
+
+    /// <summary>True if the user has the right to write keys.</summary>
+    public bool MayWrite => AccessPolicy.Authorize(User, AccessLevel.Write) == AccessDecision.Allowed;
+
+    /// <summary>
+    /// The principal that applies while the client is not logged in, or null if anonymous access is not allowed.
+    /// </summary>
+    public Principal? Anonymous { get; init; }
+
+    /// <summary>The lower-case name of the client's most recent command.</summary>
+    public string LastCommand { get; set; } = "NULL";
+
+    /// <summary>False if the client has disabled responses with CLIENT REPLY OFF.</summary>
+    public bool WantsReplies { get; set; } = true;
+
+    /// <summary>
+    /// The number of responses still to be suppressed because of CLIENT REPLY SKIP, including the response to the current
+    /// command.
+    /// </summary>
+    public int RepliesToSkip { get; set; }
+
+    /// <summary>The commands queued since MULTI, or null if no transaction is open.</summary>
+    public QueuedCommands? Transaction { get; set; }
+
+    /// <summary>The keys that the client watches with the WATCH command, or null if there are none.</summary>
+    public WatchedKeys? Watched { get; set; }
+
+    /// <summary>
+    /// Formats the session as a line of CLIENT LIST output. Fields that do not apply to Firecloud are omitted or constant.
+    /// </summary>
+    public string FormatClientInfo(ClientNotifications pushes) =>
+        string.Create(
+            CultureInfo.InvariantCulture,
+            $"id={Id} addr={RemoteEndPoint} laddr={LocalEndPoint} fd=-1 name={Name} age={SecondsSince(ConnectedMs)} idle={SecondsSince(LastActivityMs)} "
+                + $"flags={FormatFlags(pushes)} db=0 sub={pushes.SubscriptionCount - pushes.PatternCount} psub={pushes.PatternCount} ssub=0 "
+                + $"multi={Transaction?.Count ?? -1} events=r cmd={LastCommand} user={User?.Name ?? "(none)"} redir={(pushes.Tracking is null ? -1 : 0)} resp={Protocol} lib-name={Library} lib-ver={LibraryVersion}"
+        );
+
+    /// <summary>Aborts the connection if the credential of the current login is revoked.</summary>
+    public void AbortOnRevocation(Action<string> abort) =>
+        _revocation = User?.Credential?.Revoked.Register(() => abort("Its credential was removed, or its user has lost rights."))
+            ?? default;
+
+    /// <summary>Ends the effect of <see cref="AbortOnRevocation"/>.</summary>
+    public void IgnoreRevocation() => _revocation.Dispose();
+
+    private static string FormatFlags(ClientNotifications pushes) =>
+        (pushes.SubscriptionCount > 0 ? "P" : "")
+        + pushes.Tracking?.Mode switch
+        {
+            null => pushes.SubscriptionCount > 0 ? "" : "N",
+            TrackingMode.Broadcast => "tB",
+            _ => "t",
+        };
+
+    private long SecondsSince(long sinceMs) => (time.MonotonicMs() - sinceMs) / 1000;
+}

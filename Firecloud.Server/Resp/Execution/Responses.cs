@@ -1,0 +1,29 @@
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>Creates the responses that many commands share.</summary>
+internal static class Responses
+{
+    /// <summary>Returns a response that consists of an error.</summary>
+    public static ResponseWriter Fail(string error) => writer => writer.Error(error);
+
+    /// <summary>
+    /// Returns the error for an update that would exceed the maximum value size. The message starts with the same text as the
+    /// Redis error.
+    /// </summary>
+    public static string ValueTooLong(CommandCall call) =>
+        $"ERR string exceeds maximum allowed size: {call.Spec.Name} would make the value longer than {call.Server.Node.Settings.Limits.MaxValueBytes} bytes (firecloud.limits.value). The value was not changed.";
+
+    /// <summary>Returns the error for a read that was stopped because it got no turn or because the input has ended.</summary>
+    public static string NoTurn(CommandCall call) =>
+        call.Account.ReadsStopped.IsCancellationRequested
+            ? $"ERR {call.Spec.Name} was stopped, because the client closed its side of the connection. Keep the connection open "
+                + "until the response arrives."
+            : $"BUSY {call.Spec.Name} waited for processor time for {call.Server.Node.Settings.RequestTimeoutMs} ms "
+                + "(firecloud.request-timeout). Retry with fewer concurrent expensive commands.";
+
+    /// <summary>Returns the error of the first request that was refused or has an unknown outcome, or null.</summary>
+    public static string? FirstError(RespRequest[] requests) =>
+        requests.Select(r => r.Failure).FirstOrDefault(e => e is not null);
+}

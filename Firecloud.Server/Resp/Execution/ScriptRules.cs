@@ -1,0 +1,46 @@
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>Decides which commands a script may call.</summary>
+internal static class ScriptRules
+{
+    /// <summary>Returns the reason why a command that Redis may allow in a script cannot run, or null.</summary>
+    /// <remarks>An unknown command counts as well, because a newer Redis version or a module may have it.</remarks>
+    public static string? GetUnsupportedReason(CommandCall call) =>
+        ReferenceEquals(call.Spec, CommandSpec.Unknown) || call.Spec.Group == CommandSpec.UnsupportedGroup
+            ? $"The script called {RespErrors.Excerpt(call[0]).ToUpperInvariant()}, which Firecloud does not support."
+        : !IsAllowed(call) && !IsForbiddenByRedis(call)
+            ? $"The script called {call.Spec.Name}, which cannot be part of a transaction. Call it outside the script."
+        : call.Count > CommandRules.MaxArguments
+            ? $"The script called {call.Spec.Name} with {call.Count} arguments, but the limit is {CommandRules.MaxArguments}."
+        : null;
+
+    /// <summary>
+    /// Returns the error that a script receives instead of the command's response, or null if the command may run.
+    /// </summary>
+    /// <param name="call">The command that the script has called.</param>
+    /// <param name="isReadOnly">True if the script must not write, whatever the rights of its user are.</param>
+    public static string? GetRejectionReason(CommandCall call, bool isReadOnly) =>
+        !call.Spec.AcceptsArgumentCount(call.Count) ? "ERR Wrong number of args calling Redis command from script"
+        : !IsAllowed(call) ? "ERR This Redis command is not allowed from script"
+        : isReadOnly && call.Spec.Flags.HasFlag(CommandFlags.Write) ? "ERR Write commands are not allowed from read-only scripts."
+        : CommandRules.GetRejectionReason(call);
+
+    // These are the supported commands that have the noscript flag in Redis.
+    private static bool IsForbiddenByRedis(CommandCall call) =>
+        (
+            call.Spec.Group is "transactions" or CommandSpec.ScriptingGroup
+            || call.Spec.Name is "AUTH" or "HELLO" or "QUIT" or "RESET" or "CLIENT" or "CONFIG"
+            || call.Spec.Name.EndsWith("SUBSCRIBE", StringComparison.Ordinal)
+        ) && !(call.Spec.Subcommands.Count > 0 && call.Count == 2 && call.Is(1, "HELP"));
+
+    // Commands are allowed by their group, so that a new command that changes the connection or the node is excluded by default.
+    private static bool IsAllowed(CommandCall call) =>
+        call.Spec.Plan is not null
+        && !call.IsAdmin
+        && (
+            (call.Spec.Group is "string" or "hash" or "set" or "sorted-set" or "generic" && !call.Spec.Keys.IsEmpty)
+            || call.Spec.Name is "PING" or "ECHO" or "SELECT" or "TIME" or "PUBLISH"
+        );
+}

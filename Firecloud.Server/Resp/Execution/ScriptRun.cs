@@ -1,0 +1,198 @@
+using System.Buffers;
+using System.Diagnostics;
+using System.Text;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Scripts;
+using Firecloud.Server.Resp.Wire;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>Makes a key available to a script before a command uses it.</summary>
+/// <exception cref="ScriptStoppedException">The key is not available.</exception>
+internal delegate ValueTask KeyProvider(Key key);
+
+/// <summary>One execution of a script against a local copy of its keys. It has no effect outside that copy.</summary>
+/// <param name="invocation">The script and its arguments.</param>
+/// <param name="provide">Runs before each operation.</param>
+/// <param name="run">Applies an operation to the copy of a key.</param>
+internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide, Func<Key, Operation, OperationResult> run)
+{
+    // The clock also counts garbage collections and the time of other processes, so one long step must not exhaust the limit.
+    private static readonly TimeSpan MaxCountedStep = TimeSpan.FromMilliseconds(100);
+
+    private readonly Dictionary<Key, int> _writtenBytesByKey = [];
+    private readonly HashSet<byte[]> _channels = new(BytesComparer.Instance);
+    private long _retainedBytes; // The size of the written values and of the messages.
+    private long _chargedBytes;
+
+    /// <summary>Gets the response of the script, encoded as RESP.</summary>
+    public byte[] Response { get; private set; } = [];
+
+    /// <summary>Gets the keys of the commands that write, and the channels of published messages.</summary>
+    public byte[][] WrittenKeys => [.. _writtenBytesByKey.Keys.Select(key => key.Bytes), .. _channels];
+
+    /// <summary>Gets the messages that the script has published.</summary>
+    public List<PendingMessage> Messages { get; } = [];
+
+    /// <summary>Gets the size of the response, the messages and the names of the written keys, in bytes.</summary>
+    public long ResultBytes =>
+        Response.Length + _retainedBytes - _writtenBytesByKey.Sum(pair => (long)pair.Value - pair.Key.Length);
+
+    private IClientContext Client => invocation.Call.Client;
+
+    private ScriptSettings Settings => Client.Server.Settings.Scripts;
+
+    /// <summary>Runs the script to its end. As in Redis, an error of the script is a response and keeps earlier writes.</summary>
+    /// <exception cref="ScriptStoppedException">
+    /// The script has exceeded a limit, or needs a key that is not available.
+    /// </exception>
+    /// <exception cref="OperationCanceledException">The connection has ended.</exception>
+    public async Task ExecuteAsync()
+    {
+        var user = invocation.User;
+        await user.Running.WaitAsync(Client.Account.Terminated);
+        LuaInterpreter? interpreter = null;
+        try
+        {
+            var (step, time) = (LuaStep.Paused, TimeSpan.Zero);
+            while (step != LuaStep.Done)
+            {
+                var command = step is LuaStep.Call or LuaStep.ProtectedCall ? Measure(() => Plan(interpreter!), ref time) : null;
+                foreach (var use in command?.Keys ?? [])
+                    await provide(use.Key);
+                var isExpensive = command?.Call.Spec.IsExpensive == true || interpreter?.HasLargeObjects == true;
+                if (user.TakeTurnIfDue(invocation.Flow, isExpensive) is { } turn && !await turn)
+                    throw new OperationCanceledException();
+                CheckLimits(time, interpreter?.MemoryBytes ?? 0);
+                step = Measure(() => Advance(ref interpreter, step, command), ref time);
+            }
+        }
+        finally
+        {
+            var startedAt = Stopwatch.GetTimestamp();
+            if (interpreter is not null)
+                user.Return(interpreter);
+            user.Charge(startedAt);
+            user.Running.Release();
+            Client.Account.SetUsage(ref _chargedBytes, 0);
+        }
+    }
+
+    private T Measure<T>(Func<T> action, ref TimeSpan total)
+    {
+        var startedAt = Stopwatch.GetTimestamp();
+        try
+        {
+            return action();
+        }
+        finally
+        {
+            var elapsed = invocation.User.Charge(startedAt);
+            total += elapsed < MaxCountedStep ? elapsed : MaxCountedStep;
+        }
+    }
+
+    private void CheckLimits(TimeSpan time, long interpreterBytes)
+    {
+        if (!Client.Account.SetUsage(ref _chargedBytes, interpreterBytes + _retainedBytes) || invocation.Flow.IsClosed)
+            throw new OperationCanceledException();
+        if (_retainedBytes > Settings.MaxMemoryBytes)
+            throw LuaInterpreter.CreateMemoryError(Settings);
+        if (time.TotalMilliseconds > Settings.MaxTimeMs)
+            throw new ScriptStoppedException(
+                $"The script ran for more than {Settings.MaxTimeMs} ms (firecloud.resp.scripts.max-time). Do less work in each script."
+            );
+        if (Client.Server.Time.MonotonicMs() > invocation.DeadlineMs)
+            throw new ScriptStoppedException(invocation.CreateTimeout());
+    }
+
+    // Completes the request with which the previous step ended, and runs the next step.
+    private LuaStep Advance(ref LuaInterpreter? interpreter, LuaStep step, PlannedCommand? command)
+    {
+        if (interpreter is null)
+        {
+            interpreter = invocation.User.Rent();
+            interpreter.Start(invocation.Script, invocation.KeyArguments, invocation.Arguments, invocation.Protocol);
+        }
+        if (step == LuaStep.Hash)
+            interpreter.Respond(Encoding.ASCII.GetBytes(Script.ComputeHash(interpreter.GetRequest()[0])));
+        else if (command is not null)
+            interpreter.Respond(Evaluate(command, interpreter.CallProtocol));
+        // A slow step must not occupy a thread that serves other clients.
+        if (interpreter.HasLargeObjects && !Client.Server.Work.IsCurrentThread)
+            return LuaStep.Paused;
+        step = interpreter.Resume();
+        if (step == LuaStep.Done)
+            Response = interpreter.GetResponse();
+        return step;
+    }
+
+    private PlannedCommand Plan(LuaInterpreter interpreter)
+    {
+        var arguments = interpreter.GetRequest();
+        var call = new CommandCall(Client, Client.Server.FindCommand(arguments[0]) ?? CommandSpec.Unknown, arguments)
+        {
+            IsInScript = true,
+        };
+        var rejection = ScriptRules.GetRejectionReason(call, invocation.IsReadOnly);
+        if (rejection is not null)
+            invocation.AuditIfDenied(call);
+        if (ScriptRules.GetUnsupportedReason(call) is { } unsupported)
+            throw new ScriptStoppedException(unsupported);
+        if (rejection is null)
+            call.Plan();
+        else
+            call.Response = Responses.Fail(rejection);
+        return new PlannedCommand(call);
+    }
+
+    private byte[] Evaluate(PlannedCommand command, int protocol)
+    {
+        command.Evaluate(Run);
+        var buffer = new BoundedBuffer(Settings);
+        var writer = new RespWriter(buffer) { Protocol = protocol };
+        for (command.Response(writer); writer.HasPending; writer.WritePending())
+            writer.ResetBytesWritten();
+        // The author of a script does not expect an error that Redis never raises, so the script must not continue after it.
+        if (writer.FirstError is { } error && !RespErrors.IsRaisedByRedis(error))
+            throw new ScriptStoppedException(error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..]);
+        if (command.Call.Message is { } message)
+        {
+            Messages.Add(message);
+            _channels.Add(command.Call[1]);
+            _retainedBytes += command.Call.Arguments.Sum(argument => argument.Length + (8L * RespParser.ArgumentOverheadBytes));
+        }
+        return buffer.ToArray();
+    }
+
+    private OperationResult Run(Key key, Operation operation)
+    {
+        var result = run(key, operation);
+        if (operation.IsRead)
+            return result;
+        var bytes = key.Length + (run(key, Operation.Get).Value?.Length ?? 0);
+        (_retainedBytes, _writtenBytesByKey[key]) = (_retainedBytes + bytes - _writtenBytesByKey.GetValueOrDefault(key), bytes);
+        return _retainedBytes <= Settings.MaxMemoryBytes ? result : throw LuaInterpreter.CreateMemoryError(Settings);
+    }
+
+    // A short command can have a response of any size, for example MGET with one key repeated many times.
+    private sealed class BoundedBuffer(ScriptSettings settings) : IBufferWriter<byte>
+    {
+        private readonly ArrayBufferWriter<byte> _buffer = new();
+
+        public void Advance(int count)
+        {
+            _buffer.Advance(count);
+            if (_buffer.WrittenCount > settings.MaxMemoryBytes)
+                throw LuaInterpreter.CreateMemoryError(settings);
+        }
+
+        public Memory<byte> GetMemory(int sizeHint = 0) => _buffer.GetMemory(sizeHint);
+
+        public Span<byte> GetSpan(int sizeHint = 0) => _buffer.GetSpan(sizeHint);
+
+        public byte[] ToArray() => _buffer.WrittenSpan.ToArray();
+    }
+}

@@ -1,0 +1,107 @@
+using System.Collections.Concurrent;
+using System.Net;
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
+using Firecloud.Client;
+using Firecloud.Server.Access;
+using Firecloud.Server.Limits;
+using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Resp.Scripts;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>The part of the Redis server that commands use: the node, the settings and the state that clients share.</summary>
+internal abstract class ServerContext
+{
+    private readonly ConcurrentDictionary<string, UserScripts> _scripts = new(StringComparer.Ordinal);
+
+    protected ServerContext(ActorSystem system, FirecloudNode node, UserRegistry users, TimeProvider time)
+    {
+        (Node, Settings, Users, Time) = (node, node.Settings.Resp, users, time);
+        StartedMs = time.MonotonicMs();
+        Log = Logging.GetLogger(system, "resp");
+        Warnings = new ClientWarnings(Log, time);
+        var output = Reservation.CreatePool(Settings.MemoryBytes / 4, time);
+        var timeout = TimeSpan.FromMilliseconds(node.Settings.RequestTimeoutMs);
+        Budget = new ClientBudget(Work, new MemoryLimit(Settings.MemoryBytes), output, timeout, time);
+        PublishReservations = Reservation.CreatePool(Math.Min(Settings.MemoryBytes / 4, 8 << 20), time);
+        Channels = new ChannelHub(Work, node.Counters);
+        (ScanAnchors, Groups) = (new ScanAnchors(node), new GroupExecutor(this));
+        Watches = new KeyWatches(StoreOperations.ForLocalNode(system), Work, time, text => Warnings.LogWarning(315, text));
+        Audit = new AuditLog(node.Settings.Security.Audit, Log, time);
+    }
+
+    public FirecloudNode Node { get; }
+
+    public RespSettings Settings { get; }
+
+    /// <summary>
+    /// Gets the maximum number of concurrent clients. This is below the configured value if descriptors or memory are scarce.
+    /// </summary>
+    public int MaxClients { get; protected init; }
+
+    public ClientBudget Budget { get; }
+
+    /// <summary>Gets the pool that limits the published messages for which clients are waiting, in bytes.</summary>
+    public FairSemaphore PublishReservations { get; }
+
+    /// <summary>Gets the queue in which the expensive steps of all connections and the delivery of notifications run.</summary>
+    public FairWorkQueue Work { get; } = new();
+
+    public UserRegistry Users { get; }
+
+    /// <summary>Gets the key watches that supply clients with change notifications.</summary>
+    public KeyWatches Watches { get; }
+
+    /// <summary>Gets the subscriptions to published messages.</summary>
+    public ChannelHub Channels { get; }
+
+    /// <summary>Gets the positions of recent SCAN iterations.</summary>
+    public ScanAnchors ScanAnchors { get; }
+
+    public GroupExecutor Groups { get; }
+
+    public AuditLog Audit { get; }
+
+    public RespCounters Counters { get; } = new();
+
+    public ILoggingAdapter Log { get; }
+
+    /// <summary>The clock of the server.</summary>
+    public TimeProvider Time { get; }
+
+    public long StartedMs { get; }
+
+    /// <summary>Gets the endpoint that the server listens on.</summary>
+    public IPEndPoint Address { get; protected set; } = new(IPAddress.None, 0);
+
+    /// <summary>Gets a token that is canceled when the server stops.</summary>
+    public abstract CancellationToken Stopping { get; }
+
+    /// <summary>Gets the connected clients, ordered by client ID. Aborted connections are excluded.</summary>
+    public abstract IEnumerable<IClientContext> Clients { get; }
+
+    public abstract int ClientCount { get; }
+
+    protected ClientWarnings Warnings { get; }
+
+    /// <summary>Returns the definition of a command, or null if the name is unknown.</summary>
+    public abstract CommandSpec? FindCommand(ReadOnlySpan<byte> name);
+
+    /// <summary>Returns the scripts of a session's user.</summary>
+    public UserScripts GetScripts(RespSession session) =>
+        _scripts.GetOrAdd(session.User!.Name, static (_, server) => new UserScripts(server.Settings.Scripts, server.Work), this);
+
+    protected void StopServices()
+    {
+        Audit.LogRefusalCounts();
+        Work.Dispose();
+        Watches.Dispose();
+        foreach (var scripts in _scripts.Values)
+            scripts.Close();
+    }
+}

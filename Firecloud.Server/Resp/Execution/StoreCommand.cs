@@ -1,0 +1,51 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>A command, a script or an EXEC in the form in which a group evaluates it.</summary>
+/// <param name="call">The command that the client has sent.</param>
+internal abstract class StoreCommand(CommandCall call) : GroupCommand
+{
+    public CommandCall Call => call;
+
+    /// <summary>Gets the messages that the latest evaluation has published. They are sent after the commit.</summary>
+    public abstract IEnumerable<PendingMessage> Messages { get; }
+
+    /// <summary>Gets the kind of operation as which the request metrics count the command.</summary>
+    public virtual OperationKind Kind => Keys.Exists(use => use.MayWrite) ? OperationKind.Update : OperationKind.Get;
+
+    /// <summary>Gets or sets the memory that is charged for the latest evaluation.</summary>
+    public (long ResponseBytes, long WrittenBytes) Retained { get; set; }
+
+    /// <summary>Gets the response of the latest evaluation.</summary>
+    public abstract ResponseWriter Response { get; }
+
+    /// <summary>Evaluates the command, and sets <see cref="Response"/> and <see cref="GroupCommand.Publishes"/>.</summary>
+    /// <param name="workspace">The group's copy of the keys.</param>
+    /// <param name="pipeline">The pipeline that limits the size of the response.</param>
+    /// <returns>The number of bytes that the response retains.</returns>
+    /// <exception cref="OperationCanceledException">The connection has ended.</exception>
+    /// <exception cref="Scripts.ScriptStoppedException">The command must be aborted.</exception>
+    public abstract ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline);
+
+    /// <summary>Drops all references to the workspace of a transaction that has ended.</summary>
+    public virtual void ReleaseWorkspace() { }
+
+    /// <summary>Sets the response of the call from the command's final result.</summary>
+    public virtual void SetResponse(in OperationResult result)
+    {
+        if (result.Kind != ResultKind.Done)
+            call.Fail(result);
+        else
+            call.Response = result.Outcome == Outcome.Applied ? Response : writer => writer.NullArray();
+    }
+
+    /// <summary>Declares a key, and adds the size of its value to the estimate if the value is known to be large.</summary>
+    protected void Declare(KeyUse use, int valueBytes)
+    {
+        Keys.Add(use);
+        Bytes += use.Key.Length + valueBytes + call.Server.Node.LargeValues.Get(use.Key);
+    }
+}
