@@ -33,12 +33,12 @@ internal struct KeyMerge(Rules rules)
     }
 
     /// <summary>Returns the newest state of the key, or null if the key is known to be deleted.</summary>
-    public readonly ScannedKey? GetResult(Key key, Votes votes)
+    public readonly MergedKey? GetResult(Key key, Votes votes)
     {
         var isDecided = rules.Quorums.ScanProvesChosen(votes, _acceptedBy);
         return isDecided && _newest.IsTombstone
             ? null
-            : new ScannedKey(key, _newest.Modified, _newest.ExpiresAt, _value, isDecided)
+            : new MergedKey(key, _newest.Modified, _newest.ExpiresAt, _value, isDecided)
             {
                 LeaseMs = _newest.LeaseMs,
                 ValueKind = _newest.ValueKind,

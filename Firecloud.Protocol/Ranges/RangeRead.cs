@@ -114,7 +114,7 @@ internal sealed class RangeRead(
     /// <param name="rules">The protocol rules.</param>
     /// <param name="wallMs">The node's wall-clock time, in Unix milliseconds.</param>
     /// <returns>The keys that must be read with a get, each with the index to pass to <see cref="OnGetDone"/>.</returns>
-    public List<(int Index, Key Key)> OnMerged(RangeRound round, (List<ScannedKey>, Key?) merged, Rules rules, long wallMs)
+    public List<(int Index, Key Key)> OnMerged(RangeRound round, (List<MergedKey>, Key?) merged, Rules rules, long wallMs)
     {
         var (keys, last) = merged;
         // The keys of a scope are not adjacent in leaf order, so the pages also contain other keys.

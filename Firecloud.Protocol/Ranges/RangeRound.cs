@@ -53,7 +53,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
 
     /// <summary>Merges the pages, and omits the keys that are known to be deleted. The pages must form a quorum.</summary>
     /// <returns>The keys in read order, and the last key that all pages cover, or null if no page is incomplete.</returns>
-    public (List<ScannedKey> Keys, Key? Last) Merge()
+    public (List<MergedKey> Keys, Key? Last) Merge()
     {
         var members = Counted;
         var (last, capacity) = (default(Key?), 0);
@@ -63,7 +63,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
             if (_pages[member] is { HasMore: true, Entries: [.., var end] } && EndsEarlier(end.Key, last))
                 last = end.Key;
         }
-        var (keys, next) = (new List<ScannedKey>(capacity), new int[_pages.Length]);
+        var (keys, next) = (new List<MergedKey>(capacity), new int[_pages.Length]);
         while (GetFirstKey(members, next) is { } key && !(last is { } bound && Precedes(bound, key)))
         {
             var merge = new KeyMerge(rules);

@@ -9,13 +9,13 @@ internal class RangeRules
     /// Returns true if a key must be read with a get, because the pages do not prove that its newest version is chosen. Mutation
     /// tests cover this rule with the mutant RangeReturnsUndecidedKey.
     /// </summary>
-    public virtual bool IsUndecided(in ScannedKey key) => !key.IsDecided;
+    public virtual bool IsUndecided(in MergedKey key) => !key.IsDecided;
 
     /// <summary>
     /// Returns true if a key must be read with a get, because its value appears to have expired and only the owner decides
     /// expirations. Mutation tests cover this rule with the mutant RangeReturnsExpiredValue.
     /// </summary>
-    public virtual bool MayHaveExpired(in ScannedKey key, long wallMs) => key.ExpiresAt != 0 && key.ExpiresAt <= wallMs;
+    public virtual bool MayHaveExpired(in MergedKey key, long wallMs) => key.ExpiresAt != 0 && key.ExpiresAt <= wallMs;
 
     /// <summary>
     /// Returns true if the listings of the cells together contain every key of a shard. During a move, the target lacks the keys

@@ -56,7 +56,7 @@ public class RangeRoundTests
     [Fact]
     public void Scan_does_not_resurrect_a_deleted_key_when_one_member_returns_stale_results()
     {
-        ScannedKey Run(Rules rules)
+        MergedKey Run(Rules rules)
         {
             var bench = new ScanHarness(rules: rules);
             var owner = new OwnerHarness(bench.Replicas).BecomeOwner();
@@ -223,7 +223,7 @@ public class RangeRoundTests
 
         public Replicas Replicas { get; }
 
-        public List<ScannedKey> Found { get; } = [];
+        public List<MergedKey> Found { get; } = [];
 
         public bool IsDone => _round is null;
 
@@ -250,7 +250,7 @@ public class RangeRoundTests
             _round = last is { } key ? CreateRound(_order.After(KeyInterval.All, key)!) : null;
         }
 
-        public List<ScannedKey> Run(int size = 1000)
+        public List<MergedKey> Run(int size = 1000)
         {
             for (var page = 0; !IsDone; page++)
                 DeliverPage(page % 4, size);

@@ -269,12 +269,12 @@ internal static class MutantRules
 
     internal sealed class RangeReturnsUndecidedKey : RangeRules
     {
-        public override bool IsUndecided(in ScannedKey key) => false;
+        public override bool IsUndecided(in MergedKey key) => false;
     }
 
     internal sealed class RangeReturnsExpiredValue : RangeRules
     {
-        public override bool MayHaveExpired(in ScannedKey key, long wallMs) => false;
+        public override bool MayHaveExpired(in MergedKey key, long wallMs) => false;
     }
 
     /// <summary>

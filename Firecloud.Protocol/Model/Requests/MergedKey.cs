@@ -1,14 +1,14 @@
 namespace Firecloud.Protocol.Model;
 
-/// <summary>The result of a scan for one key.</summary>
-/// <param name="Key">The scanned key.</param>
+/// <summary>The state of one key according to the pages of a quorum.</summary>
+/// <param name="Key">The key.</param>
 /// <param name="Version">The version of the value as reported to clients.</param>
 /// <param name="ExpiresAt">The expiration time in milliseconds since the Unix epoch, or 0 if the value never expires.</param>
 /// <param name="Value">The value, or null if values were not requested or the value is unknown.</param>
 /// <param name="IsDecided">
 /// True if a quorum has accepted this version. If false, the caller must read the key separately to learn its current value.
 /// </param>
-internal readonly record struct ScannedKey(Key Key, RecordVersion Version, long ExpiresAt, byte[]? Value, bool IsDecided)
+internal readonly record struct MergedKey(Key Key, RecordVersion Version, long ExpiresAt, byte[]? Value, bool IsDecided)
 {
     /// <summary>The duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
     public long LeaseMs { get; init; }
