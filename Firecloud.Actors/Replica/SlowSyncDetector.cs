@@ -1,4 +1,5 @@
 using System.Globalization;
+using Firecloud.Transport.Logs;
 
 namespace Firecloud.Actors.Replica;
 
@@ -17,8 +18,7 @@ internal sealed class SlowSyncDetector
     /// <summary>The minimum interval between two warnings, in milliseconds.</summary>
     public const long WarningIntervalMs = 10_000;
 
-    private long? _lastWarningMs;
-    private int _count;
+    private readonly LogLimiter<string> _warnings = new(WarningIntervalMs);
     private long _longestMs;
 
     /// <summary>Records the duration of a sync and returns a warning if one is due.</summary>
@@ -32,15 +32,14 @@ internal sealed class SlowSyncDetector
     {
         if (durationMs < SlowThresholdMs)
             return null;
-        _count++;
         _longestMs = Math.Max(_longestMs, durationMs);
-        if (_lastWarningMs is { } lastWarningMs && nowMs - lastWarningMs < WarningIntervalMs)
+        if (_warnings.Admit("slow sync", nowMs) is not { Suppressed: var suppressed })
             return null;
         var warning = string.Create(
             CultureInfo.InvariantCulture,
-            $"The disk is slow: {_count} syncs took {SlowThresholdMs} ms or more since the last warning, and the longest took {_longestMs} ms. Every write waits for a sync. Check whether other processes are using the disk."
+            $"The disk is slow: {suppressed + 1} syncs took {SlowThresholdMs} ms or more since the last warning, and the longest took {_longestMs} ms. Every write waits for a sync. Check whether other processes are using the disk."
         );
-        (_lastWarningMs, _count, _longestMs) = (nowMs, 0, 0);
+        _longestMs = 0;
         return warning;
     }
 }

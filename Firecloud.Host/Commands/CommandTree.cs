@@ -19,7 +19,7 @@ internal static class CommandTree
             CompletionCommand.Create(),
             SecretOptions.CreateClientSecretCommand(),
             SecretOptions.CreateNewSecretCommand(),
-            .. RespTools.CreateAll(),
+            HashPasswordCommand.Create(),
         ];
         foreach (var command in commands)
             root.Subcommands.Add(command);

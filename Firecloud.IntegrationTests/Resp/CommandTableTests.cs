@@ -15,14 +15,8 @@ public sealed class CommandTableTests
     private static readonly string[] OptionsSentAsRawBytes = ["OFF", "SKIP"];
 
     [Fact]
-    public void Commands_document_matches_the_output_generated_from_the_command_table()
-    {
-        var document = File.ReadAllText(Path.Combine(Command.Root, "docs/reference/redis-commands.md"));
-        Assert.True(
-            document == CommandsMarkdown.Print(),
-            "docs/reference/redis-commands.md is out of date. Regenerate it with: Firecloud.Host commands-md > docs/reference/redis-commands.md"
-        );
-    }
+    public void Commands_document_matches_the_output_generated_from_the_command_table() =>
+        GeneratedPage.AssertCurrent("docs/reference/redis-commands.md", CommandsMarkdown.Print());
 
     [Fact]
     public void CommandTable_has_a_complete_specification_for_every_supported_command()

@@ -14,6 +14,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Watch;
 
 namespace Firecloud.Protocol.Ranges;
 
@@ -53,11 +54,10 @@ internal sealed class RangeReader(
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly HashSet<RangeRead> _reads = [];
     private readonly List<RangeRead> _awaitingPages = [];
-    private readonly Dictionary<string, int> _readsByPrincipal = [];
+    private readonly FairQuota _quota = new(MaxReads); // The reads without a response, including those that need other cells.
     private readonly FairQueue<RangeRead> _ready = new(); // The reads that wait for their next round.
     private Configuration _configuration = configuration;
     private bool _hasAllKeys = ShardCoverage.IsComplete(configuration, rules ?? Rules.Protocol);
-    private int _admitted; // The reads that have no response yet, including those that were passed on.
     private NearestQuorum _nearest = new(configuration.Votes, self);
     private MemberSet _usable;
     private MemberSet _suspected;
@@ -113,9 +113,7 @@ internal sealed class RangeReader(
     {
         _reads.Remove(read);
         _awaitingPages.Remove(read);
-        _admitted--;
-        if (--_readsByPrincipal[read.Flow.Principal] == 0)
-            _readsByPrincipal.Remove(read.Flow.Principal);
+        _quota.Release(GetClient(read));
         Emit(read, response);
     }
 
@@ -211,17 +209,18 @@ internal sealed class RangeReader(
     private static RangeRequest LimitTimeout(RangeRequest request) =>
         request.TimeoutMs > MaxTimeoutMs ? request with { TimeoutMs = MaxTimeoutMs } : request;
 
+    // All connections of a principal count as one client.
+    private static Requester GetClient(RangeRead read) => new(Address: null, read.Flow.Principal, IsTrusted: false);
+
     private void Start(RangeRead read, long nowMs)
     {
-        var principalReads = _readsByPrincipal.GetValueOrDefault(read.Flow.Principal);
-        if (GetRefusal(read.Request, principalReads) is { } refusal)
+        if (GetRefusal(read.Request, GetClient(read)) is { } refusal)
         {
             Emit(read, RangeResponse.Refused(refusal));
             return;
         }
         _reads.Add(read);
-        _admitted++;
-        _readsByPrincipal[read.Flow.Principal] = principalReads + 1;
+        _quota.Acquire(GetClient(read));
         Continue(read, nowMs);
     }
 
@@ -251,7 +250,7 @@ internal sealed class RangeReader(
     private bool HasWaitedForQuorum(RangeRead read, long nowMs) =>
         !HasQuorum && nowMs - Math.Max(_hadQuorumMs, read.ArrivedMs) >= quorumGraceMs;
 
-    private OperationResult? GetRefusal(RangeRequest request, int clientReads)
+    private OperationResult? GetRefusal(RangeRequest request, Requester client)
     {
         // A bound that continues a read after the longest possible key is one byte longer than that key. The limit does not apply
         // to commit slots, after which a read in leaf order can also continue.
@@ -268,13 +267,12 @@ internal sealed class RangeReader(
             : request.Interval.ValidationError;
         if (error is not null)
             return OperationResult.Refused(RefusalCode.BadRequest, error);
-        // A client gets another slot only while more slots are free than it holds, so it can never take all of them.
-        return clientReads < MaxReads - _admitted
+        return _quota.RemainingFor(client) > 0
             ? null
             : OperationResult.Refused(
                 RefusalCode.Busy,
-                $"This client already has {clientReads} range reads in progress on this node, which serves at most {MaxReads} "
-                    + "for all clients. Retry with fewer concurrent reads."
+                $"This client already has {_quota.HeldBy(client)} range reads in progress on this node, which serves at "
+                    + $"most {MaxReads} for all clients. Retry with fewer concurrent reads."
             );
     }
 

@@ -27,7 +27,7 @@ internal sealed class FairQuota(int capacity)
     /// <param name="resourceName">The plural name of the limited resource, for the error message.</param>
     public string? GetRejectionReason(Requester client, string resourceName)
     {
-        var clientCount = _byClient.GetValueOrDefault(client);
+        var clientCount = HeldBy(client);
         var principalCount = _byPrincipal.GetValueOrDefault(client.Principal ?? "");
         return clientCount < Free && principalCount < PrincipalFactor * Free
             ? null
@@ -37,7 +37,9 @@ internal sealed class FairQuota(int capacity)
     }
 
     /// <summary>Returns the number of additional slots that a client could get, ignoring the per-principal limit.</summary>
-    public int RemainingFor(Requester client) => Math.Max(0, (Free - _byClient.GetValueOrDefault(client) + 1) / 2);
+    public int RemainingFor(Requester client) => Math.Max(0, (Free - HeldBy(client) + 1) / 2);
+
+    public int HeldBy(Requester client) => _byClient.GetValueOrDefault(client);
 
     public void Acquire(Requester client) => Adjust(client, 1);
 

@@ -1,5 +1,3 @@
-using Firecloud.Actors.Shared;
-
 namespace Firecloud.Server.Limits;
 
 /// <summary>The processor time and the memory that all clients of a server share. The class is thread-safe.</summary>

@@ -1,5 +1,3 @@
-using Firecloud.Actors.Shared;
-
 namespace Firecloud.Server.Limits;
 
 /// <summary>

@@ -1,7 +1,6 @@
 // Tests the semaphore with each of the share rules that the product uses.
 using System.Net;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Server.Limits;
 using Firecloud.Server.Web;

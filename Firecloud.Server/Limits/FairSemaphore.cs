@@ -1,6 +1,6 @@
 using Firecloud.Protocol.Fairness;
 
-namespace Firecloud.Actors.Shared;
+namespace Firecloud.Server.Limits;
 
 /// <summary>
 /// Lets principals wait for a part of a capacity, such as bytes of memory. Released capacity goes first to the principal that

@@ -1,8 +1,9 @@
 using System.Text;
+using Firecloud.Server.Resp.Commands;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;
 
-namespace Firecloud.Server.Resp.Commands;
+namespace Firecloud.IntegrationTests.Resp;
 
 /// <summary>
 /// Generates the command reference docs/reference/redis-commands.md from the command table, so that the documentation matches the
@@ -28,7 +29,7 @@ internal static class CommandsMarkdown
     private const string Introduction = """
         # Redis command reference
 
-        This page is generated from the server's command table by `Firecloud.Host commands-md`, and a test checks that it is up to date. To enable
+        This page is generated from the server's command table, and a test checks that it is up to date. To enable
         the Redis protocol and to configure users, TLS and limits, see [Redis protocol](redis-protocol.md).
         [Redis library compatibility](redis-compatibility.md) lists the libraries that work with these commands.
 

@@ -1,33 +1,22 @@
 using System.CommandLine;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Shared;
-using Firecloud.Server.Resp.Commands;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>
-/// Defines the <c>hash-password</c> command and the hidden <c>commands-md</c> command, which generates
-/// docs/reference/redis-commands.md.
-/// </summary>
-internal static class RespTools
+/// <summary>Defines the <c>hash-password</c> command.</summary>
+internal static class HashPasswordCommand
 {
     private const int MinPasswordLength = 8;
 
-    public static IEnumerable<Command> CreateAll()
+    public static Command Create()
     {
         var hash = new Command(
             "hash-password",
             "Read a password from the first line of standard input and print its hash for use in firecloud.security.users."
         );
         hash.SetAction(_ => HashPassword());
-        yield return hash;
-        var commands = new Command("commands-md", "Generate the contents of docs/reference/redis-commands.md.") { Hidden = true };
-        commands.SetAction(_ =>
-        {
-            Console.Write(CommandsMarkdown.Print());
-            return ExitCodes.Success;
-        });
-        yield return commands;
+        return hash;
     }
 
     private static int HashPassword()
