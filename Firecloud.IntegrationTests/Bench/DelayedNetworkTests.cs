@@ -1,4 +1,4 @@
-using Firecloud.Bench.Peers.Delay;
+using Firecloud.Bench.Latency;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Bench;

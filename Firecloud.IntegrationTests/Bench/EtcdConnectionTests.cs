@@ -1,6 +1,6 @@
 using Etcdserverpb;
 using Firecloud.Bench.Load;
-using Firecloud.Bench.Peers.Etcd;
+using Firecloud.Bench.Stores.Etcd;
 using Google.Protobuf;
 using Grpc.Core;
 using Grpc.Core.Interceptors;

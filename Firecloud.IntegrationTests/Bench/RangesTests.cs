@@ -1,5 +1,7 @@
 using Firecloud.Bench.Load;
-using Firecloud.Bench.Peers.Ranges;
+using Firecloud.Bench.Metrics;
+using Firecloud.Bench.Runner;
+using Firecloud.Bench.Suites;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 
@@ -44,26 +46,27 @@ public sealed class RangesTests
     }
 
     [Fact]
-    public void RangeReport_judges_each_target_against_the_best_page_size_of_etcd()
+    public void RangesBench_judges_each_size_against_etcd_and_the_largest_against_the_smallest()
     {
-        RangeRound etcd = new(
-            [2],
-            [1],
+        var rows = RangesBench.Suite.SelectRows(RangesBench.Suite.Defaults with { Keys = 100_000 }, only: null);
+        Sample etcd = Create(read: 2, watch: 1, rate: 1000);
+        Sample[] results = [Create(read: 1, watch: 101, rate: 400), etcd, Create(read: 3, watch: 99, rate: 400), etcd];
+        var metrics = rows.SelectMany(row => row.Metrics).Distinct();
+        var report = new Report(rows, metrics.Zip(results).ToDictionary(p => p.First, p => new List<Sample> { p.Second }), "");
+
+        Assert.Equal(
+            [Verdict.Met, Verdict.Missed, Verdict.Missed, Verdict.Missed, Verdict.Met, Verdict.Missed],
+            rows.Select(report.Judge).Where(verdict => verdict != Verdict.NoTarget)
+        );
+
+        static Sample Create(double read, double watch, double rate) =>
             new()
             {
-                [1000] = 100,
-                [10_000] = 1000,
-                [0] = 200,
-            }
-        );
-        RangeComparison small = new(10_000, [new([1], [101], new() { [0] = 400 })], [etcd]);
-        RangeComparison large = new(1_000_000, [new([3], [99], new() { [0] = 400 })], [etcd]);
-
-        var targets = RangeReport.Targets([small, large]);
-
-        Assert.Equal([0.5, 101, 1.5, 99, 0.4, 3], targets.Select(t => t.Value));
-        Assert.Equal([true, false, false, true, false, false], targets.Select(t => t.IsMet));
-        Assert.Null(RangeReport.Targets([small])[^1].IsMet);
+                [RangeMetrics.PrefixRead] = read,
+                [RangeMetrics.WatchStart] = watch,
+                [RangeMetrics.SlowestWatchStart] = watch,
+                [RangeMetrics.OrderedRead] = rate,
+            };
     }
 
     [Fact]

@@ -1,128 +1,110 @@
-using System.Text;
-using System.Xml.Linq;
 using Firecloud.Bench.Load;
-using Firecloud.Bench.Peers;
-using Firecloud.Bench.Peers.Resp;
-using Firecloud.Bench.Report;
-using Firecloud.Bench.Targets;
+using Firecloud.Bench.Metrics;
+using Firecloud.Bench.Runner;
+using Firecloud.Bench.Suites;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Bench;
 
-/// <summary>
-/// Tests the tables and plots of benchmark reports, and the RESP encoding that the load generator uses for other stores.
-/// </summary>
+/// <summary>Tests how the benchmark report judges its rows, and the sections that it writes to the documentation.</summary>
 public sealed class ReportTests
 {
+    private static readonly Metric Ours = LoadMetrics.Run(Contenders.Disk.Owner, LoadMetrics.Puts);
+    private static readonly Metric Theirs = LoadMetrics.Run(Contenders.Etcd, LoadMetrics.Puts);
+
     [Fact]
-    public void Readme_shows_the_summary_of_the_stored_benchmark_results()
+    public void Spread_summarizes_measurements_as_median_minimum_and_maximum()
     {
-        var page = File.ReadAllText(Path.Combine(Command.Root, ReportDirectory.Page));
-        var results = page[ReportDirectory.FindSection(page, ReadmeSummary.Source)!.Value];
-        var readme = File.ReadAllText(Path.Combine(Command.Root, ReadmeSummary.Page));
-        Assert.Equal(readme, ReportDirectory.ReplaceSection(readme, ReadmeSummary.Section, ReadmeSummary.FromResults(results)));
+        Assert.Equal(new Spread(2, 1, 9), Spread.FromValues([9, 1, 2]));
+        Assert.Equal(new Spread(1.5, 1, 2), Spread.FromValues([2, 1]));
+        Assert.Equal("2 (1–9)", Spread.FromValues([9, 1, 2]).DisplayText);
+        Assert.Equal("1,235", Spread.FromValues([1234.5678]).DisplayText);
+        Assert.Throws<ArgumentException>(() => Spread.FromValues([]));
     }
 
     [Fact]
-    public void RatioTable_shows_a_ratio_only_when_both_stores_were_measured()
+    public void Report_compares_the_median_of_the_ratios_with_the_target()
     {
-        var (puts, gets) = (new Workload { Clients = 64 }, new Workload { ReadFraction = 1, Clients = 64 });
-        Result[] results =
-        [
-            new(puts, Contender.DiskLibrary, [WithThroughput(3000)]),
-            new(puts, Contender.Etcd, [WithThroughput(2000)]),
-            new(gets, Contender.DiskLibrary, [WithThroughput(100)]),
-        ];
-        Assert.Equal(
-            "|  | library : etcd |\n| --- | --- |\n| put, 64 clients | 1.50 |\n| get, 64 clients |  |\n",
-            RatioTable.Relative(results, m => m.PerSecond).ToMarkdown()
+        // The ratios of the rounds are 2, 3 and 1, so their median is 2. The ratio of the medians would be 6 / 2 = 3.
+        Row[] rows = [Row.Ratio("a", Ours, Theirs, min: 2), new("b", Ours[Sample.PerSecond]) { Max = 5 }];
+        var report = CreateReport(rows, [2, 6, 8], [1, 2, 8]);
+
+        Assert.EndsWith(
+            "| put, 64 clients: per second | Firecloud, RESP, owner node | 6 | etcd | 2 | 2 (1–3) | at least 2: met |\n"
+                + "| put, 64 clients: per second | Firecloud, RESP, owner node | 6 (2–8) |  |  |  | at most 5: MISSED |\n",
+            report.ToTable().ToMarkdown(),
+            StringComparison.Ordinal
         );
-    }
-
-    [Fact]
-    public void Median_is_computed_independently_for_each_metric()
-    {
-        Measurement[] runs = [new(3, 1, 9, 9, 5, 5, 1), new(1, 2, 8, 8, 6, 6, 0), new(2, 3, 7, 7, 4, 4, 2)];
-        Assert.Equal(new Measurement(2, 2, 8, 8, 5, 5, 3), Measurement.Median(runs));
-        Assert.Equal(2.5, Measurement.Median([WithThroughput(1), WithThroughput(4)]).PerSecond);
-    }
-
-    [Fact]
-    public void Benchmark_report_keeps_the_results_of_other_stores_when_one_store_is_measured_again()
-    {
-        var earlier = GrowthPoints.Read(null);
-        foreach (var x in (int[])[1, 10])
-        {
-            earlier.Add(new GrowthPoint("puts", "a", x, 5, "old"));
-            earlier.Add(new GrowthPoint("puts", "b", x, 6.5, "old"));
-        }
-        var later = GrowthPoints.Read(earlier.ToTable("a machine"));
-        Assert.Equal(earlier.All, later.All);
-        later.Add(new GrowthPoint("puts", "a", 1, 7, "new"));
-        later.Add(new GrowthPoint("puts", "a", 10, 8, "new"));
-        Assert.Equal([("b", 6.5), ("b", 6.5), ("a", 7), ("a", 8)], later.All.Select(p => (p.Contender, p.Y)));
-        Assert.Empty(GrowthPoints.Read("# a machine\nanother table\n1\t2\t3\t4\t5\n").All);
-    }
-
-    [Fact]
-    public void ReplaceSection_replaces_text_only_between_matching_markers()
-    {
-        const string page = "a\n<!-- begin x -->\nold\n<!-- end x -->\nb\n";
-        Assert.Equal("a\n<!-- begin x -->\nnew\n<!-- end x -->\nb\n", ReportDirectory.ReplaceSection(page, "x", "new\n"));
-        Assert.Null(ReportDirectory.ReplaceSection(page, "y", "new\n"));
-    }
-
-    [ConditionalFact(Needs.Fonts)]
-    public void Plot_uses_a_logarithmic_scale_on_both_axes()
-    {
-        var svg = XDocument.Parse(new Plot("a < b", "x", "y", [new Line("line", [(1, 10), (10, 100), (100, 1000)])]).ToSvg());
-        var dots = svg.Descendants()
-            .Where(e => e.Name.LocalName == "ellipse")
-            .SkipLast(1) // The last marker belongs to the plot's legend.
-            .Select(e => ((double)e.Attribute("cx")!, (double)e.Attribute("cy")!))
-            .ToArray();
-        Assert.Equal(3, dots.Length);
-        Assert.Equal(dots[1].Item1 - dots[0].Item1, dots[2].Item1 - dots[1].Item1, 0.2);
-        Assert.Equal(dots[1].Item2 - dots[0].Item2, dots[2].Item2 - dots[1].Item2, 0.2);
-        Assert.True(dots[2].Item1 > dots[0].Item1 && dots[2].Item2 < dots[0].Item2);
-    }
-
-    [ConditionalFact(Needs.Fonts)]
-    public void Benchmark_plot_contains_the_expected_text_labels()
-    {
-        var svg = XDocument.Parse(new Plot("a < b", "x", "y", [new Line("line", [(1, 100), (10, 2000)])]).ToSvg());
-        var labels = svg.Descendants().Where(e => e.Name.LocalName == "text").Select(e => e.Value.Trim());
-        Assert.Equivalent((string[])["a < b", "x", "y", "line", "1", "2", "5", "10", "100", "200", "500", "1 k", "2 k"], labels);
-    }
-
-    [Fact]
-    public void RespCommands_encode_GET_SET_and_WAIT_as_RESP_arrays()
-    {
-        var commands = new RespCommands(new RespDialect(RespCompareAndSetMode.IfEqual, 2), new Dataset(3));
-        commands.Write(new Call(null!) { Kind = Kind.Get, Key = 5 });
-        Assert.Equal("*2\r\n$3\r\nGET\r\n$16\r\n0000030000000005\r\n", Encoding.ASCII.GetString(commands.Bytes));
-        commands.Clear();
-        commands.Write(new Call(null!) { Kind = Kind.Put, Key = 5 });
-        var text = Encoding.Latin1.GetString(commands.Bytes);
-        Assert.StartsWith("*3\r\n$3\r\nSET\r\n$16\r\n0000030000000005\r\n$3\r\n", text, StringComparison.Ordinal);
-        Assert.EndsWith("\r\n*3\r\n$4\r\nWAIT\r\n$1\r\n2\r\n$5\r\n10000\r\n", text, StringComparison.Ordinal);
+        Assert.False(report.HasPassed);
     }
 
     [Theory]
-    [InlineData("+OK\r\n", '+', 0, 5)]
-    [InlineData(":12\r\n+", ':', 12, 5)]
-    [InlineData("$3\r\nabc\r\n", '$', 3, 9)]
-    [InlineData("$-1\r\n", '$', -1, 5)]
-    [InlineData("-ERR no\r\n", '-', 0, 9)]
-    public void RespReplies_parse_a_reply_only_when_it_is_complete(string text, char type, long number, int length)
+    [InlineData(double.NaN)]
+    [InlineData(0)]
+    public void Report_fails_when_one_run_of_the_reference_has_no_result(double value)
     {
-        var bytes = Encoding.ASCII.GetBytes(text);
-        for (var prefixLength = 0; prefixLength < length; prefixLength++)
-            Assert.False(RespReplies.TryRead(bytes.AsSpan(0, prefixLength), out _));
-        Assert.True(RespReplies.TryRead(bytes, out var reply));
-        Assert.Equal(new ReplyHeader(type, number, length), reply);
+        var row = Row.Ratio("a", Ours, Theirs, min: 1);
+        var report = CreateReport([row], [2, 2, 2], [1, 1, value]);
+
+        Assert.Equal(Verdict.Invalid, report.Judge(row));
+        Assert.False(report.HasPassed);
     }
 
-    private static Measurement WithThroughput(double perSecond) => new(perSecond, 1, 1, 1, 1, 1, 0);
+    [Fact]
+    public void Report_passes_when_a_row_has_no_target_or_its_store_is_not_installed()
+    {
+        var absent = LoadMetrics.Run(Contenders.Garnet, LoadMetrics.Puts);
+        Row[] rows = [Row.Ratio("a", Ours, Theirs), Row.Ratio("b", Ours, absent, min: 1)];
+        var report = CreateReport(rows, [1], [2]);
+
+        Assert.Equal([Verdict.NoTarget, Verdict.NotMeasured], rows.Select(report.Judge));
+        Assert.True(report.HasPassed);
+    }
+
+    [Fact]
+    public void Report_fails_a_check_when_a_single_round_has_an_error()
+    {
+        Row[] rows = [Row.Check("a", Ours[Sample.PerSecond]), Row.Check("b", Theirs[Sample.PerSecond])];
+
+        Assert.Equal([Verdict.Missed, Verdict.Met], rows.Select(CreateReport(rows, [0, 1, 0], [0, 0, 0]).Judge));
+    }
+
+    [Fact]
+    public void Summary_names_the_node_and_needs_only_the_metrics_of_the_results_suite()
+    {
+        var rows = ResultsBench.Suite.SelectRows(ResultsBench.Suite.Defaults, only: null);
+        var samples = rows.SelectMany(row => row.Metrics).Distinct().ToDictionary(m => m, _ => ToSamples([1000, 3000, 2000]));
+
+        var summary = ResultsBench.FormatSummary(new Report(rows, samples, "Conditions."));
+
+        Assert.Contains("| Firecloud, RESP, non-owner node | 2,000 | 2,000 |\n", summary, StringComparison.Ordinal);
+        Assert.DoesNotContain("|  |", summary, StringComparison.Ordinal);
+        Assert.EndsWith("Conditions.\n", summary, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Readme_and_results_page_show_the_same_run()
+    {
+        Assert.Equal(ResultsBench.PageSummary.Read(), ResultsBench.ReadmeSummary.Read());
+        Assert.NotEmpty(ResultsBench.PageRatios.Read());
+    }
+
+    [Fact]
+    public void PageSection_replaces_text_only_between_its_markers()
+    {
+        using var directory = new WorkDirectory();
+        var page = Path.Combine(directory.Path, "page.md");
+        File.WriteAllText(page, "a\n<!-- x:start -->\nold\n<!-- x:end -->\nb\n");
+
+        new PageSection(page, "x").Write("new\n");
+
+        Assert.Throws<SetupException>(() => new PageSection(page, "y").Write("other\n"));
+        Assert.Equal("a\n<!-- x:start -->\nnew\n<!-- x:end -->\nb\n", File.ReadAllText(page));
+    }
+
+    private static Report CreateReport(Row[] rows, double[] ours, double[] theirs) =>
+        new(rows, new Dictionary<Metric, List<Sample>> { [Ours] = ToSamples(ours), [Theirs] = ToSamples(theirs) }, "");
+
+    private static List<Sample> ToSamples(double[] rates) => [.. rates.Select(rate => new Sample { [Sample.PerSecond] = rate })];
 }

@@ -1,35 +1,33 @@
-// The command-line entry point of the benchmarks. Comparisons run all stores on the local machine, in alternating order.
 using System.CommandLine;
-using Firecloud.Bench.Cluster;
 using Firecloud.Bench.Fairness;
-using Firecloud.Bench.Peers;
-using Firecloud.Bench.Peers.Ranges;
-using Firecloud.Bench.Peers.Scripts;
-using Firecloud.Bench.Peers.Transfers;
-using Firecloud.Bench.Storage;
-using Firecloud.Bench.Targets;
-using Firecloud.Bench.Transport;
+using Firecloud.Bench.Latency;
+using Firecloud.Bench.Runner;
+using Firecloud.Bench.Suites;
 using Firecloud.TestSupport.Processes;
 
+Suite[] suites =
+[
+    ResultsBench.Suite,
+    VersionsBench.Suite,
+    AbuseBench.Suite,
+    OverloadBench.Suite,
+    LatencyBench.Suite,
+    GrowthBench.Suite,
+    RangesBench.Suite,
+    ScriptsBench.Suite,
+    CellsBench.Suite,
+    ReplaceBench.Suite,
+    WatchBench.Suite,
+    OverheadBench.Telemetry,
+    OverheadBench.Idle,
+    LossBench.Suite,
+    TransportBench.Suite,
+    StoreBench.Suite,
+];
 var root = new RootCommand("Benchmarks Firecloud and compares it with other stores.");
-root.Subcommands.Add(TransportBench.Command());
-root.Subcommands.Add(LossBench.Command());
-root.Subcommands.Add(OverloadBench.Command());
-root.Subcommands.Add(AbuseBench.Command());
-root.Subcommands.Add(StoreBench.Command());
-root.Subcommands.Add(DurableBench.Command());
-root.Subcommands.Add(ComparisonBench.Command());
-root.Subcommands.Add(VersionsBench.Command());
-root.Subcommands.Add(VersionsBench.TelemetryCommand());
-root.Subcommands.Add(TargetsBench.Command());
-root.Subcommands.Add(GrowthBench.Command());
-root.Subcommands.Add(RangesBench.Command());
-root.Subcommands.Add(TransfersBench.Command());
-root.Subcommands.Add(ScriptsBench.Command());
-root.Subcommands.Add(ReplaceBench.Command());
-root.Subcommands.Add(CellsBench.Command());
-root.Subcommands.Add(ClientsBench.Command());
-root.Subcommands.Add(WatchBench.Command());
-root.Subcommands.Add(OwnerThreadBench.Command());
+foreach (var suite in suites)
+    root.Subcommands.Add(SuiteCommand.Create(suite));
 ServerProcess.KillAllOnSignals();
-return await root.Parse(args).InvokeAsync();
+var parsed = root.Parse(args);
+var exitCode = await parsed.InvokeAsync();
+return parsed.Errors.Count > 0 ? SuiteCommand.CannotRun : exitCode;

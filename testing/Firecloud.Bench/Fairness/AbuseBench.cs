@@ -1,74 +1,50 @@
 using System.Diagnostics;
 using Firecloud.Bench.Load;
-using Firecloud.Bench.Peers;
-using Firecloud.Bench.Report;
+using Firecloud.Bench.Runner;
+using Firecloud.Bench.Stores;
 using Firecloud.TestSupport.Processes;
-using static System.FormattableString;
-using Command = System.CommandLine.Command;
 
 namespace Firecloud.Bench.Fairness;
 
 /// <summary>Measures the requests of a second user without and with each <see cref="Attack"/>.</summary>
 internal static class AbuseBench
 {
+    public static readonly Suite Suite = new(
+        "abuse",
+        "Measure the latency of a second user without and with each attack.",
+        new Plan(Rounds: 1, Seconds: 6, WarmSeconds: 0),
+        _ => Attack.All.SelectMany(CreateRows)
+    );
+
+    private const string Unclear = "UNKNOWN or NOQUORUM for the attacker";
+    private const string Guesses = "effective guesses per second";
     private const double MaxLatencyRatio = 10;
     private const double MaxGuessesPerSecond = 20;
     private const int PreloadBatchSize = 200;
 
     private static readonly TimeSpan MaxSettleTime = TimeSpan.FromSeconds(2);
+    private static readonly Contender Nodes = new("Firecloud", async _ => await SharedCluster.StartAsync(PreloadAsync));
 
-    public static Command Command()
+    // Each attack has its own stage, which preserves the order of the attacks.
+    private static IEnumerable<Row> CreateRows(Attack attack, int stage)
     {
-        var only = new Selection<Attack>(Attack.All, attack => attack.Name);
-        var seconds = RunOptions.Seconds(6, "Duration of each attack, and twice that of the run without it", 0.5, 600);
-        var command = new Command("abuse", "Measure the latency of a second user without and with each attack.")
-        {
-            only.Option,
-            seconds,
-        };
-        command.SetAction(
-            (parsed, _) =>
-                SetupErrorHandler.RunAsync(() =>
-                    RunAsync(only.GetSelected(parsed), TimeSpan.FromSeconds(parsed.GetValue(seconds)))
-                )
-        );
-        return command;
+        var metric = Metric.Create<SharedCluster>(attack.Name, Nodes, (cluster, time) => MeasureAsync(cluster, attack, time));
+        metric = metric with { Stage = stage };
+        foreach (var probe in attack.Probes)
+            yield return new Row(attack.Name, metric[Attacked(probe)], metric[Quiet(probe)]) { Max = MaxLatencyRatio };
+        if (attack.GuessesPasswords)
+            yield return new Row(attack.Name, metric[Guesses]) { Max = MaxGuessesPerSecond, AppliesToEveryRound = true };
+        yield return Row.Check(attack.Name, metric[Sample.Failures]);
+        yield return Row.Check(attack.Name, metric[Unclear]);
+        yield return Row.Check(attack.Name, metric[SharedCluster.Exits]);
     }
 
-    private static async Task<int> RunAsync(Attack[] attacks, TimeSpan time)
-    {
-        await using var cluster = await SharedCluster.StartAsync();
-        await PreloadAsync(cluster);
-        var table = new Table("", "request", "p99 without, ms", "p99 with, ms", "ratio", "failures");
-        var targets = new List<MeasuredTarget>();
-        foreach (var attack in attacks)
-        {
-            var results = await MeasureAsync(cluster, attack, time, table);
-            var exits = await cluster.RestartExitedNodesAsync();
-            Console.WriteLine(exits == 0 ? "  all nodes are alive" : $"  nodes that exited: {exits}");
-            targets.AddRange([.. results, new($"{attack.Name}: nodes that exited", exits, 0)]);
-            // Work that outlives a successful attack would slow the next run without an attack, and so improve the next ratio.
-            var hasMissed = results.Any(target => target.IsMet == false);
-            if (attack != attacks[^1] && !await cluster.WaitUntilIdleAsync(MaxSettleTime) && hasMissed)
-            {
-                Console.WriteLine("  The nodes are still busy after the attack, so they are restarted.");
-                await cluster.RestartAllAsync();
-            }
-        }
-        MeasuredTarget[] missed = [.. targets.Where(target => target.IsMet == false)];
-        Console.WriteLine($"\n{table.ToText()}");
-        if (missed.Length > 0)
-            Console.WriteLine(MeasuredTarget.ToTable(missed).ToText());
-        Console.WriteLine(
-            Invariant($"{targets.Count - missed.Length} of {targets.Count} targets met; attacks of {time.TotalSeconds:0.##} s; ")
-                + ReportDirectory.Machine
-        );
-        return missed.Length > 0 ? 1 : 0;
-    }
+    private static string Attacked(Probe probe) => $"p99 of {probe.Name}, ms";
 
-    private static async Task<List<MeasuredTarget>> MeasureAsync(SharedCluster cluster, Attack attack, TimeSpan time, Table table)
+    private static string Quiet(Probe probe) => $"{probe.Name} without the attack";
+
+    private static async Task<Sample> MeasureAsync(SharedCluster cluster, Attack attack, TimeSpan time)
     {
-        Console.WriteLine(attack.Name);
         // The node caches each password that it has verified, as it would have done for users who are at work.
         foreach (var user in User.All)
             await Readiness.WaitAsync("Firecloud", cluster.Servers, () => CanLogInAsync(cluster, user));
@@ -87,29 +63,31 @@ internal static class AbuseBench
         foreach (var victim in victims)
             await victim.DisposeAsync();
 
-        double[] ratios = [.. with.Zip(without, (attacked, quiet) => attacked.P99 / quiet.P99)];
-        foreach (var (i, probe) in attack.Probes.Index())
+        Console.WriteLine($"{attack.Name}: attacker: {attacker.Outcomes}");
+        var sample = new Sample
         {
-            string[] cells = [Spread.Format(without[i].P99), Spread.Format(with[i].P99), Spread.Format(ratios[i])];
-            var failures = $"{with[i].Failures}" + (without[i].Failures.Total > 0 ? $" (without: {without[i].Failures})" : "");
-            table.Add([attack.Name, probe.Name, .. cells, failures]);
-            Console.WriteLine($"  {probe.Name}: p99 {cells[0]} ms without, {cells[1]} ms with; failures: {failures}");
-        }
-        Console.WriteLine($"  attacker: {attacker.Outcomes}");
-        var unclear = attacker.Outcomes[OutcomeCounts.Unknown] + attacker.Outcomes[OutcomeCounts.NoQuorum];
-        List<MeasuredTarget> targets =
-        [
-            new($"{attack.Name}: highest p99 ratio", ratios.Max(), MaxLatencyRatio),
-            new($"{attack.Name}: failures of the second user", with.Concat(without).Sum(run => run.Failures.Total), 0),
-            new($"{attack.Name}: UNKNOWN or NOQUORUM for the attacker", unclear, 0),
-        ];
+            [Sample.Failures] = with.Concat(without).Sum(run => run.Failures.Total),
+            [Unclear] = attacker.Outcomes[OutcomeCounts.Unknown] + attacker.Outcomes[OutcomeCounts.NoQuorum],
+            [SharedCluster.Exits] = await cluster.RestartExitedNodesAsync(),
+        };
         if (attacker.RuledOutPasswords is { } ruledOut)
+            sample[Guesses] = ruledOut / seconds;
+        var hasSucceeded = sample[Sample.Failures] + sample[Unclear] > 0;
+        foreach (var (probe, attacked, quiet) in attack.Probes.Zip(with, without))
         {
-            var completed = attacker.Outcomes.Total / seconds;
-            Console.WriteLine(Invariant($"  guesses per second: {completed:n0} completed, {ruledOut / seconds:n1} effective"));
-            targets.Add(new($"{attack.Name}: effective guesses per second", ruledOut / seconds, MaxGuessesPerSecond));
+            sample.Add(Attacked(probe), attacked.P99);
+            sample.Add(Quiet(probe), quiet.P99);
+            hasSucceeded |= attacked.P99 > MaxLatencyRatio * quiet.P99;
+            if (attacked.Failures.Total + quiet.Failures.Total > 0)
+                Console.WriteLine($"  {probe.Name} failed: {attacked.Failures} (without the attack: {quiet.Failures})");
         }
-        return targets;
+        // Work that outlives a successful attack would slow the next run without an attack, and so improve the next ratio.
+        if (!await cluster.WaitUntilIdleAsync(MaxSettleTime) && hasSucceeded)
+        {
+            Console.WriteLine("  The nodes are still busy after the attack, so they are restarted.");
+            await cluster.RestartAllAsync();
+        }
+        return sample;
 
         Task<(double P99, OutcomeCounts Failures)[]> MeasureVictimsAsync(TimeSpan duration) =>
             Task.WhenAll(victims.Select(victim => victim.MeasureAsync(duration)));

@@ -1,4 +1,5 @@
 using Firecloud.Bench.Load;
+using Firecloud.Bench.Stores;
 
 namespace Firecloud.Bench.Fairness;
 
@@ -42,8 +43,11 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
         new("multi", SameNode, RunLargeTransactionsAsync),
         new("setrange", OtherNode, CreateLargeValuesAsync),
         new("puts", SameNode, PutLargeValuesAsync),
-        new("passwords", SameNode, GuessPasswordsAsync),
+        new("passwords", SameNode, GuessPasswordsAsync) { GuessesPasswords = true },
     ];
+
+    /// <summary>Gets a value indicating whether the attack sets <see cref="Attacker.RuledOutPasswords"/>.</summary>
+    public bool GuessesPasswords { get; private init; }
 
     /// <summary>Gets the commands that write the keys that the attacks read.</summary>
     public static IEnumerable<string[]> Preload =>

@@ -1,5 +1,6 @@
 using System.Net.Sockets;
 using Firecloud.Bench.Load;
+using Firecloud.Bench.Stores;
 using Firecloud.TestSupport.Clients;
 
 namespace Firecloud.Bench.Fairness;

@@ -2,6 +2,7 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using Firecloud.Bench.Load;
+using Firecloud.Bench.Stores;
 using Firecloud.TestSupport.Network;
 
 namespace Firecloud.Bench.Fairness;

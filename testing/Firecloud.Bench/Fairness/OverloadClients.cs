@@ -2,8 +2,8 @@
 // keep sending after a node has refused a request or closed a connection.
 using System.Net.Sockets;
 using Firecloud.Bench.Load;
-using Firecloud.Bench.Peers;
-using Firecloud.Bench.Peers.Resp;
+using Firecloud.Bench.Stores;
+using Firecloud.Bench.Stores.Resp;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clients;

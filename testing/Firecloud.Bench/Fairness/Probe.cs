@@ -1,4 +1,5 @@
 using Firecloud.Bench.Load;
+using Firecloud.Bench.Stores;
 using Firecloud.TestSupport.Clients;
 
 namespace Firecloud.Bench.Fairness;

@@ -1,35 +1,17 @@
-using System.Text;
-using Firecloud.Actors.Settings;
-using Firecloud.Bench.Peers;
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Stores;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Fairness;
 
-/// <summary>A user of a <see cref="SharedCluster"/>.</summary>
-/// <param name="Name">The user name.</param>
-/// <param name="Rights">The access level, followed by any key prefixes.</param>
-internal sealed record User(string Name, string Rights)
-{
-    public static readonly User Admin = new("admin", "admin");
-    public static readonly User Writer = new("writer", "write app:");
-    public static readonly User Reader = new("reader", "read");
-    public static readonly User Victim = new("victim", "write");
-
-    public static readonly User[] All = [Admin, Writer, Reader, Victim];
-
-    public string Password => $"password-of-{Name}";
-
-    public string[] AuthCommand => ["AUTH", Name, Password];
-
-    /// <summary>Gets the value of the HTTP Authorization header.</summary>
-    public string Authorization => "Basic " + Convert.ToBase64String(Encoding.UTF8.GetBytes($"{Name}:{Password}"));
-}
-
 /// <summary>Four node processes that several users share. The nodes store their data on disk and have a limited heap.</summary>
 internal sealed class SharedCluster : IAsyncDisposable
 {
+    /// <summary>The quantity under which a sample reports <see cref="RestartExitedNodesAsync"/>.</summary>
+    public const string Exits = "nodes that exited";
+
     private const int Nodes = 4;
     private const long HeapLimitBytes = 1536L << 20;
 
@@ -37,14 +19,13 @@ internal sealed class SharedCluster : IAsyncDisposable
 
     private SharedCluster()
     {
-        var users = User.All.Select(user => $"\"{user.Name} {PasswordHash.Create(user.Password)} {user.Rights}\"");
         _cluster = ProcessCluster.Create(
             new ProcessClusterOptions
             {
                 HostDll = FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable),
                 OnDisk = true,
                 RespPorts = RespPorts,
-                Settings = $"firecloud.security.users = [{string.Join(", ", users)}]",
+                Settings = User.FormatSetting(User.All),
             }
         );
         for (var node = 0; node < Nodes; node++)
@@ -61,14 +42,16 @@ internal sealed class SharedCluster : IAsyncDisposable
     /// <summary>Gets the most recently started process of each node.</summary>
     public IReadOnlyList<ServerProcess> Servers => [.. Enumerable.Range(0, Nodes).Select(_cluster.Node)];
 
-    /// <summary>Starts the nodes and waits until every node is serving.</summary>
+    /// <summary>Starts the nodes, waits until every node is serving, and runs the preload if there is one.</summary>
     /// <exception cref="SetupException">A node did not start.</exception>
-    public static async Task<SharedCluster> StartAsync()
+    public static async Task<SharedCluster> StartAsync(Func<SharedCluster, Task>? preloadAsync = null)
     {
         var cluster = new SharedCluster();
         try
         {
             await cluster.StartStoppedNodesAsync();
+            if (preloadAsync is not null)
+                await preloadAsync(cluster);
             return cluster;
         }
         catch

@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using System.Threading.Channels;
 using Firecloud.Bench.Load;
-using Firecloud.Bench.Peers.Ranges;
 
 namespace Firecloud.Bench.Fairness;
 
@@ -48,7 +47,7 @@ internal sealed class Victim : IAsyncDisposable
         {
             requests.Add(SendAsync(failures));
         } while (await timer.WaitForNextTickAsync() && clock.Elapsed < time);
-        return (RangeRound.Percentile(await Task.WhenAll(requests), 99), failures);
+        return (Spread.Percentile(await Task.WhenAll(requests), 99), failures);
     }
 
     public async ValueTask DisposeAsync()

@@ -1,4 +1,3 @@
-using Firecloud.Bench.Peers;
 using HdrHistogram;
 
 namespace Firecloud.Bench.Load;
@@ -6,20 +5,10 @@ namespace Firecloud.Bench.Load;
 /// <summary>The measurements of one benchmark run.</summary>
 /// <param name="PerSecond">The number of successful calls per second.</param>
 /// <param name="P50">The median latency, in microseconds.</param>
-/// <param name="P99">The 99th percentile latency, in microseconds.</param>
-/// <param name="P999">The 99.9th percentile latency, in microseconds.</param>
 /// <param name="Cpu">The total CPU time of all servers per call, in microseconds.</param>
 /// <param name="ClientCpu">The CPU time of the load generator per call, in microseconds.</param>
 /// <param name="FailedCount">The number of calls that were refused, had an unknown outcome or returned a wrong result.</param>
-internal readonly record struct Measurement(
-    double PerSecond,
-    double P50,
-    double P99,
-    double P999,
-    double Cpu,
-    double ClientCpu,
-    long FailedCount
-)
+internal readonly record struct Measurement(double PerSecond, double P50, double Cpu, double ClientCpu, long FailedCount)
 {
     /// <summary>Gets the 99th percentile latency of gets only, in microseconds.</summary>
     public double GetP99 { get; init; }
@@ -29,26 +18,6 @@ internal readonly record struct Measurement(
 
     /// <summary>Gets the number of calls per second that an open loop really started, or 0 for a closed loop.</summary>
     public double OfferedPerSecond { get; init; }
-
-    /// <summary>Combines runs by taking the median of each metric independently. The counts of failed calls are summed.</summary>
-    public static Measurement Median(IReadOnlyCollection<Measurement> runs)
-    {
-        return new Measurement(
-            MedianOf(r => r.PerSecond),
-            MedianOf(r => r.P50),
-            MedianOf(r => r.P99),
-            MedianOf(r => r.P999),
-            MedianOf(r => r.Cpu),
-            MedianOf(r => r.ClientCpu),
-            runs.Sum(r => r.FailedCount)
-        )
-        {
-            GetP99 = MedianOf(r => r.GetP99),
-            BusiestCpu = MedianOf(r => r.BusiestCpu),
-        };
-
-        double MedianOf(Func<Measurement, double> metric) => Spread.FromValues(runs.Select(metric)).Median;
-    }
 }
 
 /// <summary>Runs a workload against a store and measures it.</summary>
@@ -86,9 +55,7 @@ internal static class LoadRun
         var count = Math.Max(1, times.TotalCount);
         return new Measurement(
             times.TotalCount / window.Seconds,
-            LatencyAt(50),
-            LatencyAt(99),
-            LatencyAt(99.9),
+            Percentile(times, 50),
             1e6 * servers.Sum() / count,
             client.TotalMicroseconds / count,
             window.FailedCount
@@ -98,8 +65,6 @@ internal static class LoadRun
             BusiestCpu = 1e6 * servers.DefaultIfEmpty().Max() / count,
             OfferedPerSecond = offered,
         };
-
-        double LatencyAt(double percent) => Percentile(times, percent);
     }
 
     private static double Percentile(LongHistogram times, double percent) =>

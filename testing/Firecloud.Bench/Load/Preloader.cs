@@ -1,5 +1,4 @@
 using System.Diagnostics;
-using Firecloud.Bench.Peers;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Load;
@@ -7,6 +6,7 @@ namespace Firecloud.Bench.Load;
 /// <summary>Preloads a store by writing each key once, with many puts in flight.</summary>
 internal sealed class Preloader : ICaller
 {
+    private const int DefaultInFlight = 1024;
     private const int MaxConnections = 64;
     private const long MaxBytesInFlight = 8 << 20;
     private const int MaxFailures = 100;
@@ -23,21 +23,32 @@ internal sealed class Preloader : ICaller
 
     /// <summary>Writes a range of keys of the default dataset for a value size in bytes.</summary>
     /// <returns>The time from the first put to the last response, in seconds.</returns>
-    public static Task<double> FillAsync(IBenchmarkStore peer, int first, int count, int bytes, int? maxInFlight = null) =>
-        FillAsync(peer, first, count, new Dataset(bytes), maxInFlight);
+    public static Task<double> FillAsync(
+        IBenchmarkStore peer,
+        int first,
+        int count,
+        int bytes,
+        int maxInFlight = DefaultInFlight
+    ) => FillAsync(peer, first, count, new Dataset(bytes), maxInFlight);
 
     /// <summary>Writes a range of keys so that later gets and compare-and-set calls find them. Failed puts are retried.</summary>
     /// <param name="peer">The store to preload.</param>
     /// <param name="first">The index of the first key.</param>
     /// <param name="count">The number of keys to write.</param>
     /// <param name="data">The keys and values.</param>
-    /// <param name="maxInFlight">The maximum number of puts in flight, or null to use the store's default.</param>
+    /// <param name="maxInFlight">The maximum number of puts in flight.</param>
     /// <returns>The time from the first put to the last response, in seconds.</returns>
     /// <exception cref="SetupException">One hundred puts failed.</exception>
-    public static async Task<double> FillAsync(IBenchmarkStore peer, int first, int count, Dataset data, int? maxInFlight = null)
+    public static async Task<double> FillAsync(
+        IBenchmarkStore peer,
+        int first,
+        int count,
+        Dataset data,
+        int maxInFlight = DefaultInFlight
+    )
     {
         var preloader = new Preloader(first, count);
-        var inFlight = (int)Math.Clamp(MaxBytesInFlight / data.Bytes, 1, Math.Min(maxInFlight ?? peer.PreloadConcurrency, count));
+        var inFlight = (int)Math.Clamp(MaxBytesInFlight / data.Bytes, 1, Math.Min(maxInFlight, count));
         var connections = await peer.ConnectAsync(Math.Min(MaxConnections, inFlight), data);
         for (var i = 0; i < inFlight; i++)
         {

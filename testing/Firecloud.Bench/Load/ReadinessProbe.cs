@@ -1,5 +1,3 @@
-using Firecloud.Bench.Peers;
-
 namespace Firecloud.Bench.Load;
 
 /// <summary>Checks whether a store is serving by sending single puts.</summary>
@@ -16,7 +14,7 @@ internal sealed class ReadinessProbe : ICaller
     /// <summary>Sends one put on each of several connections in sequence. Returns false if any put fails.</summary>
     public static async Task<bool> IsServingAsync(IBenchmarkStore peer)
     {
-        var connections = await peer.ConnectAsync(Connections, new Dataset(new Workload().Bytes));
+        var connections = await peer.ConnectAsync(Connections, new Dataset(Workload.DefaultBytes));
         var succeeded = true;
         foreach (var connection in connections)
         {

@@ -27,6 +27,13 @@ internal readonly record struct Spread(double Median, double Low, double High)
             ? Format(Median)
             : string.Create(CultureInfo.InvariantCulture, $"{Format(Median)} ({Format(Low)}–{Format(High)})");
 
+    /// <summary>Returns a percentile by the nearest-rank method.</summary>
+    public static double Percentile(IEnumerable<double> values, int percent)
+    {
+        double[] sorted = [.. values.Order()];
+        return sorted[(sorted.Length * percent + 99) / 100 - 1];
+    }
+
     /// <summary>Formats a number. Values below 100 have up to two decimal places, and larger values have none.</summary>
     public static string Format(double value) =>
         value.ToString(Math.Abs(value) < 100 ? "0.##" : "n0", CultureInfo.InvariantCulture);

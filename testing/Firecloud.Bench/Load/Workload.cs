@@ -8,6 +8,9 @@ namespace Firecloud.Bench.Load;
 /// <summary>Describes the operations that the benchmark clients send.</summary>
 internal sealed record Workload
 {
+    public const int DefaultKeys = 10_000;
+    public const int DefaultBytes = 100;
+
     /// <summary>Gets the fraction of operations that are gets, from 0 to 1. The remaining operations are writes.</summary>
     public double ReadFraction { get; init; }
 
@@ -18,7 +21,7 @@ internal sealed record Workload
     public bool InsertsNewKeys { get; init; }
 
     /// <summary>Gets the number of distinct keys.</summary>
-    public int Keys { get; init; } = 10_000;
+    public int Keys { get; init; } = DefaultKeys;
 
     /// <summary>
     /// Gets the Zipf exponent of the key distribution, in the range [0, 1). A value of 0 gives a uniform distribution. YCSB uses
@@ -27,7 +30,7 @@ internal sealed record Workload
     public double Skew { get; init; }
 
     /// <summary>Gets the value size, in bytes.</summary>
-    public int Bytes { get; init; } = 100;
+    public int Bytes { get; init; } = DefaultBytes;
 
     /// <summary>Gets the number of concurrent clients.</summary>
     public int Clients { get; init; } = 1;
@@ -59,6 +62,15 @@ internal sealed record Workload
             _ => FormattableString.Invariant($"{100 * ReadFraction:f0}/{100 * (1 - ReadFraction):f0}"),
         };
 
+    /// <summary>Gets the description of the workload, which omits most parameters that have their default value.</summary>
+    public string Title =>
+        $"{Mix}, {Clients} client{(Clients > 1 ? "s" : "")}"
+        + (Depth > 1 ? $", pipeline depth {Depth}" : "")
+        + (Keys != DefaultKeys ? $", {Spread.Format(Keys)} keys" : "")
+        + (Bytes != DefaultBytes ? $", {Spread.Format(Bytes)} B" : "")
+        + (Skew > 0 ? $", Zipf {Spread.Format(Skew)}" : "")
+        + (Rate > 0 ? $", fixed rate {Spread.Format(Rate)}/s" : "");
+
     /// <summary>Returns the index of the key for the next operation.</summary>
     /// <remarks>
     /// A new key is one of two billion, so only one insert in 200 finds an existing key after ten million inserts. The choice is
@@ -81,9 +93,13 @@ internal sealed class Dataset
     private readonly byte[] _keyPrefix;
     private readonly byte[][] _values;
 
-    public Dataset(int bytes)
+    /// <param name="bytes">The value size.</param>
+    /// <param name="keyPrefix">The first six characters of every key, or null to derive them from the value size.</param>
+    public Dataset(int bytes, string? keyPrefix = null)
     {
-        _keyPrefix = Encoding.ASCII.GetBytes(bytes.ToString("x6", CultureInfo.InvariantCulture));
+        // The default keys are the ones that redis-benchmark uses, so one preload serves both load generators.
+        keyPrefix ??= bytes == Workload.DefaultBytes ? "key:00" : bytes.ToString("x6", CultureInfo.InvariantCulture);
+        _keyPrefix = Encoding.ASCII.GetBytes(keyPrefix);
         var random = new Random(1);
         _values = [.. Enumerable.Range(0, Math.Clamp(MaxBytes / bytes, 1, MaxVariants)).Select(_ => new byte[bytes])];
         foreach (var value in _values)
@@ -100,7 +116,7 @@ internal sealed class Dataset
     /// <summary>Returns the fixed value of a key, which is one of at most 251 random byte arrays.</summary>
     public byte[] Value(int key) => _values[key % _values.Length];
 
-    /// <summary>Returns the 16-byte key for a key index. The key consists of digits and the letters a to f.</summary>
+    /// <summary>Returns the 16-byte key for a key index.</summary>
     public byte[] Key(int key)
     {
         var bytes = new byte[KeyLength];
@@ -111,9 +127,7 @@ internal sealed class Dataset
     /// <inheritdoc cref="Key"/>
     public string KeyText(int key) => Encoding.ASCII.GetString(Key(key));
 
-    /// <summary>
-    /// Writes a key, which consists of the value size as six hexadecimal digits and the key number as ten decimal digits.
-    /// </summary>
+    /// <summary>Writes a key, which consists of the prefix and the key number as ten decimal digits.</summary>
     public void WriteKey(int key, Span<byte> destination)
     {
         var number = Numbering?.Invoke(key) ?? key;

@@ -1,0 +1,128 @@
+using System.ComponentModel;
+using System.Diagnostics;
+using System.Net;
+using System.Net.Sockets;
+using System.Runtime.InteropServices;
+using Firecloud.Bench.Load;
+using Firecloud.TestSupport.Network;
+using Firecloud.TestSupport.Processes;
+
+namespace Firecloud.Bench.Latency;
+
+/// <summary>
+/// A virtual network that delays every IP packet between members, but none between a member and this process. Each member has a
+/// network namespace, in which the routes to the other members lead to a <see cref="PacketDelayer"/>. The bridge that carries the
+/// client traffic forwards nothing between members, so no packet can bypass the delay.
+/// </summary>
+internal sealed class DelayedNetwork : IAsyncDisposable
+{
+    private const string Device = "delay0";
+    private const int Probes = 9;
+    private const int ProbeTimeoutMs = 5000;
+
+    private PacketDelayer? _delayer;
+
+    private DelayedNetwork(LabSlot slot) => Slot = slot;
+
+    /// <summary>Gets the reason why this machine cannot create the network, or null if none is known.</summary>
+    public static string? UnsupportedReason =>
+        LabSlot.UnsupportedReason ?? (File.Exists("/dev/net/tun") ? null : "The device /dev/net/tun does not exist.");
+
+    /// <summary>Gets the namespaces and addresses of the members.</summary>
+    public LabSlot Slot { get; }
+
+    /// <summary>Creates the network.</summary>
+    /// <exception cref="SetupException">The network could not be configured.</exception>
+    public static async Task<DelayedNetwork> CreateAsync(int members, TimeSpan roundTrip)
+    {
+        var network = new DelayedNetwork(await LabSlot.AcquireAsync());
+        try
+        {
+            await network.BuildAsync(members);
+            network.SetRoundTrip(roundTrip);
+            return network;
+        }
+        catch (Exception e) when (e is InvalidOperationException or Win32Exception)
+        {
+            await network.DisposeAsync();
+            throw new SetupException($"Cannot delay the links between members: {e.Message}");
+        }
+    }
+
+    /// <summary>Sets the round-trip time between any two members. Each direction gets half of the delay.</summary>
+    public void SetRoundTrip(TimeSpan roundTrip) => _delayer!.Delay = roundTrip / 2;
+
+    /// <summary>Measures the round-trip time of a few datagrams between two members, in milliseconds.</summary>
+    /// <exception cref="SocketException">A datagram was lost.</exception>
+    public async Task<Spread> MeasureRoundTripAsync(int from, int to)
+    {
+        using var sender = await InNamespaceAsync(from, () => OpenProbe(from));
+        using var responder = await InNamespaceAsync(to, () => OpenProbe(to));
+        return await Task.Run(() => Spread.FromValues(Enumerable.Range(0, Probes).Select(_ => Exchange(sender, responder))));
+    }
+
+    public ValueTask DisposeAsync()
+    {
+        _delayer?.Dispose();
+        return Slot.DisposeAsync();
+    }
+
+    private static double Exchange(Socket sender, Socket responder)
+    {
+        var (datagram, start) = (new byte[1], Stopwatch.GetTimestamp());
+        sender.SendTo(datagram, responder.LocalEndPoint!);
+        responder.Receive(datagram);
+        responder.SendTo(datagram, sender.LocalEndPoint!);
+        sender.Receive(datagram);
+        return Stopwatch.GetElapsedTime(start).TotalMilliseconds;
+    }
+
+    private Socket OpenProbe(int member)
+    {
+        var socket = new Socket(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp)
+        {
+            ReceiveTimeout = ProbeTimeoutMs,
+        };
+        socket.Bind(new IPEndPoint(IPAddress.Parse(Slot.Address(member)), 0));
+        return socket;
+    }
+
+    private async Task BuildAsync(int members)
+    {
+        await Slot.CreateNetworkAsync(members);
+        int[] all = [.. Enumerable.Range(0, members)];
+        _delayer = new PacketDelayer(
+            await Task.WhenAll(all.Select(i => InNamespaceAsync(i, () => PacketDelayer.OpenDevice(Device))))
+        );
+        foreach (var member in all)
+        {
+            await LabSlot.ConfigureAsync(
+                Command.Program("ip", "link", "set", Slot.Link(member), "type", "bridge_slave", "isolated", "on")
+            );
+            var routes = all.Where(i => i != member)
+                .Select(i => $"route add {Slot.Address(i)} dev {Device} src {Slot.Address(member)}\n");
+            // The default queue of 500 packets could overflow in a burst.
+            var lines = $"link set {Device} txqueuelen 10000 up\n{string.Concat(routes)}";
+            await LabSlot.ConfigureAsync(Slot.InNamespace(member, "ip", "-batch", "-"), lines);
+        }
+    }
+
+    // A socket or device stays in the namespace in which it was opened. The function gets its own thread, which ends afterwards.
+    // The continuation returns to the thread pool, so that the caller does not resume in the namespace.
+    private Task<T> InNamespaceAsync<T>(int member, Func<T> open) =>
+        Task
+            .Factory.StartNew(
+                () =>
+                {
+                    using var file = File.OpenHandle($"/var/run/netns/{Slot.Namespace(member)}");
+                    return SetNamespace((int)file.DangerousGetHandle(), 0) == 0 ? open() : throw new Win32Exception();
+                },
+                CancellationToken.None,
+                TaskCreationOptions.LongRunning,
+                TaskScheduler.Default
+            )
+            .ContinueWith(opened => opened.GetAwaiter().GetResult(), TaskScheduler.Default);
+
+    [DllImport("libc", EntryPoint = "setns", SetLastError = true)]
+    private static extern int SetNamespace(int handle, int type);
+}

@@ -1,0 +1,134 @@
+using System.Net;
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Stores;
+using Firecloud.Bench.Stores.Etcd;
+using Firecloud.Bench.Stores.Resp;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
+using Firecloud.TestSupport.Processes;
+
+namespace Firecloud.Bench.Latency;
+
+/// <summary>
+/// A store whose members communicate through a <see cref="DelayedNetwork"/>. Each client has its own connection.
+/// </summary>
+internal abstract class DelayedStore(DelayedNetwork network) : IBenchmarkStore
+{
+    /// <summary>The round-trip time with which every store starts.</summary>
+    public static readonly TimeSpan InitialRoundTrip = TimeSpan.FromMilliseconds(20);
+
+    public DelayedNetwork Network => network;
+
+    /// <summary>
+    /// Gets or sets a value indicating whether new clients connect to a follower or non-owner node instead of the leader or
+    /// owner.
+    /// </summary>
+    public bool ConnectsToFollower { get; set; }
+
+    public abstract IReadOnlyList<ServerProcess> Servers { get; }
+
+    public abstract Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data);
+
+    public abstract ValueTask DisposeAsync();
+}
+
+/// <summary>Three etcd members with delayed links.</summary>
+internal sealed class DelayedEtcd(DelayedNetwork network, EtcdServers etcd) : DelayedStore(network)
+{
+    public override IReadOnlyList<ServerProcess> Servers => etcd.Servers;
+
+    public static async Task<DelayedEtcd> StartAsync(string directory)
+    {
+        var network = await DelayedNetwork.CreateAsync(EtcdServers.DefaultMembers, InitialRoundTrip);
+        try
+        {
+            return new DelayedEtcd(network, await EtcdServers.StartAsync(directory, slot: network.Slot));
+        }
+        catch
+        {
+            await network.DisposeAsync();
+            throw;
+        }
+    }
+
+    public override Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
+        etcd.ConnectToMemberAsync(leader: !ConnectsToFollower, connections, data);
+
+    public override async ValueTask DisposeAsync()
+    {
+        await etcd.DisposeAsync();
+        await Network.DisposeAsync();
+    }
+}
+
+/// <summary>Four Firecloud nodes with delayed links and disk storage, accessed over the Redis protocol.</summary>
+internal sealed class DelayedFirecloud : DelayedStore
+{
+    private const int Nodes = 4;
+
+    // Every node has its own network namespace, so these ports are always free.
+    private const int Port = 8808;
+    private const int RespPort = 7379;
+
+    private readonly RespLoop _loop = new();
+    private readonly List<ServerProcess> _servers = [];
+    private readonly ProcessCluster _cluster;
+
+    private DelayedFirecloud(DelayedNetwork network, string host, string directory)
+        : base(network) =>
+        _cluster = ProcessCluster.Create(
+            new ProcessClusterOptions
+            {
+                HostDll = host,
+                RootDirectory = directory,
+                OnDisk = true,
+                Addresses = [.. Enumerable.Range(0, Nodes).Select(i => $"{network.Slot.Address(i)}:{Port}")],
+                RespPorts = [.. Enumerable.Repeat(RespPort, Nodes)],
+                ClientSecret = TestSecrets.Members,
+                // A node needs these settings to listen on an address other than the loopback address.
+                Settings = $"""
+                firecloud.security.secrets = ["{TestSecrets.Members}"]
+                firecloud.security.anonymous-access = admin
+                firecloud.security.protected-mode = off
+                """,
+                WrapCommand = (node, command) => network.Slot.InNamespace(node, command.FileName, [.. command.ArgumentList]),
+            }
+        );
+
+    public override IReadOnlyList<ServerProcess> Servers => _servers;
+
+    public static async Task<DelayedFirecloud> StartAsync(string directory)
+    {
+        var host = FirecloudNodes.GetHostDll(FirecloudNodes.HostVariable);
+        var store = new DelayedFirecloud(await DelayedNetwork.CreateAsync(Nodes, InitialRoundTrip), host, directory);
+        try
+        {
+            for (var i = 0; i < Nodes; i++)
+                store._servers.Add(store._cluster.Start(i));
+            await store._cluster.UntilReadyAsync();
+            await store._cluster.DisconnectAsync();
+            return store;
+        }
+        catch
+        {
+            await store.DisposeAsync();
+            throw;
+        }
+    }
+
+    // The first node is the master, which owns all shards.
+    public override Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
+    {
+        var host = IPAddress.Parse(Network.Slot.Address(ConnectsToFollower ? 1 : 0));
+        return Task.FromResult(
+            _loop.Connect(connections, [RespPort], new RespDialect(RespCompareAndSetMode.IfEqual, 0), data, host)
+        );
+    }
+
+    public override async ValueTask DisposeAsync()
+    {
+        _loop.Dispose();
+        await _cluster.DisposeAsync();
+        await Network.DisposeAsync();
+    }
+}

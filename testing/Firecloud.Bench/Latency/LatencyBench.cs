@@ -1,0 +1,87 @@
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Metrics;
+using Firecloud.Bench.Runner;
+using Firecloud.Bench.Stores;
+using static Firecloud.Bench.Metrics.LoadMetrics;
+
+namespace Firecloud.Bench.Latency;
+
+/// <summary>Measures the latency of puts over delayed links, and of the first calls after a launch.</summary>
+internal static class LatencyBench
+{
+    public static readonly Suite Suite = new(
+        "latency",
+        "Compare the put latency with etcd over delayed links (requires root), and count timeouts after a launch.",
+        new Plan(Rounds: 5, Seconds: 2, WarmSeconds: 30),
+        _ => CreateRows()
+    )
+    {
+        PausesIdleStores = true,
+    };
+
+    private const string RoundTrip = "measured round trip, ms";
+
+    private static readonly Contender FirecloudStore = new("Firecloud, RESP", async stores =>
+        await DelayedFirecloud.StartAsync(stores.CreateDirectory())
+    )
+    {
+        UnsupportedReason = DelayedNetwork.UnsupportedReason,
+    };
+
+    private static readonly Contender EtcdStore = new("etcd", async stores =>
+        await DelayedEtcd.StartAsync(stores.CreateDirectory())
+    )
+    {
+        UnsupportedReason = DelayedNetwork.UnsupportedReason ?? Contenders.Etcd.UnsupportedReason,
+        WarmsUpQuickly = true,
+    };
+
+    private static Row[] CreateRows()
+    {
+        var (slow, fast) = (DelayedStore.InitialRoundTrip, TimeSpan.FromMilliseconds(1));
+        var closed = Puts with { Clients = 16 };
+        // The clients of a closed loop can fall into lockstep with a store's batches, which hides the wait for the previous
+        // batch. At a fixed rate, 64 connections are enough for latencies of more than 100 ms.
+        var paced = Puts with { Rate = 500 };
+        var (slowPuts, fastPuts) = (CreateMetric(FirecloudStore, closed, slow), CreateMetric(FirecloudStore, closed, fast));
+        var legacy = Metric.Create<LaunchedServers>("legacy client, first 5 s", Contenders.Launched, (servers, _) =>
+            Task.Run(() =>
+                new Sample { [Sample.Failures] = LegacyClientLoad.Run(servers.Addresses, TimeSpan.FromSeconds(5)).Failed }
+            )
+        );
+        return
+        [
+            new("20ms", slowPuts[P50], slowPuts[RoundTrip]) { Max = 1.3 },
+            Compare("20ms", closed, slow, max: 1),
+            Compare("20ms", paced, slow),
+            Compare("20ms", closed, slow, atFollower: true),
+            new("1ms", fastPuts[P50], fastPuts[RoundTrip]),
+            Compare("1ms", closed, fast),
+            Compare("1ms", paced, fast),
+            new("legacy", legacy[Sample.Failures]) { Max = 0 },
+        ];
+    }
+
+    private static Row Compare(string id, Workload workload, TimeSpan roundTrip, bool atFollower = false, double? max = null)
+    {
+        Metric At(Contender contender) => CreateMetric(contender, workload, roundTrip, atFollower);
+        return Row.Ratio(id, At(FirecloudStore), At(EtcdStore), P50, max: max);
+    }
+
+    private static Metric CreateMetric(Contender contender, Workload workload, TimeSpan roundTrip, bool atFollower = false)
+    {
+        var node = atFollower ? "non-owner or follower" : "owner or leader";
+        var title = $"{workload.Title}, {node}, {Spread.Format(roundTrip.TotalMilliseconds)} ms between nodes";
+        var metric = Metric.Create<DelayedStore>(title, contender, async (store, time) =>
+        {
+            store.Network.SetRoundTrip(roundTrip);
+            store.ConnectsToFollower = atFollower;
+            var sample = await MeasureAsync(store, workload, time);
+            store.ConnectsToFollower = false;
+            sample[RoundTrip] = (await store.Network.MeasureRoundTripAsync(0, 1)).Median;
+            return sample;
+        });
+        // The delay is never lengthened again, because a store may remember its lowest round-trip time.
+        return metric with { Stage = roundTrip == DelayedStore.InitialRoundTrip ? 0 : 1 };
+    }
+}

@@ -1,0 +1,55 @@
+using System.Diagnostics;
+using Firecloud.TestSupport.Processes;
+
+namespace Firecloud.Bench.Load;
+
+/// <summary>A running store under test, together with the client used to access it.</summary>
+internal interface IBenchmarkStore : IAsyncDisposable
+{
+    /// <summary>Gets the server processes. The list is empty if the store runs inside this process.</summary>
+    IReadOnlyList<ServerProcess> Servers { get; }
+
+    /// <summary>Opens the given number of client connections.</summary>
+    Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data);
+}
+
+/// <summary>A store under test that supports the Redis protocol.</summary>
+internal interface IRespStore : IBenchmarkStore
+{
+    /// <summary>Gets the local ports over which client connections are distributed.</summary>
+    int[] Ports { get; }
+}
+
+internal static class Readiness
+{
+    private static readonly TimeSpan MaxWait = TimeSpan.FromSeconds(60);
+
+    /// <summary>Polls a readiness check until it returns true.</summary>
+    /// <exception cref="SetupException">A server exited, or the servers were not ready within one minute.</exception>
+    public static async Task WaitAsync(string storeName, IEnumerable<ServerProcess> servers, Func<Task<bool>> ready)
+    {
+        var clock = Stopwatch.StartNew();
+        Exception? lastError = null;
+        while (true)
+        {
+            try
+            {
+                if (await ready())
+                    return;
+            }
+            catch (Exception e) when (e is not SetupException)
+            {
+                // Errors are expected while the servers start, so the check is retried.
+                lastError = e;
+            }
+            if (servers.FirstOrDefault(s => !s.IsRunning) is { } exited)
+                throw new SetupException($"{storeName}: a server process exited.\n{exited.LogTail}");
+            if (clock.Elapsed > MaxWait)
+                throw new SetupException(
+                    $"{storeName}: the servers were not ready within {MaxWait.TotalSeconds} s. {lastError?.Message}\n"
+                        + servers.FirstOrDefault()?.LogTail
+                );
+            await Task.Delay(50);
+        }
+    }
+}

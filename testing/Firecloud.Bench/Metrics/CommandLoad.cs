@@ -1,0 +1,79 @@
+using Firecloud.Bench.Load;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Processes;
+
+namespace Firecloud.Bench.Metrics;
+
+/// <summary>A closed loop in which each connection sends a pipeline of requests and waits for all replies.</summary>
+/// <param name="title">The display name.</param>
+/// <param name="createRequest">A function that returns the commands of one request, given a random key number.</param>
+internal sealed class CommandLoad(string title, Func<int, string[][]> createRequest) : RequestLoad(title)
+{
+    public static readonly string Value = new('v', Workload.DefaultBytes);
+
+    // Pipelines are encoded in advance, because the nodes share the processor with the benchmark.
+    private byte[][]? _pipelines;
+
+    public int Connections { get; init; } = Callers;
+
+    /// <summary>Gets the number of requests in a pipeline.</summary>
+    public int Depth { get; init; } = 1;
+
+    /// <summary>Gets a command that each connection sends first, or null.</summary>
+    public string[]? Setup { get; init; }
+
+    /// <summary>Creates a load with one two-key transaction in flight per caller. The callers share the connections.</summary>
+    public static CommandLoad CreateExec(int connections)
+    {
+        var depth = Callers / connections;
+        return new CommandLoad($"EXEC, {depth} per connection", CreateTransaction) { Connections = connections, Depth = depth };
+
+        static string[][] CreateTransaction(int key) =>
+            [
+                ["MULTI"],
+                ["SET", $"left:{key}", Value],
+                ["SET", $"right:{key}", Value],
+                ["EXEC"],
+            ];
+    }
+
+    protected override async Task<double> RunAsync(int[] ports, TimeSpan time)
+    {
+        _pipelines ??= [.. Enumerable.Range(0, Keys / Depth).Select(_ => EncodePipeline())];
+        var replies = createRequest(0).Length;
+        var clients = new List<RespClient>();
+        try
+        {
+            for (var i = 0; i < Connections; i++)
+            {
+                clients.Add(await RespClient.ConnectAsync("127.0.0.1", ports[i % ports.Length]));
+                if (Setup is not null && await clients[i].ExecuteAsync(Setup, CancellationToken.None) is { IsError: true } error)
+                    throw new SetupException($"{Title}: {Setup[0]} failed: {error.Text}");
+            }
+            return await MeasureAsync(clients, time, client => SendPipelineAsync(client, replies));
+        }
+        finally
+        {
+            foreach (var client in clients)
+                await client.DisposeAsync();
+        }
+    }
+
+    private byte[] EncodePipeline() =>
+        [
+            .. Enumerable
+                .Range(0, Depth)
+                .SelectMany(_ => createRequest(Random.Shared.Next(Keys)))
+                .SelectMany(RespClient.EncodeCommand),
+        ];
+
+    private async ValueTask SendPipelineAsync(RespClient client, int repliesPerRequest)
+    {
+        await client.SendAsync(_pipelines![Random.Shared.Next(_pipelines.Length)], CancellationToken.None);
+        for (var request = 0; request < Depth; request++)
+        {
+            var reply = (await client.ReadAsync(repliesPerRequest, CancellationToken.None))[^1];
+            Count(reply.IsError || reply.IsNull || reply.Items.Any(item => item.IsError) ? reply.ToString() : null);
+        }
+    }
+}

@@ -1,0 +1,73 @@
+using Firecloud.Bench.Runner;
+using Firecloud.Bench.Stores;
+using Firecloud.Bench.Stores.Etcd;
+
+namespace Firecloud.Bench.Metrics;
+
+/// <summary>The stores that several suites measure.</summary>
+internal static class Contenders
+{
+    public static readonly FirecloudContenders Disk = new("Firecloud", directory =>
+        FirecloudNodes.StartAsync(directory, onDisk: true)
+    );
+
+    public static readonly FirecloudContenders Memory = new("Firecloud in memory", directory =>
+        FirecloudNodes.StartAsync(directory, onDisk: false)
+    );
+
+    public static readonly Contender Etcd = new("etcd", async stores => await EtcdServers.StartAsync(stores.CreateDirectory()))
+    {
+        UnsupportedReason = ExternalProgram.Etcd.UnsupportedReason,
+    };
+
+    public static readonly Contender RedisSynced = CreateRedis("Redis, synced replicas", RedisDurability.SyncedAndWaited);
+    public static readonly Contender RedisAsync = CreateRedis("Redis in memory", RedisDurability.Asynchronous);
+
+    public static readonly Contender Garnet = new("Garnet, one server", async _ => await GarnetServer.StartAsync())
+    {
+        UnsupportedReason = ExternalProgram.Garnet.UnsupportedReason,
+        WarmsUpQuickly = true,
+    };
+
+    public static readonly Contender Launched = new("Firecloud, cold start", async _ => await LaunchedServers.StartAsync())
+    {
+        StopsAfterEachRun = true,
+    };
+
+    /// <summary>Returns the Firecloud cluster that has the storage of a plan.</summary>
+    public static FirecloudContenders For(Plan plan) => plan.InMemory == true ? Memory : Disk;
+
+    private static Contender CreateRedis(string title, RedisDurability durability) =>
+        new(title, async stores => await RedisServers.StartAsync(stores.CreateDirectory(), durability))
+        {
+            UnsupportedReason = ExternalProgram.Redis.UnsupportedReason,
+            WarmsUpQuickly = true,
+        };
+}
+
+/// <summary>The ways to access one cluster of four Firecloud nodes.</summary>
+internal sealed class FirecloudContenders
+{
+    public FirecloudContenders(string title, Func<string, Task<FirecloudNodes>> startInDirectoryAsync)
+    {
+        Nodes = new Contender(title, async stores => await startInDirectoryAsync(stores.CreateDirectory()));
+        Library = Nodes.WithClient<FirecloudNodes>(".NET client", n => new FirecloudLibrary(n.HostDll, n.Addresses, n.Servers));
+        Owner = Nodes.WithClient<FirecloudNodes>("RESP, owner node", n => new FirecloudResp(n, n.RespPorts[..1]));
+        NonOwner = Nodes.WithClient<FirecloudNodes>("RESP, non-owner node", n => new FirecloudResp(n, n.RespPorts[1..2]));
+        AllNodes = Nodes.WithClient<FirecloudNodes>("RESP, all nodes", n => new FirecloudResp(n, n.RespPorts));
+    }
+
+    /// <summary>Gets the nodes without a client.</summary>
+    public Contender Nodes { get; }
+
+    public Contender Library { get; }
+
+    /// <summary>Gets the Redis protocol at the master, which owns all shards.</summary>
+    public Contender Owner { get; }
+
+    /// <summary>Gets the Redis protocol at a node that owns no shard.</summary>
+    public Contender NonOwner { get; }
+
+    /// <summary>Gets the Redis protocol with the connections spread over all nodes.</summary>
+    public Contender AllNodes { get; }
+}

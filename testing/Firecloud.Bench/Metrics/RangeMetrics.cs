@@ -1,0 +1,73 @@
+using System.Diagnostics;
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Runner;
+
+namespace Firecloud.Bench.Metrics;
+
+/// <summary>Measures ordered reads by one caller, and verifies every result.</summary>
+internal static class RangeMetrics
+{
+    public const string PrefixRead = "median read of a 5-key prefix, ms";
+    public const string WatchStart = "median start of a watch, ms";
+    public const string SlowestWatchStart = "slowest start of a watch, ms";
+    public const string OrderedRead = "keys read in order per second";
+
+    private const int WatchesPerRun = 20;
+
+    /// <summary>Creates a metric that first grows the store from <paramref name="loadedKeys"/> keys to the given number.</summary>
+    public static Metric Create(Contender contender, int keys, int loadedKeys = 0)
+    {
+        var metric = Metric.Create<IRangeStore>($"{Spread.Format(keys)} keys", contender, async (store, time) =>
+            await MeasureAsync(await store.ConnectRangesAsync(), contender.Title, keys, time)
+        );
+        return metric with { PrepareAsync = GrowAsync };
+
+        async Task GrowAsync(IBenchmarkStore store)
+        {
+            var client = await ((IRangeStore)store).ConnectRangesAsync();
+            await client.LoadAsync(loadedKeys, keys - loadedKeys);
+        }
+    }
+
+    /// <summary>Returns the rows that compare Firecloud with etcd at one number of keys.</summary>
+    public static Row[] CompareWithEtcd(Metric firecloud, Metric etcd, int keys) =>
+        [
+            Row.Ratio("ranges", firecloud, etcd, PrefixRead, max: 1),
+            Row.Ratio("ranges", firecloud, etcd, OrderedRead, min: keys >= PrefixedKeys.BlockSize ? 0.5 : null),
+            Row.Ratio("ranges", firecloud, etcd, WatchStart),
+            new("ranges", firecloud[SlowestWatchStart]) { Max = 100, AppliesToEveryRound = true },
+        ];
+
+    private static async Task<Sample> MeasureAsync(IRangeClient client, string storeName, int keys, TimeSpan time)
+    {
+        var reads = new List<double>();
+        for (var clock = Stopwatch.StartNew(); reads.Count == 0 || clock.Elapsed < time; )
+            reads.Add((await ReadAsync(PrefixedKeys.RandomGroup(keys, Random.Shared), IRangeClient.NoLimit)).TotalMilliseconds);
+        var watches = new List<double>();
+        while (watches.Count < WatchesPerRun)
+        {
+            var group = PrefixedKeys.RandomGroup(keys, Random.Shared);
+            var verifier = new RangeVerifier(storeName, group);
+            watches.Add((await client.WatchAsync(group.Prefix, verifier)).TotalMilliseconds);
+            verifier.Complete();
+        }
+        var (block, bestRate) = (PrefixedKeys.RandomBlock(keys, Random.Shared), 0.0);
+        foreach (var pageSize in client.PageSizes)
+            bestRate = Math.Max(bestRate, block.Count / (await ReadAsync(block, pageSize)).TotalSeconds);
+        return new Sample
+        {
+            [PrefixRead] = Spread.FromValues(reads).Median,
+            [WatchStart] = Spread.FromValues(watches).Median,
+            [SlowestWatchStart] = watches.Max(),
+            [OrderedRead] = bestRate,
+        };
+
+        async Task<TimeSpan> ReadAsync(PrefixedKeys range, int pageSize)
+        {
+            var (verifier, start) = (new RangeVerifier(storeName, range), Stopwatch.GetTimestamp());
+            await client.ReadAsync(range.Prefix, pageSize, verifier);
+            verifier.Complete();
+            return Stopwatch.GetElapsedTime(start);
+        }
+    }
+}

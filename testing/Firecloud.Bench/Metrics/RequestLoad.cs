@@ -1,0 +1,79 @@
+using System.Diagnostics;
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Runner;
+using Firecloud.TestSupport.Clients;
+
+namespace Firecloud.Bench.Metrics;
+
+/// <summary>A load of Redis requests that counts the successes and failures of all its runs, including the warm-up.</summary>
+/// <param name="title">The display name.</param>
+internal abstract class RequestLoad(string title)
+{
+    public const int Callers = 64;
+
+    public const string CounterError = "difference between counters and increments";
+
+    protected const int Keys = Workload.DefaultKeys;
+
+    private long _counterError;
+    private long _done;
+    private long _failed;
+
+    /// <summary>Gets the keys and values that <see cref="StoreManager"/> preloads.</summary>
+    public static Dataset Data { get; } = new(Workload.DefaultBytes);
+
+    public string Title => title;
+
+    /// <summary>Gets the keys that each successful request increments.</summary>
+    public string[] Counters { get; init; } = [];
+
+    private long Done => Volatile.Read(ref _done);
+
+    /// <summary>Creates the metric for the successful requests per second and the errors.</summary>
+    public Metric ToMetric(Contender contender) => Metric.Create<IRespStore>(title, contender, async (store, time) =>
+        {
+            var (before, doneBefore) = (await ReadCountersAsync(store.Ports[0]), Done);
+            var rate = await RunAsync(store.Ports, time);
+            foreach (var (from, to) in before.Zip(await ReadCountersAsync(store.Ports[0])))
+                _counterError += Math.Abs(to - from - (Done - doneBefore));
+            return new Sample
+            {
+                [Sample.PerSecond] = rate,
+                [Sample.Failures] = _failed,
+                [CounterError] = _counterError,
+            };
+        });
+
+    /// <summary>Connects to the nodes, runs for the given time, and returns the successful requests per second.</summary>
+    protected abstract Task<double> RunAsync(int[] ports, TimeSpan time);
+
+    /// <summary>Repeats a step for each caller until the time is over, and returns the successful requests per second.</summary>
+    protected async Task<double> MeasureAsync<T>(IEnumerable<T> callers, TimeSpan time, Func<T, ValueTask> step)
+    {
+        var (before, clock) = (Done, Stopwatch.StartNew());
+        await Task.WhenAll(
+            callers.Select(async caller =>
+            {
+                while (clock.Elapsed < time)
+                    await step(caller);
+            })
+        );
+        return (Done - before) / clock.Elapsed.TotalSeconds;
+    }
+
+    /// <summary>Counts a completed request, and prints the first error.</summary>
+    /// <param name="error">The error, or null if the request succeeded.</param>
+    protected void Count(string? error)
+    {
+        if (error is null)
+            Interlocked.Increment(ref _done);
+        else if (Interlocked.Increment(ref _failed) == 1)
+            Console.Error.WriteLine($"{title} failed: {error}");
+    }
+
+    private async Task<long[]> ReadCountersAsync(int port)
+    {
+        var replies = await Task.WhenAll(Counters.Select(key => RespClient.ExecuteOnceAsync(port, "GET", key)));
+        return [.. replies.Select(reply => reply.IsNull ? 0 : reply.Number)];
+    }
+}

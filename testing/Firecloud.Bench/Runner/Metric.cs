@@ -1,0 +1,56 @@
+using Firecloud.Bench.Load;
+
+namespace Firecloud.Bench.Runner;
+
+/// <summary>The quantities that one run has measured, by name. A missing quantity invalidates its rows.</summary>
+internal sealed class Sample : Dictionary<string, double>
+{
+    public const string PerSecond = "per second";
+    public const string Failures = "failed requests";
+
+    public override string ToString() =>
+        Count == 0 ? "invalid" : string.Join("; ", this.Select(quantity => $"{quantity.Key}: {Spread.Format(quantity.Value)}"));
+}
+
+/// <summary>
+/// A load on one contender, which yields a <see cref="Sample"/> in each round. Metrics with the same title, contender and stage
+/// are equal, so that several rows can share one run.
+/// </summary>
+/// <param name="Title">The description of the load.</param>
+/// <param name="Contender">The contender that is measured.</param>
+/// <param name="MeasureAsync">A function that takes one sample, given the started contender and the duration of a run.</param>
+internal sealed record Metric(string Title, Contender Contender, Func<object, TimeSpan, Task<Sample>> MeasureAsync)
+{
+    /// <summary>
+    /// Gets the stage. All rounds of a stage finish before the next stage begins, so a metric whose data or background work
+    /// would distort other metrics belongs to a later stage.
+    /// </summary>
+    public int Stage { get; init; }
+
+    /// <summary>Gets a value indicating whether the metric is too slow or has too lasting an effect to be repeated.</summary>
+    public bool RunsOnce { get; init; }
+
+    /// <summary>Gets the function that writes the metric's data at the start of its stage, or null if there is none.</summary>
+    public Func<IBenchmarkStore, Task>? PrepareAsync { get; init; }
+
+    /// <summary>Gets the reason why this machine cannot measure the metric, or null if it can.</summary>
+    public string? UnsupportedReason
+    {
+        get => field ?? Contender.Cluster.UnsupportedReason;
+        init;
+    }
+
+    public Series this[string quantity] => new(this, quantity);
+
+    /// <summary>Creates a metric for a contender that starts a <typeparamref name="TStore"/>.</summary>
+    public static Metric Create<TStore>(string title, Contender contender, Func<TStore, TimeSpan, Task<Sample>> measureAsync) =>
+        new(title, contender, (store, time) => measureAsync((TStore)store, time));
+
+    public bool Equals(Metric? other) =>
+        other is not null && (Title, Contender, Stage) == (other.Title, other.Contender, other.Stage);
+
+    public override int GetHashCode() => HashCode.Combine(Title, Contender, Stage);
+}
+
+/// <summary>One quantity of a metric, which has a value in each round.</summary>
+internal sealed record Series(Metric Metric, string Quantity);

@@ -1,0 +1,102 @@
+using Firecloud.Bench.Load;
+
+namespace Firecloud.Bench.Runner;
+
+/// <summary>The result of comparing a row with its target.</summary>
+internal enum Verdict
+{
+    NoTarget,
+    Met,
+    Missed,
+
+    /// <summary>A run of one of the row's metrics failed.</summary>
+    Invalid,
+
+    /// <summary>This machine cannot measure one of the row's metrics.</summary>
+    NotMeasured,
+}
+
+/// <summary>Evaluates and formats the rows of a benchmark.</summary>
+internal sealed class Report(IReadOnlyList<Row> rows, IReadOnlyDictionary<Metric, List<Sample>> samples, string conditions)
+{
+    /// <summary>Gets the description of the command, the commit and the machine.</summary>
+    public string Conditions => conditions;
+
+    public bool HasPassed => !rows.Any(row => Judge(row) is Verdict.Missed or Verdict.Invalid);
+
+    public string Summary =>
+        $"Targets and checks met: {rows.Count(row => Judge(row) == Verdict.Met)} of {rows.Count(row => (row.Min ?? row.Max) is not null)}.";
+
+    /// <summary>Returns the median and range of a quantity, or null if it was not measured or a run was invalid.</summary>
+    public Spread? Summarize(Series series) => GetValues(series) is { } values ? Spread.FromValues(values) : null;
+
+    public Verdict Judge(Row row)
+    {
+        if (!row.Metrics.All(samples.ContainsKey))
+            return Verdict.NotMeasured;
+        if (Evaluate(row) is not { } spread)
+            return Verdict.Invalid;
+        if (row.Min is null && row.Max is null)
+            return Verdict.NoTarget;
+        var (low, high) = row.AppliesToEveryRound ? (spread.Low, spread.High) : (spread.Median, spread.Median);
+        return low < row.Min || high > row.Max ? Verdict.Missed : Verdict.Met;
+    }
+
+    public Table ToTable()
+    {
+        var table = new Table("Measurement", "Measured at", "Value", "Compared with", "Value", "Ratio", "Target");
+        foreach (var row in rows.Where(row => !row.IsCheck || Judge(row) != Verdict.Met))
+        {
+            var (metric, quantity) = row.Measured;
+            string[] values = row.Reference is { } reference
+                ?
+                [
+                    FormatMedian(row.Measured),
+                    DescribeReference(metric, reference),
+                    FormatMedian(reference),
+                    Evaluate(row)?.DisplayText ?? "",
+                ]
+                : [Evaluate(row)?.DisplayText ?? "", "", "", ""];
+            table.Add([$"{metric.Title}: {quantity}", metric.Contender.Title, .. values, DescribeTarget(row)]);
+        }
+        return table;
+    }
+
+    /// <summary>Returns the median of a quantity as text, which is empty if there is no valid result.</summary>
+    public string FormatMedian(Series series) => Summarize(series) is { } spread ? Spread.Format(spread.Median) : "";
+
+    // Names only the respect in which the reference differs from the measured quantity.
+    private static string DescribeReference(Metric measured, Series reference) =>
+        reference.Metric.Contender != measured.Contender ? reference.Metric.Contender.Title
+        : reference.Metric != measured ? reference.Metric.Title
+        : reference.Quantity;
+
+    private string DescribeTarget(Row row)
+    {
+        var limit = row.Min is { } min ? $"at least {Spread.Format(min)}" : $"at most {Spread.Format(row.Max ?? 0)}";
+        return Judge(row) switch
+        {
+            Verdict.Met => $"{limit}: met",
+            Verdict.Missed => $"{limit}: MISSED",
+            Verdict.Invalid => "INVALID",
+            Verdict.NotMeasured => "not measured",
+            _ => "",
+        };
+    }
+
+    // The machine's speed varies from minute to minute, so a ratio is calculated within each round.
+    private Spread? Evaluate(Row row)
+    {
+        if (row.Reference is null)
+            return Summarize(row.Measured);
+        if (GetValues(row.Measured) is not { } measured || GetValues(row.Reference) is not { } reference)
+            return null;
+        return reference.Contains(0) ? null : Spread.FromValues(measured.Zip(reference, (x, y) => x / y));
+    }
+
+    private List<double>? GetValues(Series series)
+    {
+        var values = samples.GetValueOrDefault(series.Metric)?.ConvertAll(s => s.GetValueOrDefault(series.Quantity, double.NaN));
+        return values is { Count: > 0 } && values.TrueForAll(double.IsFinite) ? values : null;
+    }
+}

@@ -1,0 +1,156 @@
+using System.Globalization;
+using dotnet_etcd;
+using Etcdserverpb;
+using Firecloud.Bench.Load;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Network;
+using Firecloud.TestSupport.Processes;
+using Grpc.Net.Client;
+
+namespace Firecloud.Bench.Stores.Etcd;
+
+/// <summary>Runs an etcd cluster with default settings and accesses it over gRPC.</summary>
+internal sealed class EtcdServers : IRangeStore, ITransferStore
+{
+    public const int DefaultMembers = 3;
+
+    private const int MaxChannels = 12;
+
+    private readonly List<ServerProcess> _servers = [];
+    private readonly List<GrpcChannel> _channels = [];
+    private readonly EtcdMember[] _members;
+
+    private EtcdServers(EtcdMember[] members) => _members = members;
+
+    public IReadOnlyList<ServerProcess> Servers => _servers;
+
+    /// <summary>Starts the members and waits until each has completed a put.</summary>
+    /// <param name="directory">The directory for the data of the members.</param>
+    /// <param name="count">The number of members.</param>
+    /// <param name="slot">The network namespaces in which the members run, or null to use the loopback interface.</param>
+    public static async Task<EtcdServers> StartAsync(string directory, int count = DefaultMembers, LabSlot? slot = null)
+    {
+        var ports = FreePorts.Tcp(2 * count);
+        EtcdMember[] members =
+        [
+            .. Enumerable.Range(0, count).Select(i => new EtcdMember(i, Url(i, ports[i]), Url(i, ports[count + i]))),
+        ];
+        var etcd = new EtcdServers(members);
+        try
+        {
+            foreach (var member in members)
+            {
+                // Raise etcd's storage quota to 32 GiB, because millions of keys or large values exceed the default of 2 GiB.
+                var arguments = member.Arguments(
+                    members,
+                    Path.Combine(directory, member.Name),
+                    "--logger",
+                    "zap",
+                    "--log-level",
+                    "error",
+                    "--quota-backend-bytes",
+                    "34359738368"
+                );
+                var command = slot?.InNamespace(member.Number, "etcd", arguments) ?? Command.Program("etcd", arguments);
+                etcd._servers.Add(ServerProcess.Start(command));
+            }
+            await Readiness.WaitAsync("etcd", etcd._servers, etcd.IsReadyAsync);
+            return etcd;
+        }
+        catch
+        {
+            await etcd.DisposeAsync();
+            throw;
+        }
+
+        string Url(int member, int port) =>
+            string.Create(CultureInfo.InvariantCulture, $"http://{slot?.Address(member) ?? "127.0.0.1"}:{port}");
+    }
+
+    /// <summary>
+    /// Creates connections that share at most twelve gRPC channels. Each channel is one TCP connection, and the channels are
+    /// distributed over the members.
+    /// </summary>
+    public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
+    {
+        var channels = Math.Min(connections, MaxChannels);
+        OpenChannels(channels);
+        return Task.FromResult<IReadOnlyList<IConnection>>([
+            .. Enumerable
+                .Range(0, connections)
+                .Select(i => new EtcdConnection(_channels[i % channels].CreateCallInvoker(), data)),
+        ]);
+    }
+
+    /// <summary>Connects to the current leader, which serves linearizable reads with the fewest messages.</summary>
+    public async Task<IRangeClient> ConnectRangesAsync() =>
+        new EtcdRangeClient(_channels[await FindMemberAsync(leader: true)].CreateCallInvoker());
+
+    /// <summary>Creates connections to the current leader or to one follower. Each connection has its own gRPC channel.</summary>
+    public async Task<IReadOnlyList<IConnection>> ConnectToMemberAsync(bool leader, int connections, Dataset data)
+    {
+        var member = await FindMemberAsync(leader);
+        OpenChannels(connections * _members.Length);
+        return
+        [
+            .. Enumerable
+                .Range(0, connections)
+                .Select(i => new EtcdConnection(_channels[member + (i * _members.Length)].CreateCallInvoker(), data)),
+        ];
+    }
+
+    public async Task<IReadOnlyList<ITransferClient>> ConnectTransfersAsync(int clients)
+    {
+        await ConnectAsync(clients, PrefixedKeys.Data);
+        return
+        [
+            .. Enumerable
+                .Range(0, clients)
+                .Select(i => new EtcdTransferClient(_channels[i % _channels.Count].CreateCallInvoker())),
+        ];
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        foreach (var channel in _channels)
+            channel.Dispose();
+        foreach (var server in _servers)
+            await server.DisposeAsync();
+    }
+
+    private async Task<int> FindMemberAsync(bool leader)
+    {
+        OpenChannels(_members.Length);
+        for (var i = 0; i < _members.Length; i++)
+        {
+            var status = await new Maintenance.MaintenanceClient(_channels[i]).StatusAsync(new StatusRequest());
+            if (status.Leader != 0 && (status.Leader == status.Header.MemberId) == leader)
+                return i;
+        }
+        throw new SetupException("etcd has no leader. Run the benchmark again on an idle machine.");
+    }
+
+    // A channel opens its TCP connection on first use.
+    private void OpenChannels(int count)
+    {
+        while (_channels.Count < count)
+            _channels.Add(Channel(_channels.Count));
+    }
+
+    private async Task<bool> IsReadyAsync()
+    {
+        for (var i = 0; i < _members.Length; i++)
+        {
+            using var channel = Channel(i);
+            using var client = new EtcdClient(channel.CreateCallInvoker());
+            await client.PutAsync("ready", "yes");
+        }
+        return true;
+    }
+
+    private GrpcChannel Channel(int index) =>
+        GrpcChannel.ForAddress(
+            _members[index % _members.Length].ClientUrl,
+            new GrpcChannelOptions { MaxReceiveMessageSize = null }
+        );
+}

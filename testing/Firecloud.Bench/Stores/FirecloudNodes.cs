@@ -1,0 +1,155 @@
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Stores.Resp;
+using Firecloud.TestSupport.Clients;
+using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Processes;
+
+namespace Firecloud.Bench.Stores;
+
+/// <summary>
+/// A <see cref="ProcessCluster"/> of four loopback nodes with default settings, and its optional monitoring clients.
+/// </summary>
+internal sealed class FirecloudNodes : IAsyncDisposable
+{
+    /// <summary>
+    /// The environment variable that holds the path of the Firecloud.Host build to measure. scripts/bench.sh sets this variable.
+    /// </summary>
+    public const string HostVariable = "FIRECLOUD_DLL";
+
+    /// <summary>The environment variable that holds the path of a baseline Firecloud.Host build to compare against.</summary>
+    public const string BaselineHostVariable = "FIRECLOUD_DLL_BEFORE";
+
+    private const int Nodes = 4;
+
+    private readonly List<ServerProcess> _servers = [];
+    private readonly ProcessCluster _cluster;
+    private readonly MonitoringClients? _monitoring;
+
+    private FirecloudNodes(string host, string directory, bool onDisk, bool monitored, string settings)
+    {
+        HostDll = host;
+        _monitoring = monitored ? new MonitoringClients(Nodes) : null;
+        _cluster = ProcessCluster.Create(
+            new ProcessClusterOptions
+            {
+                HostDll = host,
+                RootDirectory = directory,
+                OnDisk = onDisk,
+                RespPorts = RespPorts,
+                Settings = settings,
+            }
+        );
+    }
+
+    public IReadOnlyList<ServerProcess> Servers => _servers;
+
+    /// <summary>Gets the path of the build that the nodes run.</summary>
+    public string HostDll { get; }
+
+    /// <summary>Gets the host:port address of each node.</summary>
+    public string[] Addresses => _cluster.Addresses;
+
+    /// <summary>Gets the Redis protocol port of each node.</summary>
+    public int[] RespPorts { get; } = FreePorts.Tcp(Nodes);
+
+    /// <summary>Starts the nodes and waits until every node is serving.</summary>
+    /// <param name="directory">The directory for the configuration files and data of the nodes.</param>
+    /// <param name="onDisk">True to store data on disk, or false to keep data in memory.</param>
+    /// <param name="baseline">True to run the baseline build.</param>
+    /// <param name="monitored">True to enable all monitoring features.</param>
+    /// <param name="settings">Additional HOCON settings.</param>
+    public static async Task<FirecloudNodes> StartAsync(
+        string directory,
+        bool onDisk,
+        bool baseline = false,
+        bool monitored = false,
+        string settings = ""
+    )
+    {
+        var host = GetHostDll(baseline ? BaselineHostVariable : HostVariable);
+        var servers = new FirecloudNodes(host, directory, onDisk, monitored, settings);
+        try
+        {
+            for (var i = 0; i < Nodes; i++)
+                servers._servers.Add(servers._cluster.Start(i, environment: servers._monitoring?.GetEnvironment(i)));
+            await WaitUntilServingAsync("Firecloud", servers._servers, servers.RespPorts);
+            if (servers._monitoring is not null)
+                await servers._monitoring.StartAsync();
+            return servers;
+        }
+        catch
+        {
+            await servers.DisposeAsync();
+            throw;
+        }
+    }
+
+    /// <summary>Returns the path of the Firecloud.Host build that an environment variable names.</summary>
+    /// <exception cref="SetupException">The file does not exist.</exception>
+    public static string GetHostDll(string variable)
+    {
+        var host = Environment.GetEnvironmentVariable(variable);
+        if (!File.Exists(host))
+            throw new SetupException(
+                $"{variable} is set to '{host}', but that file does not exist. Run the benchmarks with scripts/bench.sh."
+            );
+        return host;
+    }
+
+    /// <summary>Waits until a SET has succeeded on each RESP port.</summary>
+    public static async Task WaitUntilServingAsync(string name, IReadOnlyList<ServerProcess> servers, int[] respPorts)
+    {
+        foreach (var port in respPorts)
+        {
+            await Readiness.WaitAsync(name, servers, async () =>
+                (await RespClient.ExecuteOnceAsync(port, "SET", "ready", "yes")).Text == "OK"
+            );
+        }
+    }
+
+    /// <summary>Kills the node with the highest index and does not restart it.</summary>
+    public async Task KillLastAsync()
+    {
+        await _servers[^1].DisposeAsync();
+        _servers.RemoveAt(_servers.Count - 1);
+    }
+
+    /// <summary>Starts a spare node. The node stays idle until a reconfiguration makes it a member.</summary>
+    /// <param name="slot">The index of the member that the spare node replaces.</param>
+    /// <param name="address">The address of the spare node.</param>
+    /// <param name="respPort">The Redis protocol port of the spare node.</param>
+    public ServerProcess StartSpare(int slot, string address, int respPort)
+    {
+        _servers.Add(_cluster.StartSpare(slot, address, respPort));
+        return _servers[^1];
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        if (_monitoring is not null)
+            await _monitoring.DisposeAsync();
+        await _cluster.DisposeAsync();
+    }
+}
+
+/// <summary>Accesses Firecloud over the Redis protocol, with connections distributed over the given ports.</summary>
+internal sealed class FirecloudResp(FirecloudNodes nodes, int[] ports) : IRespStore
+{
+    private readonly RespLoop _loop = new();
+
+    public IReadOnlyList<ServerProcess> Servers => nodes.Servers;
+
+    public int[] Ports => ports;
+
+    /// <summary>Gets the UDP address (host:port) of each node.</summary>
+    public string[] Addresses => nodes.Addresses;
+
+    public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
+        Task.FromResult(_loop.Connect(connections, ports, new RespDialect(RespCompareAndSetMode.IfEqual, 0), data));
+
+    public ValueTask DisposeAsync()
+    {
+        _loop.Dispose();
+        return ValueTask.CompletedTask;
+    }
+}

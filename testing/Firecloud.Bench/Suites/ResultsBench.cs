@@ -1,0 +1,155 @@
+using System.Diagnostics;
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Metrics;
+using Firecloud.Bench.Runner;
+using Firecloud.Bench.Stores;
+using Firecloud.TestSupport.Processes;
+using static Firecloud.Bench.Metrics.Contenders;
+using static Firecloud.Bench.Metrics.LoadMetrics;
+
+namespace Firecloud.Bench.Suites;
+
+/// <summary>The comparison with etcd, Redis and Garnet that the README and the results page show.</summary>
+internal static class ResultsBench
+{
+    public static readonly Suite Suite = new(
+        "results",
+        "Compare Firecloud with etcd, Redis and Garnet. Without --only, update the README and the results page.",
+        new Plan(Rounds: 5, Seconds: 2, WarmSeconds: 40) { Keys = PrefixedKeys.BlockSize },
+        plan => [.. CreateThroughputRows(), .. CreateMultiKeyRows(plan.Keys), .. CreateResourceRows(plan.Keys)]
+    )
+    {
+        PausesIdleStores = true,
+        Publish = Publish,
+    };
+
+    public static readonly PageSection ReadmeSummary = new("README.md", "benchmark");
+    public static readonly PageSection PageSummary = new("docs/benchmarks/results.md", "benchmark");
+    public static readonly PageSection PageRatios = PageSummary with { Name = "ratios" };
+
+    private const int ColdStartPuts = 20_000;
+    private const string LaunchTime = "seconds until every node serves";
+    private const string FirstPuts = "first 20,000 puts, per second";
+    private const string WallTime = "wall time, ms";
+    private const string BytesPerKey = "memory per key on all servers, bytes";
+
+    /// <summary>Formats the throughput table of the README.</summary>
+    public static string FormatSummary(Report report)
+    {
+        var table = new Table("Store", "Puts per second", "Gets per second");
+        foreach (var store in (Contender[])[Disk.Library, Disk.Owner, Disk.NonOwner, Etcd, RedisSynced])
+        {
+            var (puts, gets) = (Run(store, Puts), Run(store, Gets));
+            table.Add(store.Title, report.FormatMedian(puts[Sample.PerSecond]), report.FormatMedian(gets[Sample.PerSecond]));
+        }
+        return $"{table.ToMarkdown()}\nMedians for {Puts.Clients} clients and {Puts.Bytes}-byte values on disk. "
+            + $"RESP is the Redis protocol, and the owner node coordinates all keys.\n{report.Conditions}\n";
+    }
+
+    private static void Publish(Report report)
+    {
+        PageRatios.Write($"{report.ToTable().ToMarkdown()}\n{report.Summary}\n");
+        PageSummary.Write(FormatSummary(report));
+        ReadmeSummary.Write(FormatSummary(report));
+    }
+
+    private static Row[] CreateThroughputRows()
+    {
+        var ownerGets = RunRedisBenchmark(Disk.Owner, "GET", Gets.Clients);
+        var nonOwnerGets = RunRedisBenchmark(Disk.NonOwner, "GET", Gets.Clients);
+        var garnetGets = RunRedisBenchmark(Garnet, "GET", Gets.Clients);
+        return
+        [
+            Compare("put", Puts, Disk.Library, Etcd),
+            Compare("put", Puts with { Clients = 256 }, Disk.Library, Etcd),
+            Compare("put", Puts, Disk.Owner, Etcd),
+            Compare("put", Puts, Disk.NonOwner, Etcd),
+            Compare("put", Puts, Disk.Owner, RedisSynced),
+            Row.Ratio("put", RunRedisBenchmark(Disk.Owner, "SET", 1), Run(Etcd, Puts with { Clients = 1 }), min: 1.3),
+            Compare("get", Gets, Disk.Library, Etcd, min: 13),
+            Row.Ratio("get", ownerGets, Run(Etcd, Gets), min: 5),
+            Row.Ratio("get", nonOwnerGets, Run(Etcd, Gets), min: 5),
+            Row.Ratio("get", ownerGets, garnetGets, min: 0.75),
+            Row.Ratio("get", nonOwnerGets, garnetGets),
+            Compare("get", Gets, Disk.Owner, RedisSynced),
+            Compare("get", Gets, Disk.NonOwner, RedisSynced),
+            Row.Ratio("mix", Run(Disk.Owner, Gets with { ReadFraction = 0.5 }), Run(Disk.Owner, Gets), GetP99, max: 3),
+            Compare("pipelined", Puts with { Depth = 32 }, Memory.AllNodes, RedisAsync),
+            Compare("pipelined", Gets with { Depth = 32 }, Memory.AllNodes, RedisAsync, min: 0.25),
+        ];
+
+        static Row Compare(string id, Workload workload, Contender firecloud, Contender other, double? min = null) =>
+            Row.Ratio(id, Run(firecloud, workload), Run(other, workload), min: min);
+    }
+
+    private static Row[] CreateMultiKeyRows(int keys) =>
+        [
+            .. TransferLoad.Compare(Disk.Library, Etcd, accounts: 10_000),
+            .. TransferLoad.Compare(Disk.Library, Etcd, accounts: 10, minRatio: 1),
+            .. RangeMetrics.CompareWithEtcd(RangeMetrics.Create(Disk.Library, keys), RangeMetrics.Create(Etcd, keys), keys),
+        ];
+
+    private static Row[] CreateResourceRows(int keys)
+    {
+        var coldEtcd = new Contender("etcd, cold start", Etcd.StartAsync)
+        {
+            StopsAfterEachRun = true,
+            UnsupportedReason = Etcd.UnsupportedReason,
+        };
+        return
+        [
+            Row.Ratio("cli", CommandTime("get", "ready"), CommandTime("--version"), WallTime),
+            new("start", ColdStart(Launched)[LaunchTime]) { Max = 5 },
+            Row.Ratio("start", ColdStart(Launched), ColdStart(coldEtcd), FirstPuts),
+            new("memory", MemoryGrowth(Memory.AllNodes, 5 * keys)[BytesPerKey]) { Max = 900 },
+            Row.Ratio("large", LargePuts(Disk.Owner), LargePuts(Etcd)),
+        ];
+    }
+
+    private static Metric CommandTime(params string[] arguments) =>
+        Metric.Create<FirecloudResp>($"`firecloud {arguments[0]}`", Disk.Owner, async (store, _) =>
+        {
+            var command = Command.Host(arguments);
+            command.Environment["FIRECLOUD_NODES"] = string.Join(' ', store.Addresses);
+            var clock = Stopwatch.StartNew();
+            var result = await Command.RunAsync(command);
+            if (result.ExitCode != 0)
+                throw new SetupException($"firecloud {string.Join(' ', arguments)} failed: {result}");
+            return new Sample { [WallTime] = clock.Elapsed.TotalMilliseconds };
+        });
+
+    private static Metric ColdStart(Contender contender) => Once("new cluster", contender, async (store, _) =>
+        {
+            var sample = new Sample();
+            if (store is LaunchedServers launched)
+                sample[LaunchTime] = await launched.SecondsToServeAsync();
+            sample[FirstPuts] = ColdStartPuts / await Preloader.FillAsync(store, 0, ColdStartPuts, Puts.Bytes, Puts.Clients);
+            return sample;
+        });
+
+    private static Metric MemoryGrowth(Contender contender, int newKeys) =>
+        Once($"{Spread.Format(newKeys)} new keys", contender, async (store, time) =>
+        {
+            await MeasureAsync(store, Puts, time); // This load makes the servers allocate their fixed overhead.
+            var before = store.Servers.Sum(server => server.ResidentBytes);
+            await Preloader.FillAsync(store, Puts.Keys, newKeys, Puts.Bytes);
+            return new Sample { [BytesPerKey] = (store.Servers.Sum(server => server.ResidentBytes) - before) / (double)newKeys };
+        });
+
+    // The keys hold 1 GB, which is far more than a write buffer. The run is longer than the others, so that it includes flushes
+    // and compactions. A run of more than two minutes could fill etcd's storage quota.
+    private static Metric LargePuts(Contender contender)
+    {
+        var workload = Puts with { Bytes = 10_000, Keys = 100_000 };
+        return Once(workload.Title, contender, (store, time) =>
+            MeasureAsync(store, workload, TimeSpan.FromSeconds(Math.Min(120, 12 * time.TotalSeconds)))
+        );
+    }
+
+    private static Metric Once(string title, Contender contender, Func<IBenchmarkStore, TimeSpan, Task<Sample>> measureAsync) =>
+        Metric.Create(title, contender, measureAsync) with
+        {
+            Stage = 1,
+            RunsOnce = true,
+        };
+}

@@ -1,0 +1,64 @@
+using Firecloud.Bench.Metrics;
+using Firecloud.Bench.Runner;
+using Firecloud.Bench.Stores;
+using static Firecloud.Bench.Metrics.LoadMetrics;
+
+namespace Firecloud.Bench.Suites;
+
+/// <summary>Runs the current build beside the build of another commit, to detect regressions.</summary>
+internal static class VersionsBench
+{
+    public static readonly Suite Suite = new(
+        "versions",
+        "Compare the current build with the build of another commit.",
+        new Plan(Rounds: 15, Seconds: 0.5, WarmSeconds: 60) { Keys = 20_000, InMemory = false },
+        CreateRows
+    );
+
+    private const double MinUnpipelinedRatio = 0.95;
+
+    private static Row[] CreateRows(Plan plan)
+    {
+        var current = Contenders.For(plan);
+        var baseline = new FirecloudContenders("Baseline", directory =>
+            FirecloudNodes.StartAsync(directory, onDisk: plan.InMemory != true, baseline: true)
+        );
+        return
+        [
+            .. Compare("set", build => Run(build.AllNodes, Puts), MinUnpipelinedRatio),
+            .. Compare("get", build => Run(build.AllNodes, Gets), MinUnpipelinedRatio),
+            .. Compare("hset", build => new CommandLoad("HSET", CreateHashUpdate).ToMetric(build.AllNodes), MinUnpipelinedRatio),
+            .. Compare("pipelined", build => Run(build.AllNodes, Puts with { Depth = 32 })),
+            .. Compare("pipelined", build => Run(build.AllNodes, Gets with { Depth = 32 })),
+            .. Compare("exec", build => CommandLoad.CreateExec(RequestLoad.Callers).ToMetric(build.NonOwner)),
+            .. Compare("client", build => Run(build.Library, Puts)),
+            .. Compare("client", build => Run(build.Library, Gets)),
+            .. Compare("one-client", build => Run(build.Library, Puts with { Clients = 1 })),
+            .. Compare("inserts", build => Run(build.Library, Puts with { InsertsNewKeys = true })),
+            .. TransferLoad.Compare(current.Library, baseline.Library, accounts: 10_000),
+            CompareRanges(RangeMetrics.PrefixRead),
+            CompareRanges(RangeMetrics.OrderedRead),
+            CompareRanges(RangeMetrics.WatchStart),
+        ];
+
+        Row[] Compare(string id, Func<FirecloudContenders, Metric> create, double? min = null) =>
+            [Row.Ratio(id, create(current), create(baseline), min: min), Row.Check(id, create(current)[Sample.Failures])];
+
+        Row CompareRanges(string quantity) =>
+            Row.Ratio(
+                "ranges",
+                RangeMetrics.Create(current.Library, plan.Keys),
+                RangeMetrics.Create(baseline.Library, plan.Keys),
+                quantity
+            );
+    }
+
+    private static string[][] CreateHashUpdate(int key)
+    {
+        const int hashes = 1000;
+        return
+        [
+            ["HSET", $"hash:{key % hashes}", $"field{key / hashes}", $"{key}"],
+        ];
+    }
+}
