@@ -1,6 +1,5 @@
 using System.Text;
 using Firecloud.Actors.Settings;
-using Firecloud.Bench.Fairness;
 
 namespace Firecloud.Bench.Stores;
 
