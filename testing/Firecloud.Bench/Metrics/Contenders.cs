@@ -26,7 +26,6 @@ internal static class Contenders
     public static readonly Contender Garnet = new("Garnet, one server", async _ => await GarnetServer.StartAsync())
     {
         UnsupportedReason = ExternalProgram.Garnet.UnsupportedReason,
-        WarmsUpQuickly = true,
     };
 
     public static readonly Contender Launched = new("Firecloud, cold start", async _ => await LaunchedServers.StartAsync())

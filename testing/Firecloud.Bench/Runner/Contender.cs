@@ -18,7 +18,7 @@ internal sealed class Contender(string title, Func<StoreManager, Task<IAsyncDisp
     /// <summary>Gets a value indicating whether each run gets a new instance, which is not preloaded.</summary>
     public bool StopsAfterEachRun { get; init; }
 
-    /// <summary>Gets a value indicating whether the servers have little or no code to compile during the warm-up.</summary>
+    /// <summary>Gets a value indicating whether the servers need no JIT compilation and the client needs little.</summary>
     public bool WarmsUpQuickly { get; init; }
 
     public Task<IAsyncDisposable> StartAsync(StoreManager stores) => startAsync(stores);

@@ -75,7 +75,7 @@ internal static class ResultsBench
             Compare("get", Gets, Disk.NonOwner, RedisSynced),
             Row.Ratio("mix", Run(Disk.Owner, Gets with { ReadFraction = 0.5 }), Run(Disk.Owner, Gets), GetP99, max: 3),
             Compare("pipelined", Puts with { Depth = 32 }, Memory.AllNodes, RedisAsync),
-            Compare("pipelined", Gets with { Depth = 32 }, Memory.AllNodes, RedisAsync, min: 0.25),
+            Compare("pipelined", Gets with { Depth = 32 }, Memory.AllNodes, RedisAsync),
         ];
 
         static Row Compare(string id, Workload workload, Contender firecloud, Contender other, double? min = null) =>
