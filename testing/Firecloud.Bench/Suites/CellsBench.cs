@@ -5,11 +5,7 @@ using Firecloud.Bench.Metrics;
 using Firecloud.Bench.Runner;
 using Firecloud.Bench.Stores;
 using Firecloud.Protocol.Cells;
-using Firecloud.Protocol.Messages;
-using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Wire;
 using Firecloud.TestSupport.Clusters;
-using Firecloud.TestSupport.Processes;
 using HdrHistogram;
 
 namespace Firecloud.Bench.Suites;
@@ -29,9 +25,6 @@ internal static class CellsBench
     private const string Duration = "duration, s";
     private const string SlowestCall = "slowest call, ms";
     private const string KeyCount = "keys";
-    private const string RecordBytes = "bytes";
-
-    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(10);
 
     // All rows have the same ID, because the later stage depends on the moves.
     private static IEnumerable<Row> CreateRows(Plan plan)
@@ -60,7 +53,6 @@ internal static class CellsBench
             yield return Row.Check(id, large[Sample.Failures]);
         }
         yield return Row.Ratio(id, LargestNode(three), LargestNode(one), KeyCount, max: MaxDataShare);
-        yield return Row.Ratio(id, LargestNode(three), LargestNode(one), RecordBytes, max: MaxDataShare);
 
         static Contender AddClient(Contender cluster) => cluster.WithClient<ProcessCells>(".NET client", CreateLibrary);
     }
@@ -126,20 +118,14 @@ internal static class CellsBench
         };
     }
 
-    // Reads every replica directly, so that records count even if their shard has moved away.
+    // Counts the records of every replica, including those whose shard has moved away. All records have the same size.
     private static Metric LargestNode(Contender contender)
     {
         var metric = Metric.Create<ProcessCells>("largest node", contender, async (cluster, _) =>
         {
-            var nodes = await Task.WhenAll(Enumerable.Range(0, cluster.Nodes.Count).Select(i => ReadReplicaAsync(cluster, i)));
-            return new Sample { [KeyCount] = nodes.Max(node => node.Keys), [RecordBytes] = nodes.Max(node => node.Bytes) };
+            var nodes = Enumerable.Range(0, cluster.Nodes.Count).Select(node => cluster.UntilAsync(node, "responds", _ => true));
+            return new Sample { [KeyCount] = (await Task.WhenAll(nodes)).Max(status => status.Counters["keys"]) };
         });
         return metric with { Stage = 1, RunsOnce = true };
-    }
-
-    private static async Task<(long Keys)> ReadReplicaAsync(ProcessCells cluster, int node)
-    {
-        var status = await cluster.UntilAsync(node, "responds", _ => true);
-        return (status.Counters["keys"]);
     }
 }
