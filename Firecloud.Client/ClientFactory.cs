@@ -1,5 +1,6 @@
 using Akka.Actor;
 using Firecloud.Protocol.Gateways;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
@@ -9,7 +10,7 @@ internal static class ClientFactory
     public static FirecloudClient Create(IReadOnlyList<string> nodes, FirecloudClientOptions options)
     {
         ArgumentNullException.ThrowIfNull(nodes);
-        return Create(new DeferredConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System), options);
+        return Create(new RemoteConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System), options);
     }
 
     public static FirecloudClient Create(IClusterConnection connection, FirecloudClientOptions options) =>
@@ -44,7 +45,7 @@ internal static class ClientFactory
             return new FirecloudClient(StoreOperations.ForLocalNode(system, options), options);
         var transports = system.Settings.Config.GetStringList("akka.remote.enabled-transports", []);
         var client = transports.Contains("akka.remote.firecloud-udp")
-            ? Create(new RemoteConnection(system, ClientSystem.ParseAddresses(nodes), options), options)
+            ? Create(new RemoteConnection(ClientSystem.ParseAddresses(nodes), options, system.Time(), system), options)
             : Create(nodes, options);
         client.Operations.AttachTo(system);
         return client;

@@ -46,32 +46,6 @@ internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limit
     /// </summary>
     public CellView? Cells { get; init; }
 
-    /// <summary>
-    /// Returns a snapshot in which a responsive cell takes the place of the home cell, or this snapshot if there is no such cell.
-    /// </summary>
-    /// <param name="clientId">A random number that spreads the clients over the cells and their members.</param>
-    public Membership WithOtherCell(ulong clientId)
-    {
-        if (Cells is not var (placement, responsive) || responsive.Values.All(members => members.Count == 0))
-            return this;
-        var (cell, nodes) = responsive
-            .OrderByDescending(other => other.Value.Count)
-            .ThenBy(other => HashCode.Combine(clientId, other.Key))
-            .First();
-        var others = responsive.Where(other => other.Key != cell).ToDictionary();
-        var isHomeLive = placement.Map.LiveCells.Any(live => live.Id == placement.Cell);
-        if (isHomeLive)
-            others[placement.Cell] = [];
-        return this with
-        {
-            Nodes = From(nodes.OrderBy(node => HashCode.Combine(clientId, node))).Nodes,
-            ClusterId = 0, // Every cell has its own cluster ID. The responsive members have confirmed their cluster and cell.
-            Cells = new CellView(placement with { Cell = cell }, others),
-            Unreachable = From(placement.Map.FindCell(cell)!.Members.Except(nodes)).Nodes,
-            Unverified = isHomeLive ? Unverified : [], // Another cell can reuse the addresses of a removed cell.
-        };
-    }
-
     /// <summary>Creates a snapshot from member slots, skipping the vacant slots.</summary>
     public static Membership From(IEnumerable<Member> members, SizeLimits? limits = null) =>
         new([.. members.Where(m => m != Member.Vacant).Select(m => m.ToString()).Distinct()], limits);

@@ -1,10 +1,9 @@
-using Akka.Actor;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
 using Firecloud.Transport.Management;
-using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Client;
 
@@ -12,10 +11,6 @@ namespace Firecloud.Client;
 internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOptions options)
 {
     private static readonly TimeSpan DiscoveryRetryDelay = TimeSpan.FromMilliseconds(100);
-
-    // This codec works with any cluster, because it validates member and shard indexes against the largest possible
-    // configuration.
-    internal static readonly Codec AnyClusterCodec = new(Votes.MaxMembers, 65536);
 
     /// <summary>
     /// Gets the addresses (host:port) of the current members, with healthy members first. Until a node has responded, the list
@@ -57,14 +52,6 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     /// <inheritdoc cref="IClusterConnection.RefreshMap"/>
     public void RefreshMap(string node) => connection.RefreshMap(ClientSystem.ParseAddresses([node])[0]);
 
-    /// <summary>Waits until the client has learned the members, and returns them.</summary>
-    /// <exception cref="FirecloudException">No seed responded in time.</exception>
-    public async Task<Membership> GetMembershipAsync(TimeSpan timeout, CancellationToken cancellationToken)
-    {
-        await connection.WaitUntilConnectedAsync(timeout, cancellationToken).ConfigureAwait(false);
-        return connection.Membership;
-    }
-
     /// <inheritdoc cref="FirecloudClient.StatusAsync"/>
     public async Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) =>
         await RequestAsync(node, ActorNames.Clients, new StatusRequest(), timeout).ConfigureAwait(false) switch
@@ -85,29 +72,19 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         AdminCommand command,
         TimeSpan timeout,
         CancellationToken stop = default
-    ) => SendCommandAsync(node, new AdminRequest(command), timeout, stop);
+    ) => ExecuteCommandAsync(node, new AdminRequest(command), timeout, stop);
 
-    /// <summary>Sends a membership command to a node.</summary>
-    public Task<AdminReply> ExecuteCommandAsync(
-        string node,
-        MemberRequest command,
-        TimeSpan timeout,
-        CancellationToken stop = default
-    ) => SendCommandAsync(node, command, timeout, stop);
-
-    /// <summary>Sends a command that changes the cluster map to a node.</summary>
-    public Task<AdminReply> ExecuteCommandAsync(
-        string node,
-        CellRequest command,
-        TimeSpan timeout,
-        CancellationToken stop = default
-    ) => SendCommandAsync(node, command, timeout, stop);
-
+    /// <summary>Sends an admin, membership or cell request to a node.</summary>
     /// <returns>The node's response, which states whether the command was executed or refused.</returns>
     /// <exception cref="FirecloudException">The command was not sent, or its outcome is unknown; see
     /// <see cref="FirecloudException.IsOutcomeUnknown"/>.</exception>
     /// <exception cref="OperationCanceledException">The call was cancelled before the command was sent.</exception>
-    private async Task<AdminReply> SendCommandAsync(string node, object command, TimeSpan timeout, CancellationToken stop)
+    public async Task<AdminReply> ExecuteCommandAsync(
+        string node,
+        object command,
+        TimeSpan timeout,
+        CancellationToken stop = default
+    )
     {
         // Send a read-only request first to detect a dead node or a missing permission. If the command itself timed out, neither
         // failure could be distinguished from a lost response.
@@ -144,10 +121,21 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         CancellationToken cancellationToken = default
     )
     {
-        var frame = await RequestFrameAsync(node, actor, message, timeout, cancellationToken).ConfigureAwait(false);
+        var (address, membership) = await ResolveAsync(node, message, timeout, cancellationToken).ConfigureAwait(false);
+        var (system, codec) = (await connection.SystemTask.ConfigureAwait(false), Codec.AnyCluster);
+        List<Task<object?>> responses = [];
+        if (ShouldForward(message, address, membership))
+            Ask(membership.Nodes[0], ActorNames.Clients, new ForwardRequest(address, codec.Encode(message)));
+        // A forwarded request is read-only. It also goes to the member itself, to which the client may not have connected yet.
+        if (!membership.Unverified.Contains(address))
+            Ask(address, actor, message);
         try
         {
-            return AnyClusterCodec.Decode(frame.Bytes.Span);
+            var needsSecret = options.Secret is not null && actor == ActorNames.Master;
+            return await Task.WhenAny(responses).Unwrap().ConfigureAwait(false)
+                ?? throw new FirecloudRefusedException(
+                    DescribeTimeout(node, timeout) + (needsSecret ? " Admin commands require the members' secret." : "")
+                );
         }
         catch (MalformedBytesException e)
         {
@@ -156,44 +144,11 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
                 e
             );
         }
-    }
 
-    /// <summary>Sends a request to an actor on a node and returns the response frame without decoding it.</summary>
-    /// <exception cref="FirecloudException">The node did not respond in time.</exception>
-    public async Task<Frame> RequestFrameAsync(
-        string node,
-        string actor,
-        object message,
-        TimeSpan timeout,
-        CancellationToken cancellationToken = default
-    )
-    {
-        var (address, membership) = await ResolveAsync(node, message, timeout, cancellationToken).ConfigureAwait(false);
-        try
+        void Ask(string target, string name, object request)
         {
-            var system = (ExtendedActorSystem)await connection.SystemTask.ConfigureAwait(false);
-            var request = AnyClusterCodec.Encode(message);
-            if (!ShouldForward(message, address, membership))
-                return await AskAsync(address, actor, request).ConfigureAwait(false);
-            var forward = AnyClusterCodec.Encode(new ForwardRequest(address, request));
-            var response = AskAsync(membership.Nodes[0], ActorNames.Clients, forward);
-            // Also try the member itself, because the client may not have connected to it yet. Both requests are read-only.
-            if (!membership.Unverified.Contains(address))
-                response = FirstAsync(response, AskAsync(address, actor, request));
-            return await response.ConfigureAwait(false);
-
-            Task<Frame> AskAsync(string target, string name, byte[] bytes) =>
-                system
-                    .Provider.ResolveActorRef($"akka.udp://{options.NodeSystemName}@{target}/user/{ActorNames.Node}/{name}")
-                    .Ask<Frame>(new Frame(bytes), timeout, cancellationToken);
-        }
-        catch (AskTimeoutException e)
-        {
-            var needsSecret = options.Secret is not null && actor == ActorNames.Master;
-            throw new FirecloudRefusedException(
-                DescribeTimeout(node, timeout) + (needsSecret ? " Admin commands require the members' secret." : ""),
-                e
-            );
+            var receiver = RemoteActors.Resolve(system, options.NodeSystemName, target, $"user/{ActorNames.Node}/{name}");
+            responses.Add(RemoteActors.AskAsync(receiver, codec.Encode(request), codec.Decode, timeout, cancellationToken));
         }
     }
 
@@ -247,13 +202,6 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
 
     private static bool ShouldForward(object message, string node, Membership membership) =>
         message is StatusRequest && membership.Unreachable.Contains(node);
-
-    private static Task<Frame> FirstAsync(params Task<Frame>[] responses)
-    {
-        // Observe the timeout of the slower request, so that the application does not get an UnobservedTaskException event.
-        _ = Task.WhenAll(responses).ContinueWith(all => all.Exception, TaskScheduler.Default);
-        return Task.WhenAny(responses).Unwrap();
-    }
 
     private static string DescribeTimeout(string node, TimeSpan timeout) =>
         $"{node} did not respond within {timeout.TotalMilliseconds:0} ms.";

@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -13,8 +14,6 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
-    // The nodes that have failed during the current pass over the members.
-    private readonly HashSet<string> _failedNodes = [];
     private string? _node;
 
     /// <summary>The reason why the last attempt failed, or an empty string after a success.</summary>
@@ -23,98 +22,88 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
     /// <summary>Waits until the client knows the members, and checks a request against their limits.</summary>
     /// <exception cref="ArgumentException">The watched key or prefix is too long.</exception>
     /// <exception cref="FirecloudException">The client was closed.</exception>
-    public Task<Membership> ConnectAsync(WatchRequest request, CancellationToken stop) =>
-        RetryAsync<Membership>(
-            async () =>
-            {
-                var members = await store.Nodes.GetMembershipAsync(attemptTimeout, stop).ConfigureAwait(false);
-                var length = LockNames.TrimPrefix(request.Prefix).Length;
-                return members.Limits is { MaxKeyBytes: var max } && length > max
-                    ? throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {max}.")
-                    : members;
-            },
-            stop
-        );
+    public async Task<Membership> ConnectAsync(WatchRequest request, CancellationToken stop)
+    {
+        while (!await TryAsync(() => store.Connection.WaitUntilConnectedAsync(attemptTimeout, stop), stop).ConfigureAwait(false))
+            await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+        var (members, length) = (store.Nodes.Membership, LockNames.TrimPrefix(request.Prefix).Length);
+        return members.Limits is { MaxKeyBytes: var max } && length > max
+            ? throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {max}.")
+            : members;
+    }
 
     /// <summary>Sends a request, and retries at other nodes until a node serves it.</summary>
     /// <param name="request">The request to send.</param>
     /// <param name="stop">A token that cancels the request.</param>
     /// <exception cref="FirecloudException">The client was closed, or it lacks the rights for the watch.</exception>
-    public Task<WatchResponse> RequestAsync(WatchRequest request, CancellationToken stop) =>
-        RetryAsync(() => TryRequestAsync(request, stop), stop);
-
-    /// <summary>Asks the node that sent the last response for its map.</summary>
-    public void RefreshMap() => store.Nodes.RefreshMap(_node!);
-
-    private async Task<T> RetryAsync<T>(Func<Task<T?>> attempt, CancellationToken stop)
-        where T : class
+    public async Task<WatchResponse> RequestAsync(WatchRequest request, CancellationToken stop)
     {
-        while (store.IsOpen)
+        for (; store.IsOpen; await Task.Delay(RetryDelay, stop).ConfigureAwait(false))
         {
-            try
+            // A watch is not hedged, because a healthy node also holds the request until a key changes.
+            var call = new MemberCall<string>(hedgeDelayMs: 0, maxHedgeDelayMs: 0);
+            while (call.TakeNext(GetNodes(), call.Asked.Contains, nowMs: 0) is { } node)
             {
-                if (await attempt().ConfigureAwait(false) is { } result)
-                    return result;
+                if (await TryRequestAsync(node, request, stop).ConfigureAwait(false) is { } response)
+                    return response;
             }
-            catch (FirecloudRefusedException e)
-                when (e.Reason == RefusalReason.PermissionDenied || store.Connection.SystemTask.IsFaulted)
-            {
-                throw;
-            }
-            catch (Exception e) when (e is FirecloudException || !(store.IsOpen || stop.IsCancellationRequested))
-            {
-                LastError = e.Message;
-            }
-            await SkipNodeAsync(stop).ConfigureAwait(false);
+            if (call.Asked.Count == 0)
+                LastError = $"No member of cell {cell} is responding.";
         }
         throw new FirecloudRefusedException("The client was closed.");
     }
 
-    private async Task<WatchResponse?> TryRequestAsync(WatchRequest request, CancellationToken stop)
+    /// <summary>Asks the node that sent the last response for its map.</summary>
+    public void RefreshMap() => store.Nodes.RefreshMap(_node!);
+
+    // The member list is read again each time, so that a long-running watch follows membership changes.
+    private IReadOnlyList<string> GetNodes() =>
+        _node is not null && store.Nodes.Map?.FindCell(cell)?.Members.Any(member => $"{member}" == _node) != false
+            ? [_node]
+            : [.. store.Nodes.GetContacts(cell).OrderBy(node => node != store.Nodes.PreferredNode)];
+
+    private async Task<WatchResponse?> TryRequestAsync(string node, WatchRequest request, CancellationToken stop)
     {
-        // A node can leave its cell, and the node that was selected without a map may belong to another cell.
-        if (_node is null || store.Nodes.Map?.FindCell(cell)?.Members.Any(member => $"{member}" == _node) == false)
-            _node = SelectNode();
-        if (_node is null)
-        {
-            LastError = $"No member of cell {cell} is responding.";
-            return null;
-        }
-        var response = await store.Watches.RequestAsync(_node, request, attemptTimeout, stop).ConfigureAwait(false);
+        object? response = null;
+        await TryAsync(SendAsync, stop).ConfigureAwait(false);
         if (response is WatchResponse expected)
         {
-            LastError = "";
-            if (!store.Nodes.HasOtherCells || store.Nodes.Contacts.Contains(_node))
-                store.Nodes.PreferredNode = _node;
-            _failedNodes.Clear();
+            (_node, LastError) = (node, "");
+            if (!store.Nodes.HasOtherCells || store.Nodes.Contacts.Contains(node))
+                store.Nodes.PreferredNode = node;
             return expected;
         }
         if (response is AdminReply { IsDenied: true } denial)
             throw new FirecloudRefusedException(RefusalReason.PermissionDenied, denial.Message);
-        LastError = $"{_node}: {(response as AdminReply)?.Message ?? "Unexpected response; check the node's version."}";
-        return null;
-    }
-
-    // The member list is read again each time, so that a long-running watch follows membership changes.
-    private string? SelectNode()
-    {
-        var preferred = store.Nodes.PreferredNode;
-        return store.Nodes.GetContacts(cell).OrderBy(_failedNodes.Contains).ThenBy(n => n != preferred).FirstOrDefault();
-    }
-
-    private async Task SkipNodeAsync(CancellationToken stop)
-    {
-        var failed = _node;
+        if (response is not null)
+            LastError = $"{node}: {(response as AdminReply)?.Message ?? "Unexpected response; check the node's version."}";
+        if (store.Nodes.PreferredNode == node)
+            store.Nodes.PreferredNode = null;
         _node = null;
-        if (failed is not null)
+        return null;
+
+        async Task SendAsync() =>
+            response = await store.Watches.RequestAsync(node, request, attemptTimeout, stop).ConfigureAwait(false);
+    }
+
+    // Returns false if a step has failed but can be retried.
+    private async Task<bool> TryAsync(Func<Task> step, CancellationToken stop)
+    {
+        if (!store.IsOpen)
+            throw new FirecloudRefusedException("The client was closed.");
+        try
         {
-            _failedNodes.Add(failed);
-            if (store.Nodes.PreferredNode == failed)
-                store.Nodes.PreferredNode = null;
-            if (!_failedNodes.IsSupersetOf(store.Nodes.GetContacts(cell)))
-                return;
+            await step().ConfigureAwait(false);
+            return true;
         }
-        _failedNodes.Clear();
-        await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+        catch (Exception e)
+            when (e is FirecloudException
+                    ? !store.Connection.SystemTask.IsFaulted
+                    : !(store.IsOpen || stop.IsCancellationRequested)
+            )
+        {
+            LastError = e.Message;
+            return false;
+        }
     }
 }

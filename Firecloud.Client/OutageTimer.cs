@@ -9,7 +9,7 @@ namespace Firecloud.Client;
 /// </summary>
 /// <param name="seeds">The configured nodes, which the error message lists.</param>
 /// <param name="options">The options that specify how long to wait before and after the first connection.</param>
-/// <param name="remedy">The value of <see cref="Remedy"/>.</param>
+/// <param name="remedy">The text that tells the user what to check while no node responds.</param>
 /// <param name="time">The clock that measures the outage.</param>
 internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOptions options, string remedy, TimeProvider time)
 {
@@ -18,16 +18,13 @@ internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOp
     private long _refuseFromMs = time.MonotonicMs() + (long)options.ConnectTimeout.TotalMilliseconds;
     private volatile bool _hasOperationFailed;
 
-    /// <summary>Gets the text that tells the user what to check while no node responds.</summary>
-    public string Remedy => remedy;
-
     /// <summary>Gets the result with which new operations are refused, or null if they may be submitted.</summary>
     public OperationResult? Refusal =>
         _hasOperationFailed && time.MonotonicMs() >= Volatile.Read(ref _refuseFromMs)
             ? OperationResult.Refused(
                 RefusalCode.NotReady,
                 $"No node is reachable. Nothing was written. The client keeps trying to connect to {string.Join(", ", seeds)}. "
-                    + Remedy
+                    + remedy
             )
             : null;
 
@@ -43,6 +40,10 @@ internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOp
         )
             _hasOperationFailed = true;
     }
+
+    /// <summary>Returns the error message for a wait during which no node has responded.</summary>
+    public string DescribeTimeout(double timeoutMs) =>
+        $"None of the nodes {string.Join(", ", seeds)} responded within {timeoutMs:0} ms. {remedy}";
 
     /// <summary>Starts or ends an outage.</summary>
     public void Update(bool isAnyNodeReachable)

@@ -1,5 +1,6 @@
 using Akka.Actor;
 using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Client;
@@ -24,9 +25,7 @@ internal sealed class ReplyChannel : MinimalActorRef
     public ReplyChannel(ExtendedActorSystem system, string systemName, string node)
     {
         (Node, Provider, Path, _fastPath) = (node, system.Provider, system.Provider.TempPath(), FrameFastPath.For(system));
-        _target = _fastPath.Wrap(
-            Provider.ResolveActorRef($"akka.udp://{systemName}@{node}/user/{ActorNames.Node}/{ActorNames.Clients}")
-        );
+        _target = _fastPath.Wrap(RemoteActors.Resolve(system, systemName, node, $"user/{ActorNames.Node}/{ActorNames.Clients}"));
         Provider.RegisterTempActor(this, Path);
         _fastPath.Register(this);
     }

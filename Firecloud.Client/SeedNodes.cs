@@ -108,7 +108,4 @@ internal sealed class SeedNodes(ActorSystem system, IReadOnlyList<Member> seeds,
     public bool MayUse(Address node) =>
         !_refused.Contains((node.Host, node.Port))
         && (!_peers.HasForwardedPeers || _verified.Contains((node.Host, node.Port)) || (ClusterId == 0 && Contains(node)));
-
-    /// <summary>Returns the seed addresses as a comma-separated list.</summary>
-    public override string ToString() => string.Join(", ", seeds);
 }

@@ -140,7 +140,6 @@ internal sealed class StoreOperations
     {
         _calls.AbortAll();
         Ranges.Close();
-        if (Connection is DeferredConnection)
-            await Connection.DisposeAsync().ConfigureAwait(false);
+        await Connection.DisposeAsync().ConfigureAwait(false);
     }
 }

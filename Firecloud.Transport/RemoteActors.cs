@@ -12,6 +12,30 @@ internal sealed class RemoteActors(ActorSystem system, string remoteSystemName, 
 {
     private readonly Dictionary<(string Host, int Port), IActorRef> _actors = [];
 
+    /// <summary>Returns a reference to the actor at a path on a node (host:port). This method is thread-safe.</summary>
+    public static IActorRef Resolve(ActorSystem system, string systemName, string node, string path) =>
+        ((ExtendedActorSystem)system).Provider.ResolveActorRef($"akka.udp://{systemName}@{node}/{path}");
+
+    /// <summary>Sends an encoded request, and returns the decoded response or null if none arrives in time.</summary>
+    public static async Task<object?> AskAsync(
+        IActorRef actor,
+        byte[] request,
+        Func<ReadOnlySpan<byte>, object?> decode,
+        TimeSpan timeout,
+        CancellationToken cancellationToken = default
+    )
+    {
+        try
+        {
+            var response = await actor.Ask<Frame>(new Frame(request), timeout, cancellationToken).ConfigureAwait(false);
+            return decode(response.Bytes.Span);
+        }
+        catch (AskTimeoutException)
+        {
+            return null;
+        }
+    }
+
     /// <summary>Returns a reference that sends frames through the <see cref="FrameFastPath"/>.</summary>
     public IActorRef Get(string host, int port)
     {

@@ -4,6 +4,7 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Control;
@@ -15,9 +16,6 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
 {
     private static readonly TimeSpan QueryTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(10);
-
-    /// <summary>Gets a codec that accepts the messages of any cell of any cluster.</summary>
-    public static Codec Codec { get; } = new(Votes.MaxMembers, 65536);
 
     /// <summary>Returns the configuration of a node, or null if the node does not respond.</summary>
     public async Task<ConfigurationReply?> GetConfigurationAsync(string node, CancellationToken cancellationToken) =>
@@ -47,12 +45,11 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
 
     /// <summary>Asks a member to start a pass of its slot cleaner. The member sends no response.</summary>
     public void RequestCleanup(Member member) =>
-        Resolve($"{member}", ActorNames.SlotCleaner).Tell(new Frame(Codec.Encode(new CleanupRequest())), ActorRefs.NoSender);
+        Resolve($"{member}", ActorNames.SlotCleaner)
+            .Tell(new Frame(Codec.AnyCluster.Encode(new CleanupRequest())), ActorRefs.NoSender);
 
     private IActorRef Resolve(string node, string actor) =>
-        ((ExtendedActorSystem)system).Provider.ResolveActorRef(
-            $"akka.udp://{nodeSystemName}@{node}/user/{ActorNames.Node}/{actor}"
-        );
+        RemoteActors.Resolve(system, nodeSystemName, node, $"user/{ActorNames.Node}/{actor}");
 
     private static NodeStatus? Parse(StatusReply reply)
     {
@@ -72,18 +69,9 @@ internal sealed class NodeQueries(ActorSystem system, string nodeSystemName)
         && scaleOut.ClusterId == ScaleOutStatus.FormatClusterId(map)
         && (map.ClusterId != 0 || first.Members.SequenceEqual(map.Cells[0].Members.Select(member => $"{member}")));
 
-    private async Task<object?> AskAsync(string node, object request, TimeSpan timeout, CancellationToken cancellationToken)
+    private Task<object?> AskAsync(string node, object request, TimeSpan timeout, CancellationToken cancellationToken)
     {
-        try
-        {
-            var response = await Resolve(node, ActorNames.Master)
-                .Ask<Frame>(new Frame(Codec.Encode(request)), timeout, cancellationToken)
-                .ConfigureAwait(false);
-            return Codec.Decode(response.Bytes.Span);
-        }
-        catch (Exception e) when (e is AskTimeoutException or MalformedBytesException)
-        {
-            return null;
-        }
+        var (master, codec) = (Resolve(node, ActorNames.Master), Codec.AnyCluster);
+        return RemoteActors.AskAsync(master, codec.Encode(request), codec.DecodeOrNull, timeout, cancellationToken);
     }
 }

@@ -57,18 +57,11 @@ internal sealed class OtherCells
             || Codec.PeekKind(frame.Bytes.Span)
                 is not (MessageKind.Replies or MessageKind.Announcements or MessageKind.ConfigurationReply)
             || ToMember(sender.Path.Address) is var from && !Links.Contains(from)
+            || _codec.DecodeOrNull(frame.Bytes.Span) is not { } message // The coordinator counts the frame as malformed.
         )
             return false;
-        try
-        {
-            Links.TryHandle(from, _codec.Decode(frame.Bytes.Span));
-            frame.Release();
-            return true;
-        }
-        catch (MalformedBytesException)
-        {
-            return false; // The coordinator counts the frame as malformed.
-        }
+        frame.Release();
+        return Links.TryHandle(from, message);
     }
 
     /// <summary>Handles a message if it is an event of the transport, and returns false otherwise.</summary>

@@ -128,7 +128,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             case ConfigurationRequest:
                 // Every client may read the configuration, because it must connect before it can receive a refusal.
                 var rights = Caller.Identify(_node, Context.System, Sender, frame)?.Rights ?? ClientRights.Unrestricted;
-                Sender.Tell(_node.Encode(BuildConfigurationReply() with { Rights = rights }), Self);
+                var isReady = _membershipView?.State == NodeState.Voting && !_node.IsWarmingUp;
+                var configuration = new ConfigurationReply(_node.Self, _node.Configuration, _node.Settings.Limits, isReady);
+                Sender.Tell(_node.Encode(configuration with { ClusterId = _node.ClusterId, Rights = rights }), Self);
                 break;
             default:
                 _node.Counters.CountBadFrame();
@@ -194,30 +196,6 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 transport => new TransportStatisticsReceived(replyTo, remote, transport),
                 _ => new TransportStatisticsReceived(replyTo, remote, null)
             );
-    }
-
-    private ConfigurationReply BuildConfigurationReply()
-    {
-        var configuration = _node.Configuration;
-        var votes = configuration.Votes.ToArray();
-        var limits = _node.Settings.Limits;
-        return new ConfigurationReply(
-            _node.Self,
-            configuration.Epoch,
-            configuration.Shards,
-            [
-                .. configuration.Members.Select(
-                    (m, i) => m == Member.Vacant ? ConfigurationReply.GetVacantSlotAddress(i) : m.ToString()
-                ),
-            ],
-            votes,
-            limits.MaxKeyBytes,
-            limits.MaxValueBytes,
-            _membershipView?.State == NodeState.Voting && !_node.IsWarmingUp
-        )
-        {
-            Placement = configuration.StoredPlacement,
-        };
     }
 
     private ScaleOutStatus BuildScaleOutStatus() =>

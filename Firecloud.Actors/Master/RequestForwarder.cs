@@ -4,6 +4,7 @@ using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Master;
@@ -22,7 +23,7 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
     private readonly DenialAudit _denials = new(system);
 
     // The latest status request to each member. All requesters share it until it completes.
-    private readonly Dictionary<ActorPath, (Task<byte[]?> Response, Dictionary<Address, int> Waiters)> _statuses = [];
+    private readonly Dictionary<ActorPath, (Task<object?> Response, Dictionary<Address, int> Waiters)> _statuses = [];
 
     /// <summary>Forwards a request, and sends the member's response to the requester.</summary>
     public void Forward(NodeContext node, ForwardRequest request, IActorRef requester, Caller caller)
@@ -41,10 +42,15 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
             .FirstOrDefault(path => $"{path.Address.Host}:{path.Address.Port}" == request.Member);
         if (member is null)
             return;
-        // The request is encoded again, so that no bytes of the client's choice are sent to the member.
-        var frame = node.EncodeWithoutClusterId(message);
         if (!_statuses.TryGetValue(member, out var status) || status.Response.IsCompleted)
-            _statuses[member] = status = (AskAsync(member / ActorNames.Clients, frame), []);
+        {
+            // The request is encoded again, so that no bytes of the client's choice are sent to the member.
+            var (target, bytes) = (
+                system.Provider.ResolveActorRef(member / ActorNames.Clients),
+                Codec.AnyCluster.Encode(message)
+            );
+            _statuses[member] = status = (RemoteActors.AskAsync(target, bytes, frame => frame.ToArray(), Timeout), []);
+        }
         if ((status.Waiters[client] = status.Waiters.GetValueOrDefault(client) + 1) <= MaxWaitersPerClient)
             _ = ReplyAsync(status.Response, requester, caller.Principal.Level == AccessLevel.Admin ? full => full : Restrict);
 
@@ -55,22 +61,9 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
                 : node.Encode(new AdminReply(false, "The member returned no valid status."));
     }
 
-    private static async Task ReplyAsync(Task<byte[]?> response, IActorRef requester, Func<Frame, Frame> restrict)
+    private static async Task ReplyAsync(Task<object?> response, IActorRef requester, Func<Frame, Frame> restrict)
     {
-        if (await response.ConfigureAwait(false) is { } bytes)
+        if (await response.ConfigureAwait(false) is byte[] bytes)
             requester.Tell(restrict(new Frame(bytes)), ActorRefs.NoSender);
-    }
-
-    private async Task<byte[]?> AskAsync(ActorPath target, Frame request)
-    {
-        try
-        {
-            var response = await system.Provider.ResolveActorRef(target).Ask<Frame>(request, Timeout).ConfigureAwait(false);
-            return response.Bytes.ToArray();
-        }
-        catch (AskTimeoutException)
-        {
-            return null; // The requester has its own timeout.
-        }
     }
 }

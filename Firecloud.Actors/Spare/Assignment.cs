@@ -4,6 +4,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Spare;
@@ -28,13 +29,13 @@ internal sealed record Assignment(Placement Placement, int Slot)
     /// <exception cref="MalformedBytesException">The bytes are not an assignment.</exception>
     public static Assignment Decode(byte[] bytes) =>
         bytes is [var slot, .. var frame]
-        && NodeQueries.Codec.Decode(frame) is MapUpdate { Sender: var placement }
+        && Codec.AnyCluster.Decode(frame) is MapUpdate { Sender: var placement }
         && slot < placement.Map.FindCell(placement.Cell)?.Configuration.Members.Count
             ? new Assignment(placement, slot)
             : throw new MalformedBytesException("The bytes do not describe a member of a cell.");
 
     /// <summary>Returns the slot as one byte, followed by the placement as a <see cref="MapUpdate"/> frame.</summary>
-    public byte[] Encode() => [(byte)Slot, .. NodeQueries.Codec.Encode(new MapUpdate(Placement, IsResponse: true))];
+    public byte[] Encode() => [(byte)Slot, .. Codec.AnyCluster.Encode(new MapUpdate(Placement, IsResponse: true))];
 
     /// <summary>
     /// Returns true if a map shows that the cell has been removed or no longer uses this node's store. An older map, a map of
@@ -77,7 +78,7 @@ internal sealed record Assignment(Placement Placement, int Slot)
             Configuration.Members.Select(
                 (member, slot) =>
                     slot == Slot ? $"{spare.Address}"
-                    : member == Member.Vacant ? ConfigurationReply.GetVacantSlotAddress(slot)
+                    : member == Member.Vacant ? $"0.0.0.0:{slot + 1}" // The settings need a unique address for each slot.
                     : $"{member}"
             )
         );

@@ -66,30 +66,21 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
         {
             try
             {
-                var frame = await client
-                    .Nodes.RequestFrameAsync(node, ActorNames.Clients, new ConfigurationRequest(), RequestTimeout, stop.Token)
+                var response = await client
+                    .Nodes.RequestAsync(node, ActorNames.Clients, new ConfigurationRequest(), RequestTimeout, stop.Token)
                     .ConfigureAwait(false);
-                if (Decode(frame.Bytes.Span) is not { } view)
+                if (response is not ConfigurationReply reply)
                     return (null, $"{node} returned an invalid configuration. Check that the node runs a compatible version.");
-                if (!isExpected(view.Configuration.Placement))
+                if (!isExpected(reply.Configuration.Placement))
                     return (null, $"{node} belongs to another cell or cluster.");
                 stop.CancelAfter(GracePeriod);
-                return (view, null);
+                var clusterId = reply.Placement?.Map.ClusterId is > 0 and var id ? id : reply.ClusterId;
+                return (new ClusterView(reply.Configuration, reply.Limits, clusterId), null);
             }
-            catch (Exception e) when (e is FirecloudException or MalformedBytesException or OperationCanceledException)
+            catch (Exception e) when (e is FirecloudException or OperationCanceledException)
             {
                 return (null, e.Message);
             }
         }
     }
-
-    private static ClusterView? Decode(ReadOnlySpan<byte> frame) =>
-        NodeCalls.AnyClusterCodec.Decode(frame) is ConfigurationReply reply
-        && ConfigurationParser.Parse(reply) is { } configuration
-            ? new ClusterView(
-                configuration.WithPlacement(reply.Placement),
-                new SizeLimits(reply.MaxKeyBytes, reply.MaxValueBytes),
-                reply.Placement?.Map.ClusterId is > 0 and var id ? id : Codec.PeekClusterId(frame)
-            )
-            : null;
 }

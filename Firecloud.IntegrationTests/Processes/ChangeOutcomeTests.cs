@@ -9,6 +9,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
+using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
@@ -220,7 +221,7 @@ public sealed class ChangeOutcomeTests
             Receive<Frame>(frame =>
             {
                 if (codec.Decode(frame.Bytes.Span) is ConfigurationRequest)
-                    Sender.Tell(new Frame(codec.Encode(new ConfigurationReply(0, 1, 1, ["a:1"], [1], 64, 64, true))));
+                    Sender.Tell(new Frame(codec.Encode(new ConfigurationReply(0, Make.Configuration(), new(64, 64), true))));
             });
         }
     }

@@ -1,5 +1,5 @@
-// Connects a gateway to the cells other than its home cell (see "Routing" in docs/internals/cells.md). Nodes and clients use this
-// class in the same way. It performs no I/O and reads no clock.
+// Connects a gateway to cells (see "Routing" in docs/internals/cells.md). A client has a link to every cell. A node has none to
+// its home cell, of which it is a member. This class performs no I/O and reads no clock.
 //
 // A member is used only after it has confirmed its cluster and its cell in the current session, because the address of a removed
 // member may have been given to another node. Each confirmation also carries the member's copy of the map.
@@ -10,7 +10,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Cells;
 
-/// <summary>Tracks which members of the other cells are reachable, and exchanges a gateway's messages with them.</summary>
+/// <summary>Tracks which members of the cells are reachable, and exchanges a gateway's messages with them.</summary>
 /// <param name="gateway">The gateway whose requests are sent.</param>
 /// <param name="frameBytes">The approximate maximum size of a batch, in bytes.</param>
 /// <param name="isLinkUp">A function that returns true if the transport has a session with a node.</param>
@@ -18,10 +18,11 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
 {
     private const int HeartbeatIntervalMs = 250;
     private const int RoundsPerRefresh = 8;
-    private const int UnresponsiveAfterMs = 3000;
 
-    private readonly Dictionary<int, Link> _links = [];
-    private readonly Dictionary<(string Host, int Port), (Link Link, int Member)> _byAddress = [];
+    private readonly List<CellLink> _links = [];
+    private readonly Dictionary<(string Host, int Port), (CellLink Link, int Member)> _byAddress = [];
+    private Func<Member, bool> _isOfHomeCluster = _ => false;
+    private uint _highestHomeEpoch; // The highest epoch among the ballots of the home cell.
     private long _nowMs;
     private long _nextHeartbeatMs;
     private int _rounds;
@@ -39,42 +40,63 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     public Placement Placement => gateway.Router.Placement;
 
     /// <summary>Gets a value indicating whether requests are waiting for a batch window.</summary>
-    public bool HasUnsent => _links.Count > 0 && _links.Values.Any(link => Array.Exists(link.Route.Outbox, o => o.Count > 0));
+    public bool HasUnsent => _links.Exists(link => Array.Exists(link.Route.Outbox, o => o.Count > 0));
+
+    /// <summary>Gets a client's link to its home cell, or null on a node.</summary>
+    public CellLink? Home { get; private set; }
+
+    /// <summary>Gets the links to the cells that have not been removed.</summary>
+    public IReadOnlyList<CellLink> Live => _links;
+
+    /// <summary>Links a client to its home cell, whose members are the source of its first map.</summary>
+    /// <param name="isOfCluster">A function that returns false if a member's address may lead to another cluster.</param>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    public void LinkHome(Func<Member, bool> isOfCluster, long nowMs)
+    {
+        (_isOfHomeCluster, _nowMs, _nextHeartbeatMs) = (isOfCluster, nowMs, nowMs + HeartbeatIntervalMs);
+        AdoptHome(gateway.Router.Home.Configuration);
+    }
+
+    /// <summary>Switches to a configuration of a client's home cell if that configuration is newer.</summary>
+    public void AdoptHome(Configuration configuration)
+    {
+        if (configuration.Epoch <= Home?.Configuration.Epoch)
+            return;
+        Home = CreateLink(configuration, gateway.Router.Home, Home);
+        Install(Placement);
+    }
 
     /// <summary>Returns a snapshot of the map and of the responsive members.</summary>
-    public CellView CreateView() =>
-        new(Placement, _links.Values.ToDictionary(link => link.Cell, link => link.GetResponsive()))
-        {
-            Faults = _links.Values.ToDictionary(link => link.Cell, link => link.Fault),
-        };
-
-    /// <summary>Gets a value indicating whether the home cell has been removed from the cluster.</summary>
-    public bool IsHomeRemoved { get; private set; }
-
-    /// <summary>Returns a responsive member of another cell, or null if there is none.</summary>
-    public Member? FindResponsive() =>
-        _links.Values.SelectMany(link => link.Route.Responsive.Select(member => link.Members[member])).FirstOrDefault();
-
-    /// <summary>
-    /// Handles a response from an address of the home cell at which a member of another cell runs. This happens if the home cell
-    /// has been removed and its nodes have been reused.
-    /// </summary>
-    /// <returns>False if the responder does not belong to another cell of this cluster.</returns>
-    public bool TryHandleReusedAddress(ConfigurationReply reply)
+    /// <param name="cell">The cell that takes the place of the home cell in the snapshot, or null to keep the home cell.</param>
+    public CellView CreateView(int? cell = null)
     {
-        if (Placement is not { Map.ClusterId: not 0 } known || reply.Placement is not { } sender || sender.Cell == known.Cell)
-            return false;
-        if (sender.Map.IsOfSameCluster(known.Map))
-            Merge(sender.Map);
-        return sender.Map.ClusterId == 0 || sender.Map.IsOfSameCluster(known.Map);
+        var placement = cell is { } other && other != Placement.Cell ? Placement with { Cell = other } : Placement;
+        var others = _links.FindAll(link => link.Cell != placement.Cell);
+        return new CellView(placement, others.ToDictionary(link => link.Cell, link => link.GetResponsive()))
+        {
+            Faults = others.ToDictionary(link => link.Cell, link => link.Fault),
+        };
     }
 
     /// <summary>Returns true if another cell still responds, but a node does not report a map of that cell's cluster.</summary>
     public bool IsContradictedByOtherCell(ConfigurationReply reply) =>
-        FindResponsive() is not null && reply.Placement?.Map.IsOfSameCluster(Placement.Map) != true;
+        _links.Exists(link => link != Home && !link.Reachable.IsEmpty) && !IsOfCluster(reply);
 
-    /// <summary>Returns true if the map lists a node as a member of another cell.</summary>
+    /// <summary>Returns true if a node is a member of a linked cell.</summary>
     public bool Contains(Member node) => _byAddress.ContainsKey((node.Host, node.Port));
+
+    /// <summary>Returns true if a node is a member of a client's home cell.</summary>
+    public bool IsHome(Member node) => _byAddress.TryGetValue((node.Host, node.Port), out var peer) && peer.Link == Home;
+
+    /// <summary>
+    /// Returns true if a responder belongs to a cell of this cluster other than the home cell. Such a node can have the address
+    /// of a member of the home cell if that cell has been removed.
+    /// </summary>
+    public bool IsOfOtherCell(ConfigurationReply reply) =>
+        Placement.Map.ClusterId != 0
+        && reply.Placement is { } sender
+        && sender.Cell != Placement.Cell
+        && (sender.Map.ClusterId == 0 || IsOfCluster(reply));
 
     /// <summary>Handles the placement that a member of the home cell has reported or installed.</summary>
     public void OnHomePlacement(Placement home)
@@ -88,27 +110,42 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
             Install(home);
     }
 
-    /// <summary>Handles a message from a node.</summary>
-    /// <returns>False if the node is not a member of another cell.</returns>
-    public bool TryHandle(Member from, object message)
+    /// <inheritdoc cref="TryHandle(string, int, object)"/>
+    public bool TryHandle(Member from, object message) => TryHandle(from.Host, from.Port, message);
+
+    /// <summary>Handles a message from a node, whose address the transport has authenticated.</summary>
+    /// <returns>False if the node is not a member of a linked cell.</returns>
+    public bool TryHandle(string host, int port, object message)
     {
-        if (!_byAddress.TryGetValue((from.Host, from.Port), out var sender))
+        if (!_byAddress.TryGetValue((host, port), out var sender))
             return false;
         var (link, member) = sender;
+        // Requests to the home cell carry its cluster ID, so even a reply from an ended session cannot be from another cluster.
+        var isTrusted = link == Home || link.Verified.Contains(member);
         switch (message)
         {
-            case ConfigurationReply reply:
-                OnConfiguration(link, member, reply);
+            case ConfigurationReply reply when link == Home:
+                OnHomeConfiguration(member, reply);
                 break;
-            case ReplyBatch batch when batch.From == member && link.Verified.Contains(member):
+            case ConfigurationReply reply:
+                var (isVerified, fault) = CellComparison.Compare(Placement.Map, link.Cell, reply.Placement);
+                OnHeartbeatResponse(link, member, reply, isVerified, fault);
+                break;
+            case ReplyBatch batch when batch.From == member && isTrusted:
                 foreach (var reply in batch.Replies)
+                {
                     gateway.OnReply(link.Route, member, reply);
+                    ObserveBallot(link, member, reply.Ballot);
+                }
                 if (batch.HasMovedKeys)
                     SendHeartbeat(link, member);
                 break;
-            case AnnouncementBatch batch when batch.From == member && link.Verified.Contains(member):
+            case AnnouncementBatch batch when batch.From == member && isTrusted:
                 foreach (var announcement in batch.Announcements)
+                {
                     link.Route.Shards.OnAnnouncement(member, announcement);
+                    ObserveBallot(link, member, announcement.Ballot);
+                }
                 break;
         }
         return true;
@@ -145,13 +182,14 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
             return;
         _nextHeartbeatMs = nowMs + HeartbeatIntervalMs;
         // One member of one cell at a time is asked for its map, so the cost does not grow with the number of healthy cells.
-        var refreshed = ++_rounds % RoundsPerRefresh == 0 ? _rounds / RoundsPerRefresh % _byAddress.Count : -1;
+        var isRefresh = ++_rounds % RoundsPerRefresh == 0;
+        var refreshed = isRefresh ? _rounds / RoundsPerRefresh % _byAddress.Count : -1;
         foreach (var (link, member) in _byAddress.Values)
         {
-            if (refreshed-- == 0 || !link.Serving.Contains(member) || !link.Faulty.IsEmpty)
+            if (refreshed-- == 0 || NeedsHeartbeat(link, member, isRefresh))
                 SendHeartbeat(link, member);
         }
-        foreach (var link in _links.Values)
+        foreach (var link in _links)
         {
             link.View.OnTick(nowMs, HeartbeatIntervalMs, gateway.TimeoutMultiplier);
             foreach (var member in link.View.TakeUnresponsive(nowMs))
@@ -174,20 +212,52 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         }
     }
 
-    private void OnConfiguration(Link link, int member, ConfigurationReply reply)
+    private bool IsOfCluster(ConfigurationReply reply) => reply.Placement?.Map.IsOfSameCluster(Placement.Map) == true;
+
+    private bool IsBlocked(CellLink link, int member) =>
+        link == Home && !(IsHome(link.Members[member]) && _isOfHomeCluster(link.Members[member]));
+
+    private bool NeedsHeartbeat(CellLink link, int member, bool isRefresh)
     {
-        var isOfCluster = reply.Placement is { } sender && sender.Map.IsOfSameCluster(Placement.Map);
-        var isExpected = isOfCluster && reply.Placement!.Cell == link.Cell && reply.From == member;
-        // Members that return with their disks after the loss of these disks was accepted have outdated records.
-        isExpected =
-            isExpected
-            && (reply.Placement!.IsSuspended || reply.Placement.Incarnation >= Placement.Map.FindCell(link.Cell)!.Incarnation);
-        link.View.OnResponseReceived(member);
-        link.Verified = isExpected ? link.Verified.With(member) : link.Verified.Without(member);
-        link.SetFault(member, CellComparison.FindFault(Placement.Map, link.Cell, reply.Placement));
-        link.Voting = reply.Ready ? link.Voting.With(member) : link.Voting.Without(member);
+        // An unavailable member may have been removed, which only the remaining members can report.
+        if (isRefresh && link.Serving != link.Configuration.Votes.AllMembers)
+            return true;
+        // Behind forwarded ports, a member's own address may never be reachable, so it is tried less often.
+        if (IsBlocked(link, member))
+            return _rounds == 1 || link.Serving.IsEmpty;
+        var isOutdated = link == Home && _highestHomeEpoch > link.Configuration.Epoch;
+        return isOutdated || !link.Serving.Contains(member) || !link.Faulty.IsEmpty;
+    }
+
+    // A higher epoch reveals a missed membership change. The map does not list the current epochs of the other cells.
+    private void ObserveBallot(CellLink link, int member, Ballot ballot)
+    {
+        if (link != Home || ballot.Epoch <= Math.Max(_highestHomeEpoch, link.Configuration.Epoch))
+            return;
+        _highestHomeEpoch = ballot.Epoch;
+        SendHeartbeat(link, member);
+    }
+
+    // The home cell is not compared with the map, because a cluster with one cell has no map that identifies it.
+    private void OnHomeConfiguration(int member, ConfigurationReply reply)
+    {
+        var node = Home!.Members[member];
+        if (IsOfOtherCell(reply) || !_isOfHomeCluster(node) || reply.Configuration.Shards != Home.Configuration.Shards)
+        {
+            OnHeartbeatResponse(Home, member, reply, isVerified: false);
+            return;
+        }
+        AdoptHome(reply.Configuration);
+        OnHomePlacement(reply.Placement ?? Home.Configuration.Placement);
+        if (Home.Configuration.IsInSlot(node, member))
+            OnHeartbeatResponse(Home, member, reply, isVerified: true);
+    }
+
+    private void OnHeartbeatResponse(CellLink link, int member, ConfigurationReply reply, bool isVerified, string? fault = null)
+    {
+        link.OnHeartbeatResponse(member, isVerified && reply.From == member, reply.Ready, fault);
         UpdateRoute(link);
-        if (isOfCluster)
+        if (IsOfCluster(reply) && (link != Home || IsOfOtherCell(reply)))
             Merge(reply.Placement!.Map);
     }
 
@@ -200,110 +270,84 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
 
     private void Install(Placement placement)
     {
-        var cells = placement.Map.LiveCells.Where(cell => cell.Id != placement.Cell).ToArray();
-        var removed = _links.Values.Where(link => !Array.Exists(cells, cell => cell.Id == link.Cell)).ToArray();
-        var replaced = new List<Link>();
-        IsHomeRemoved = placement.Map.FindCell(placement.Cell)?.State == CellState.Removed;
+        CellLink[] previous = [.. _links];
+        _links.Clear();
         _byAddress.Clear();
-        foreach (var cell in cells)
+        // The home cell comes first, so that another cell that has taken over one of its addresses replaces the entry.
+        if (Home is not null && placement.Map.FindCell(placement.Cell)?.State != CellState.Removed)
+            Add(placement.Cell, Home);
+        foreach (var cell in placement.OtherCells)
         {
-            var previous = _links.GetValueOrDefault(cell.Id);
-            var link = previous?.Configuration == cell.Configuration ? previous : CreateLink(cell, previous);
-            if (link != previous)
-                replaced.Add(_links[cell.Id] = link);
-            foreach (var member in cell.Configuration.Votes.AllMembers)
-                _byAddress[(link.Members[member].Host, link.Members[member].Port)] = (link, member);
+            var route = gateway.Router.GetRoute(cell);
+            var known = Array.Find(previous, link => link.Route == route);
+            Add(cell.Id, known?.Configuration == cell.Configuration ? known : CreateLink(cell.Configuration, route, known));
         }
-        foreach (var link in replaced)
+        foreach (var link in _links)
         {
-            gateway.Adopt(link.Route, link.Configuration);
-            gateway.SetReachable(link.Route, link.Usable, link.View.Suspected);
+            if (link.Published is null)
+                gateway.Adopt(link.Route, link.Configuration);
+            TryUpdateGateway(link);
         }
         gateway.SetPlacement(placement);
-        foreach (var link in removed)
+        foreach (var removed in previous.Where(old => !_links.Exists(link => link.Route == old.Route)))
         {
-            _links.Remove(link.Cell);
-            gateway.SetReachable(link.Route, [], []);
+            removed.Verified = [];
+            TryUpdateGateway(removed);
         }
         Changed?.Invoke();
     }
 
-    // Creates the link for a cell's current members. The members that keep their slots remain usable.
-    private Link CreateLink(Cell cell, Link? previous)
+    private void Add(int cell, CellLink link)
     {
-        var link = new Link(cell.Id, cell.Configuration, gateway.Router.GetRoute(cell));
-        foreach (var member in cell.Configuration.Votes.AllMembers)
+        link.Cell = cell;
+        _links.Add(link);
+        foreach (var member in link.Configuration.Votes.AllMembers)
+            _byAddress[(link.Members[member].Host, link.Members[member].Port)] = (link, member);
+    }
+
+    // Creates the link for a cell's current members. The members that keep their slots remain usable.
+    private CellLink CreateLink(Configuration configuration, CellRoute route, CellLink? previous)
+    {
+        var link = new CellLink(configuration, route, previous?.WarmingUp ?? new WarmingUpMembers());
+        foreach (var member in configuration.Votes.AllMembers)
         {
+            // The transport reports a session only when its state changes.
             if (isLinkUp(link.Members[member]))
                 link.View.SetLinkState(member, true);
-            if (previous?.Configuration.IsInSlot(link.Members[member], member) == true && previous.Serving.Contains(member))
-            {
-                link.View.OnResponseReceived(member);
-                (link.Verified, link.Voting) = (link.Verified.With(member), link.Voting.With(member));
-            }
-            else
+            if (previous?.Configuration.IsInSlot(link.Members[member], member) == true && previous.Reachable.Contains(member))
+                link.OnHeartbeatResponse(member, isVerified: true, previous.Serving.Contains(member));
+            else if (previous is not null || route != gateway.Router.Home) // A short-lived client needs only its seed.
                 SendHeartbeat(link, member);
         }
         return link;
     }
 
-    private void UpdateRoute(Link link)
+    private void UpdateRoute(CellLink link)
     {
-        var view = (link.Usable, link.View.Suspected, link.Fault);
-        if (view == link.PublishedView)
-            return;
-        link.PublishedView = view;
-        gateway.SetReachable(link.Route, view.Usable, view.Suspected);
-        Changed?.Invoke();
+        if (TryUpdateGateway(link))
+            Changed?.Invoke();
     }
 
-    private void SendHeartbeat(Link link, int member)
+    // Returns false if the state of the link is unchanged.
+    private bool TryUpdateGateway(CellLink link)
+    {
+        foreach (var member in link.Verified)
+        {
+            if (IsBlocked(link, member))
+                link.Verified = link.Verified.Without(member);
+        }
+        var warmingUp = link.WarmingUp.Update(link.Serving, link.View.Suspected, link.Configuration.Votes, _nowMs);
+        var state = (link.Reachable, link.Usable, link.View.Suspected, warmingUp, link.Fault);
+        if (state == link.Published)
+            return false;
+        link.Published = state;
+        gateway.SetReachable(link.Route, state.Usable, state.Suspected | warmingUp);
+        return true;
+    }
+
+    private void SendHeartbeat(CellLink link, int member)
     {
         Outbox.Add((link.Members[member], new ConfigurationRequest()));
         link.View.OnRequestSent(member, _nowMs);
-    }
-
-    private sealed class Link(int cell, Configuration configuration, CellRoute route)
-    {
-        private IReadOnlyList<Member> _responsive = [];
-
-        private readonly string?[] _faults = new string?[configuration.Members.Count];
-        private MemberSet _faulty;
-
-        public int Cell => cell;
-
-        public Configuration Configuration => configuration;
-
-        public IReadOnlyList<Member> Members => configuration.Members;
-
-        public CellRoute Route => route;
-
-        public ReachabilityView View { get; } = new(configuration.Members.Count, -1, UnresponsiveAfterMs);
-
-        // The members that have confirmed their cluster and their cell in the current session.
-        public MemberSet Verified { get; set; }
-
-        public MemberSet Voting { get; set; }
-
-        public MemberSet Serving => View.Reachable & Verified & Voting;
-
-        // If no voting member is reachable, another member forwards the request or returns the reason for refusing it.
-        public MemberSet Usable => Serving.IsEmpty ? View.Reachable & Verified : Serving;
-
-        public (MemberSet Usable, MemberSet Suspected, string? Fault)? PublishedView { get; set; }
-
-        public IReadOnlyList<Member> GetResponsive()
-        {
-            Member[] current = [.. route.Responsive.Select(member => Members[member])];
-            return _responsive.SequenceEqual(current) ? _responsive : _responsive = current;
-        }
-
-        public MemberSet Faulty => _faulty & View.Reachable;
-
-        // A minority with a fault may only lag behind its cell.
-        public string? Fault => configuration.Votes.IsQuorum(Faulty) ? _faults[Faulty.First()] : null;
-
-        public void SetFault(int member, string? fault) =>
-            (_faults[member], _faulty) = (fault, fault is null ? _faulty.Without(member) : _faulty.With(member));
     }
 }

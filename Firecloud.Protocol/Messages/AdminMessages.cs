@@ -65,42 +65,19 @@ internal sealed record ConfigurationRequest;
 
 /// <summary>The cluster configuration that a node returns to a client.</summary>
 /// <param name="From">The responder's member index.</param>
-/// <param name="Epoch">The configuration's epoch.</param>
-/// <param name="Shards">The number of shards.</param>
-/// <param name="Members">
-/// The address of each member as host:port. A vacant slot has the placeholder address from <see cref="GetVacantSlotAddress"/>.
-/// </param>
-/// <param name="Votes">The number of votes of each member.</param>
-/// <param name="MaxKeyBytes">The maximum key length, in bytes.</param>
-/// <param name="MaxValueBytes">The maximum value length, in bytes.</param>
+/// <param name="Configuration">The configuration of the responder's cell.</param>
+/// <param name="Limits">The maximum key and value sizes.</param>
 /// <param name="Ready">
 /// True if the responder can vote. Clients prefer such members to members that are starting or recovering.
 /// </param>
-internal sealed record ConfigurationReply(
-    int From,
-    uint Epoch,
-    int Shards,
-    IReadOnlyList<string> Members,
-    IReadOnlyList<int> Votes,
-    int MaxKeyBytes,
-    int MaxValueBytes,
-    bool Ready
-)
+internal sealed record ConfigurationReply(int From, Configuration Configuration, SizeLimits Limits, bool Ready)
 {
-    private const string PlaceholderHost = "0.0.0.0";
+    /// <summary>Gets the cluster ID of the responder's cell, or 0 if the responder has not joined a cluster.</summary>
+    public ulong ClusterId { get; init; }
 
     /// <summary>Gets the rights of the client that sent the request.</summary>
     public ClientRights Rights { get; init; } = ClientRights.Unrestricted;
 
     /// <inheritdoc cref="Configuration.StoredPlacement"/>
-    public Placement? Placement { get; init; }
-
-    /// <summary>
-    /// Returns the placeholder address of a vacant member slot. Clients that do not support vacant slots treat it as an
-    /// unreachable member without votes.
-    /// </summary>
-    public static string GetVacantSlotAddress(int slot) => $"{PlaceholderHost}:{slot + 1}";
-
-    /// <summary>Returns true if the host is the placeholder for a vacant member slot.</summary>
-    public static bool IsVacant(string host) => host == PlaceholderHost;
+    public Placement? Placement => Configuration.StoredPlacement;
 }

@@ -4,19 +4,17 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Ranges;
 
-/// <summary>Obtains one cell's response to a range request. If a member is slow or refuses, the next member is asked.</summary>
+/// <summary>Obtains one cell's response to a range request.</summary>
 /// <param name="cell">The cell that must respond.</param>
 /// <param name="request">The request, whose nonce and timeout are replaced for each member.</param>
 /// <param name="startedMs">The time at which the call started, on a monotonic clock in milliseconds.</param>
 /// <param name="expectedMs">The duration of the previous call. Earlier hedges would overload a slow cell.</param>
 internal sealed class CellCall(Cell cell, CellRangeRequest request, long startedMs, long expectedMs)
+    : MemberCall<Member>(Math.Max(HedgeDelayMs, 2 * expectedMs), MaxHedgeDelayMs)
 {
     private const int HedgeDelayMs = 250;
     private const int MaxHedgeDelayMs = 4000;
 
-    private readonly List<Member> _asked = []; // The members that have received the request, with the most recent one last.
-    private readonly Dictionary<Member, OperationResult> _refusals = [];
-    private long _nextSendMs = startedMs;
     private long _hadMembersMs = startedMs;
 
     public int Cell => cell.Id;
@@ -31,7 +29,7 @@ internal sealed class CellCall(Cell cell, CellRangeRequest request, long started
     public void OnResponse(Member from, CellRangeResponse response)
     {
         if (response.Response.Refusal is { } refusal)
-            _refusals[from] = refusal;
+            OnFailure(from, refusal);
         else
             Response ??= response;
     }
@@ -44,27 +42,23 @@ internal sealed class CellCall(Cell cell, CellRangeRequest request, long started
     {
         if (responsive.Count > 0)
             _hadMembersMs = nowMs;
-        var candidates = responsive.Where(member => !_refusals.ContainsKey(member)).ToArray();
-        if (candidates.Length == 0 || (nowMs < _nextSendMs && Array.Exists(candidates, _asked.Contains)))
-            return null;
-        random.Shuffle(candidates);
-        var next = candidates.MinBy(_asked.LastIndexOf)!;
-        _nextSendMs = nowMs + Math.Min(Math.Max(HedgeDelayMs, 2 * expectedMs) * (_asked.Count + 1L), MaxHedgeDelayMs);
-        _asked.Add(next);
-        return next;
+        Member[] shuffled = [.. responsive];
+        random.Shuffle(shuffled);
+        return TakeNext(shuffled, Refusals.ContainsKey, nowMs);
     }
 
     /// <summary>Returns true if every responsive member has refused, or if no member has been responsive for some time.</summary>
     public bool HasFailed(IReadOnlyList<Member> responsive, int graceMs, long nowMs) =>
-        responsive.Count == 0 ? nowMs - _hadMembersMs >= graceMs : responsive.All(_refusals.ContainsKey);
+        responsive.Count == 0 ? nowMs - _hadMembersMs >= graceMs : responsive.All(Refusals.ContainsKey);
 
     /// <summary>Returns the reason why the call has no response, which names the cell.</summary>
     public OperationResult GetRefusal(IReadOnlyList<Member> responsive)
     {
         var refusal =
-            responsive.Count == 0 ? FailureResults.NoResponsiveMember(cell)
-            : _refusals.Count > 0 ? _refusals.Values.MaxBy(result => result.Reason == RefusalCode.NoQuorum)
-            : OperationResult.Refused(RefusalCode.TimedOut, "Its members did not respond in time. It is safe to retry.");
+            responsive.Count == 0
+                ? FailureResults.NoResponsiveMember(cell)
+                : Refusal
+                    ?? OperationResult.Refused(RefusalCode.TimedOut, "Its members did not respond in time. It is safe to retry.");
         return FailureResults.InCell(cell.Id, refusal);
     }
 }

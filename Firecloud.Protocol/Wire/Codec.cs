@@ -35,6 +35,9 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     // A per-thread writer that is reused, so that encoding allocates nothing except the resulting frame.
     private static ByteWriter? _cachedWriter;
 
+    /// <summary>Gets a codec that accepts the messages of any cell of any cluster.</summary>
+    public static Codec AnyCluster { get; } = new(Votes.MaxMembers, 65536);
+
     /// <inheritdoc cref="ByteReader.AllowsForeignBallots"/>
     public bool AllowsForeignBallots { get; init; }
 
@@ -84,6 +87,19 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             );
         var message = Read(ref reader, format);
         return reader.AtEnd ? message : throw new MalformedBytesException("The frame has trailing bytes after its message.");
+    }
+
+    /// <summary>Decodes a frame into a message, or returns null if the frame is malformed.</summary>
+    public object? DecodeOrNull(ReadOnlySpan<byte> frame)
+    {
+        try
+        {
+            return Decode(frame);
+        }
+        catch (MalformedBytesException)
+        {
+            return null;
+        }
     }
 
     /// <summary>

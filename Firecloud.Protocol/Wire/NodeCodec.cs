@@ -105,10 +105,11 @@ internal static class NodeCodec
     public static void Write(ByteWriter writer, ConfigurationReply reply)
     {
         writer.WriteByte((byte)reply.From);
-        writer.WriteVarint(reply.Epoch);
-        writer.WriteInt32(reply.Shards);
-        writer.WriteInt32(reply.MaxKeyBytes);
-        writer.WriteInt32(reply.MaxValueBytes);
+        writer.WriteVarint(reply.ClusterId);
+        writer.WriteVarint(reply.Configuration.Epoch);
+        writer.WriteInt32(reply.Configuration.Shards);
+        writer.WriteInt32(reply.Limits.MaxKeyBytes);
+        writer.WriteInt32(reply.Limits.MaxValueBytes);
         var (isReadOnly, prefixes) = reply.Rights;
         var rights = (isReadOnly ? IsReadOnly : 0) | (prefixes.Count > 0 ? HasPrefixes : 0);
         writer.WriteByte((byte)(rights | (reply.Ready ? IsReady : 0) | (reply.Placement is null ? 0 : HasPlacement)));
@@ -116,35 +117,26 @@ internal static class NodeCodec
             writer.WriteInt32(prefixes.Count);
         foreach (var prefix in prefixes)
             writer.WriteBytes(prefix);
-        writer.WriteInt32(reply.Members.Count);
-        for (var i = 0; i < reply.Members.Count; i++)
-        {
-            writer.WriteString(reply.Members[i]);
-            writer.WriteInt32(reply.Votes[i]);
-        }
+        ConfigurationCodec.WriteMembers(writer, reply.Configuration);
         if (reply.Placement is { } placement)
             CellCodec.Write(writer, placement);
     }
 
     public static ConfigurationReply ReadConfiguration(ref ByteReader reader)
     {
-        var (from, epoch) = (reader.ReadByte(), reader.ReadEpoch());
+        var (from, clusterId, epoch) = (reader.ReadByte(), reader.ReadVarint(), reader.ReadEpoch());
         var (shards, maxKey, maxValue) = (reader.ReadInt32(), reader.ReadInt32(), reader.ReadInt32());
         var flags = reader.ReadFlags(IsReady | IsReadOnly | HasPrefixes | HasPlacement);
         var prefixes = new byte[(flags & HasPrefixes) != 0 ? reader.ReadCount(1) : 0][];
         for (var i = 0; i < prefixes.Length; i++)
             prefixes[i] = reader.ReadBytes();
-        var members = new string[reader.ReadCount(2)];
-        var votes = new int[members.Length];
-        for (var i = 0; i < members.Length; i++)
+        var configuration = ConfigurationCodec.ReadMembers(ref reader, shards, epoch);
+        if ((flags & HasPlacement) != 0)
+            configuration = configuration.WithPlacement(CellCodec.ReadPlacement(ref reader, shards));
+        return new ConfigurationReply(from, configuration, new SizeLimits(maxKey, maxValue), (flags & IsReady) != 0)
         {
-            members[i] = reader.ReadString();
-            votes[i] = reader.ReadInt32();
-        }
-        return new ConfigurationReply(from, epoch, shards, members, votes, maxKey, maxValue, (flags & IsReady) != 0)
-        {
+            ClusterId = clusterId,
             Rights = new ClientRights((flags & IsReadOnly) != 0, prefixes),
-            Placement = (flags & HasPlacement) != 0 ? CellCodec.ReadPlacement(ref reader, shards) : null,
         };
     }
 

@@ -34,8 +34,8 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         SendRemote(new ConfigurationRequest(), Client);
 
         var reply = Client.ExpectMsg<ConfigurationReply>();
-        Assert.Equal(["node0:1000", "node1:1000", "node2:1000", "node3:1000"], reply.Members);
-        Assert.Equal([2, 1, 1, 1], reply.Votes);
+        Assert.Equal(["node0:1000", "node1:1000", "node2:1000", "node3:1000"], reply.Configuration.Members.Select(m => $"{m}"));
+        Assert.Equal([2, 1, 1, 1], reply.Configuration.Votes.ToArray());
     }
 
     [Fact]

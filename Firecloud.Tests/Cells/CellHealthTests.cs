@@ -18,14 +18,14 @@ public sealed class CellHealthTests(ITestOutputHelper output) : MultiNodeTestKit
         var map = SampleMaps.CreateMap(cells: 2);
         var moved = map.Seal([3], target: 1, epoch: 5);
 
-        Assert.Null(CellComparison.FindFault(map, 1, new Placement(1, moved)));
-        Assert.Null(CellComparison.FindFault(moved, 1, new Placement(1, map)));
-        Assert.Contains("Cell 0 and cell 1 both claim shard 3", CellComparison.FindFault(moved, 0, new Placement(0, map)));
-        Assert.Contains("another cluster", CellComparison.FindFault(map, 0, new Placement(0, map with { ClusterId = 99 })));
-        Assert.Contains("run as cell 0", CellComparison.FindFault(map, 1, new Placement(0, map)));
+        Assert.Null(CellComparison.Compare(map, 1, new Placement(1, moved)).Fault);
+        Assert.Null(CellComparison.Compare(moved, 1, new Placement(1, map)).Fault);
+        Assert.Contains("Cell 0 and cell 1 both claim shard 3", CellComparison.Compare(moved, 0, new Placement(0, map)).Fault);
+        Assert.Contains("another cluster", CellComparison.Compare(map, 0, new Placement(0, map with { ClusterId = 99 })).Fault);
+        Assert.Contains("run as cell 0", CellComparison.Compare(map, 1, new Placement(0, map)).Fault);
         Assert.Contains(
             "incarnation 9",
-            CellComparison.FindFault(map.With(map.Cells[1] with { Incarnation = 9 }), 1, new Placement(1, map))
+            CellComparison.Compare(map.With(map.Cells[1] with { Incarnation = 9 }), 1, new Placement(1, map)).Fault
         );
     }
 

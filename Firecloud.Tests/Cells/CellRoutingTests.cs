@@ -231,7 +231,7 @@ public sealed class CellRoutingTests
         };
 
     private static ConfigurationReply CreateConfiguration(int from, Placement? placement) =>
-        new(from, 1, Shards, [], [], 100, 100, Ready: true) { Placement = placement };
+        new(from, CreateMap().Cells[1].Configuration.WithPlacement(placement), new SizeLimits(100, 100), Ready: true);
 
     // Makes all members of cell 1 respond to a heartbeat with the given map.
     private void Confirm(ClusterMap map)

@@ -40,8 +40,7 @@ public sealed class MapRightsTests
         async Task<MapUpdate> SendMapAsync(FirecloudClient sender, uint revision)
         {
             var update = new MapUpdate(new Placement(0, map with { Balancer = (revision, BalancerMode.Paused) }), false);
-            var frame = await sender.Nodes.RequestFrameAsync(node, ActorNames.Master, update, timeout);
-            return (MapUpdate)new Codec(1, map.Shards.Count).Decode(frame.Bytes.Span);
+            return (MapUpdate)await sender.Nodes.RequestAsync(node, ActorNames.Master, update, timeout);
         }
     }
 }

@@ -22,7 +22,7 @@ public sealed class ClientShutdownTests
         await using var cluster = await InProcessCluster.StartAsync(votes: [1]);
         using var log = new RecordingLog();
         var options = new FirecloudClientOptions { LoggerFactory = log, OperationTimeout = Timeout };
-        var connection = new DeferredConnection(
+        var connection = new RemoteConnection(
             ClientSystem.ParseAddresses([cluster.GetEndpoint(0)]),
             options,
             TimeProvider.System

@@ -114,7 +114,7 @@ public sealed class RangeFailureTests
 
     private static RangeResponse Refuse(RefusalCode code) => RangeResponse.Refused(OperationResult.Refused(code, $"{code}"));
 
-    private static Frame Encode(RangeResponse response) => new(NodeCalls.AnyClusterCodec.Encode(response));
+    private static Frame Encode(RangeResponse response) => new(Codec.AnyCluster.Encode(response));
 
     private static async Task<RefusalReason> GetReasonAsync(FirecloudClient client) =>
         (await Assert.ThrowsAsync<FirecloudRefusedException>(() => client.CountAsync(KeyRange.All))).Reason;

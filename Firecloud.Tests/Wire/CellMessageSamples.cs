@@ -37,8 +37,13 @@ internal static class CellMessageSamples
             ),
             (
                 "configuration reply with a map",
-                new ConfigurationReply(0, 1, 4, ["a:1"], [1], 5, 6, Ready: true) { Placement = Placement() },
-                $"010B {NoCluster} 00 01 04 05 06 09 01 03613A31 01 {MapHex}"
+                new ConfigurationReply(
+                    0,
+                    Configuration.Create([new Member("a", 1)], [1], 4, 1).WithPlacement(Placement()),
+                    new(5, 6),
+                    Ready: true
+                ),
+                $"010B {NoCluster} 00 00 01 04 05 06 09 01 0161 01 01 01 {MapHex}"
             ),
             (
                 "pull request",

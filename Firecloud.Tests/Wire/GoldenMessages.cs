@@ -234,8 +234,11 @@ internal static class GoldenMessages
         ("configuration request", new ConfigurationRequest(), "010A 0000000000000000"),
         (
             "configuration reply",
-            new ConfigurationReply(1, 1, 256, ["a:1", "b:2"], [2, 1], 1024, 1 << 20, true),
-            "010B 0000000000000000 010180028008808040010203613A310203623A3201"
+            new ConfigurationReply(1, Configuration.Create([new("a", 1), new("b", 2)], [2, 1], 256, 1), new(1024, 1 << 20), true)
+            {
+                ClusterId = 7,
+            },
+            "010B 0000000000000000 01 07 01 8002 8008 808040 01 02 0161010102 0162020101"
         ),
         (
             "replica request: purge, repair",

@@ -440,15 +440,17 @@ internal sealed class RandomMessages(Random random)
         var members = random.Next(1, 9);
         return new ConfigurationReply(
             random.Next(256),
-            Epoch(),
-            random.Next(),
-            [.. Enumerable.Range(0, members).Select(i => $"knoten-ä{i}:{random.Next(65536)}")],
-            [.. Enumerable.Range(0, members).Select(_ => random.Next(101))],
-            random.Next(),
-            random.Next(),
+            Firecloud.Protocol.Model.Configuration.Create(
+                [.. Enumerable.Range(0, members).Select(i => new Member($"knoten-ä{i}", random.Next(65536)))],
+                [.. Enumerable.Range(0, members).Select(_ => random.Next(1, 101))],
+                random.Next(1, 257),
+                Epoch()
+            ),
+            new SizeLimits(random.Next(), random.Next()),
             NextBool()
         )
         {
+            ClusterId = NextUInt64(),
             Rights = new ClientRights(NextBool(), RandomArray<byte[]>(() => [(byte)random.Next(256)])),
         };
     }

@@ -17,6 +17,7 @@ internal sealed class SimCellLinks
     private readonly CellLinks _links;
     private readonly int[] _sessions; // The incarnation of each node with which the endpoint believes it has a session.
     private CellView? _view;
+    private int[] _presumedDown = []; // The reachable nodes that a client's failure detector wrongly reports as unreachable.
 
     public SimCellLinks(Simulation.Simulation simulation, ISimEndpoint endpoint, Gateway gateway, long clockMs)
     {
@@ -25,6 +26,8 @@ internal sealed class SimCellLinks
         _links = new CellLinks(gateway, simulation.Options.FrameSize, node => _sessions[SimGroup.NodeOf(node)] != NoSession);
         _links.Changed = () => _view = null;
         _links.OnTick(clockMs);
+        if (endpoint is SimClient)
+            _links.LinkHome(_ => true, clockMs);
         _links.OnHomePlacement(endpoint.Configuration.Placement);
     }
 
@@ -32,23 +35,12 @@ internal sealed class SimCellLinks
 
     public bool HasOutput => _links.Outbox.Count > 0 || _links.Unresponsive.Count > 0 || _links.HasUnsent;
 
-    public bool HasOutdatedSession => Array.Exists(_simulation.Nodes, node => _sessions[node.Id] != GetActualSession(node));
+    public bool HasOutdatedSession =>
+        _presumedDown.Length > 0 || Array.Exists(_simulation.Nodes, node => _sessions[node.Id] != GetActualSession(node));
 
-    /// <summary>Creates a node's response to a heartbeat. It omits the fields that only a client's home cell needs.</summary>
+    /// <summary>Creates a node's response to a heartbeat.</summary>
     public static ConfigurationReply CreateHeartbeatResponse(SimNode node) =>
-        new(
-            node.Slot,
-            node.Configuration.Epoch,
-            node.Configuration.Shards,
-            Members: ["n:1"],
-            Votes: [1],
-            1,
-            1,
-            node.HasCompleteState
-        )
-        {
-            Placement = node.Configuration.StoredPlacement,
-        };
+        new(node.Slot, node.Configuration, new SizeLimits(1, 1), node.HasCompleteState);
 
     /// <summary>Exchanges the first heartbeats without the network, so that a run does not spend its events on them.</summary>
     public void Connect()
@@ -69,6 +61,18 @@ internal sealed class SimCellLinks
         }
     }
 
+    /// <summary>Applies the output of a client's failure detector for the members of its home cell.</summary>
+    public void SetHomeView(MemberSet presumedDown, MemberSet suspected)
+    {
+        var home = _endpoint.Configuration;
+        _presumedDown = [.. presumedDown.Select(member => SimGroup.NodeAt(home, member))];
+        UpdateSessions();
+        foreach (var member in home.Votes.AllMembers)
+            _links.OnSuspicion(home.Members[member], suspected.Contains(member));
+    }
+
+    public void AdoptHome(Configuration configuration) => _links.AdoptHome(configuration);
+
     public void OnHomePlacement(Placement placement) => _links.OnHomePlacement(placement);
 
     public void OnTick(long clockMs) => _links.OnTick(clockMs);
@@ -77,7 +81,7 @@ internal sealed class SimCellLinks
     public bool IsFromOtherCell(int from, object message) =>
         message is ReplyBatch or AnnouncementBatch or ConfigurationReply && _simulation.Endpoints[from].Group != _endpoint.Group;
 
-    public void Handle(int from, object message) => _links.TryHandle(SimGroup.CreateMember(from), message);
+    public bool Handle(int from, object message) => _links.TryHandle(SimGroup.CreateMember(from), message);
 
     public void Flush(long clockMs)
     {
@@ -99,7 +103,9 @@ internal sealed class SimCellLinks
     }
 
     private int GetActualSession(SimNode node) =>
-        node.Group != _endpoint.Group && node.IsUp && _simulation.Network.IsUpBothWays(_endpoint.Id, node.Id)
+        (_endpoint is SimClient ? !_presumedDown.Contains(node.Id) : node.Group != _endpoint.Group)
+        && node.IsUp
+        && _simulation.Network.IsUpBothWays(_endpoint.Id, node.Id)
             ? node.Incarnation
             : NoSession;
 }

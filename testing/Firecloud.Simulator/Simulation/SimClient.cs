@@ -1,4 +1,4 @@
-// Simulates the client library, which has its own gateway and can send requests to any node.
+// Simulates the client library, which hosts a Gateway and its CellLinks as ClientActor does.
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -16,7 +16,7 @@ internal interface ISimEndpoint
     /// <summary>Gets the replica group of a node, or the group that a client contacts first.</summary>
     SimGroup Group { get; }
 
-    /// <summary>Gets the links to the other cells, or null if the run has a single replica group.</summary>
+    /// <summary>Gets the links to the cells, or null for a node in a run with a single replica group.</summary>
     SimCellLinks? Links { get; }
 
     /// <summary>Gets the members that this endpoint considers reachable.</summary>
@@ -39,26 +39,23 @@ internal interface ISimEndpoint
 
 internal sealed class SimClient : ISimEndpoint
 {
-    private const int MapRefreshIntervalMs = 500;
-
     private readonly Simulation _simulation;
-    private long _nextMapRefreshMs = MapRefreshIntervalMs;
     private bool _ticking;
 
     public SimClient(Simulation simulation, int id, SimGroup group)
     {
         (_simulation, Id, Group) = (simulation, id, group);
         var gatewayId = simulation.Random.NextUInt64();
-        Configuration = group.First.Configuration;
-        Gateway = new Gateway(Configuration, -1, gatewayId, simulation.Limits.Gateway, simulation.Random, simulation.Rules);
-        Links = simulation.Cells is null ? null : new SimCellLinks(simulation, this, Gateway, 0);
+        var first = group.First.Configuration;
+        Gateway = new Gateway(first, -1, gatewayId, simulation.Limits.Gateway, simulation.Random, simulation.Rules);
+        Links = new SimCellLinks(simulation, this, Gateway, 0);
     }
 
     public int Id { get; }
     public SimGroup Group { get; }
-    public SimCellLinks? Links { get; }
+    public SimCellLinks Links { get; }
     public Gateway Gateway { get; }
-    public Configuration Configuration { get; private set; }
+    public Configuration Configuration => Gateway.Router.Home.Configuration;
     public bool IsUp => true;
     public MemberSet View { get; private set; }
 
@@ -67,39 +64,15 @@ internal sealed class SimClient : ISimEndpoint
 
     public void Deliver(int from, object message, uint epoch)
     {
-        var isFromOtherCell = Links?.IsFromOtherCell(from, message) == true;
-        if (!isFromOtherCell && epoch > Configuration.Epoch && message is not ConfigurationUpdate)
-            _simulation.Network.Send(Id, from, new ConfigurationUpdateRequest(Configuration.Epoch, 0), Configuration.Epoch);
         BeforeInput();
-        switch (message)
-        {
-            case var _ when isFromOtherCell:
-                Links!.Handle(from, message);
-                break;
-            case ConfigurationUpdate update when update.Record.Configuration.Epoch > Configuration.Epoch:
-                Configuration = update.Record.Configuration;
-                Gateway.Adopt(Configuration);
-                Gateway.SetReachable(View = _simulation.GetActualView(Id));
-                Links?.OnHomePlacement(Configuration.Placement);
-                break;
-            case ConfigurationUpdate update:
-                Links?.OnHomePlacement(update.Record.Configuration.Placement);
-                break;
-            case ReplyBatch batch:
-                foreach (var reply in batch.Replies)
-                    Gateway.OnReply(batch.From, reply);
-                if (batch.HasMovedKeys)
-                    RequestMap(from);
-                break;
-            case AnnouncementBatch update:
-                foreach (var announcement in update.Announcements)
-                    Gateway.OnAnnouncement(update.From, announcement);
-                break;
-            default:
-                throw new InvalidOperationException(
-                    $"A simulated client cannot handle a message of type {message.GetType().Name}."
-                );
-        }
+        // An idle simulated client sends no heartbeats, so it can miss the replacement of all members that it can reach.
+        if (
+            !Links.Handle(from, message)
+            && message is ConfigurationReply reply
+            && _simulation.Endpoints[from].Group == Group
+            && !Group.IsRemoved
+        )
+            Links.AdoptHome(reply.Configuration);
         AfterInput();
     }
 
@@ -121,52 +94,28 @@ internal sealed class SimClient : ISimEndpoint
     {
         (View, Suspected) = (view, suspected);
         BeforeInput();
-        Gateway.SetReachable(view, suspected);
+        Links.SetHomeView(_simulation.GetActualView(Id) - view, suspected);
         AfterInput();
     }
 
     public void Tick()
     {
         Gateway.OnTick(_simulation.NowMs);
-        SendHeartbeats();
+        Links.OnTick(_simulation.NowMs);
         _ticking = Gateway.Queue.Count > 0;
         if (_ticking)
             _simulation.Schedule(_simulation.Options.TickIntervalMs, new SimEvent(EventKind.Tick, Id, Id, null, 0));
         Flush();
     }
 
-    public void Flush()
-    {
-        for (var member = 0; member < Configuration.Members.Count; member++)
-        {
-            var node = SimGroup.NodeAt(Configuration, member);
-            foreach (var part in Batching.Split(Gateway.TakeBatch(member, _simulation.NowMs), _simulation.Options.FrameSize))
-            {
-                if (node >= 0)
-                    _simulation.Network.Send(Id, node, Gateway.CreateBatch(part), Configuration.Epoch);
-            }
-        }
-        Links?.Flush(_simulation.NowMs);
-    }
+    public void Flush() => Links.Flush(_simulation.NowMs);
 
     private void BeforeInput()
     {
         if (!_ticking)
             Gateway.OnTick(_simulation.NowMs);
-        SendHeartbeats();
+        Links.OnTick(_simulation.NowMs);
     }
-
-    private void SendHeartbeats()
-    {
-        Links?.OnTick(_simulation.NowMs);
-        if (Links is null || _simulation.NowMs < _nextMapRefreshMs)
-            return;
-        _nextMapRefreshMs = _simulation.NowMs + MapRefreshIntervalMs;
-        RequestMap(_simulation.Random.Pick(Group.Nodes).Id);
-    }
-
-    private void RequestMap(int node) =>
-        _simulation.Network.Send(Id, node, new ConfigurationUpdateRequest(0, 0), Configuration.Epoch);
 
     private void AfterInput()
     {

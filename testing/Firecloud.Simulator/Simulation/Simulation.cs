@@ -460,7 +460,9 @@ internal sealed partial class Simulation
                 Network.Send(
                     node.Id,
                     endpoint.Id,
-                    new ConfigurationUpdate(node.InstalledConfiguration),
+                    known is null
+                        ? SimCellLinks.CreateHeartbeatResponse(node)
+                        : new ConfigurationUpdate(node.InstalledConfiguration),
                     node.Configuration.Epoch
                 );
         }
@@ -473,7 +475,7 @@ internal sealed partial class Simulation
         if (Options.AllowsReconfiguration)
             ExchangeHeartbeats(endpoint);
         var view = GetActualView(endpoint.Id);
-        if (endpoint.IsUp && (endpoint.View != view || !endpoint.Suspected.IsEmpty))
+        if (endpoint.IsUp && (endpoint.View != view || !endpoint.Suspected.IsEmpty || endpoint is SimClient))
             endpoint.SetView(view);
         if (endpoint is SimNode { IsUp: true } node && node.FullDiskMembers != GetFullDiskMembers(node))
             node.SetFullDiskMembers(GetFullDiskMembers(node));
