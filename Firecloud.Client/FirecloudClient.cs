@@ -2,9 +2,19 @@ using System.Diagnostics.Contracts;
 using System.Runtime.CompilerServices;
 using Akka.Actor;
 using Akka.Configuration;
+using Firecloud.Client.Calls;
+using Firecloud.Client.Connections;
+using Firecloud.Client.Entries;
+using Firecloud.Client.Keys;
+using Firecloud.Client.Locks;
+using Firecloud.Client.Ranges;
+using Firecloud.Client.Transactions;
+using Firecloud.Client.Watches;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
@@ -27,6 +37,9 @@ public sealed class FirecloudClient : IFirecloudClient
 
     internal FirecloudClient(StoreOperations operations, FirecloudClientOptions options, bool isView = false) =>
         (Operations, _options, _isView) = (operations, options, isView);
+
+    internal FirecloudClient(IClusterConnection connection, FirecloudClientOptions options)
+        : this(new StoreOperations(connection, options), options) { }
 
     /// <summary>
     /// Gets the configuration that an application's actor system must include to communicate with Firecloud nodes directly.
@@ -85,8 +98,12 @@ public sealed class FirecloudClient : IFirecloudClient
     /// <param name="options">The client options, or null to use the defaults.</param>
     /// <exception cref="FirecloudRefusedException">The secret is invalid or cannot be read.</exception>
     /// <exception cref="ArgumentException">The list of nodes is empty, or an address is not of the form host:port.</exception>
-    public static FirecloudClient Create(IReadOnlyList<string> nodes, FirecloudClientOptions? options = null) =>
-        ClientFactory.Create(nodes, options ?? new());
+    public static FirecloudClient Create(IReadOnlyList<string> nodes, FirecloudClientOptions? options = null)
+    {
+        ArgumentNullException.ThrowIfNull(nodes);
+        options ??= new();
+        return new(new RemoteConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System), options);
+    }
 
     /// <summary>Creates a client and waits until a node has responded.</summary>
     /// <param name="connectionString">
@@ -121,11 +138,25 @@ public sealed class FirecloudClient : IFirecloudClient
     /// library is missing.
     /// </exception>
     /// <exception cref="ArgumentException">The list of nodes is empty, or an address is not of the form host:port.</exception>
-    public static Task<FirecloudClient> ConnectAsync(
+    public static async Task<FirecloudClient> ConnectAsync(
         IReadOnlyList<string> nodes,
         FirecloudClientOptions? options = null,
         CancellationToken cancellationToken = default
-    ) => ClientFactory.ConnectAsync(nodes, options ?? new(), cancellationToken);
+    )
+    {
+        cancellationToken.ThrowIfCancellationRequested();
+        var client = Create(nodes, options);
+        try
+        {
+            await client.WaitUntilConnectedAsync(cancellationToken).ConfigureAwait(false);
+            return client;
+        }
+        catch
+        {
+            await client.DisposeAsync().ConfigureAwait(false);
+            throw;
+        }
+    }
 
     /// <inheritdoc cref="ConnectAsync(string, FirecloudClientOptions, CancellationToken)"/>
     [OverloadResolutionPriority(-1)] // An argument of new() means the options.
@@ -159,8 +190,23 @@ public sealed class FirecloudClient : IFirecloudClient
     /// <exception cref="ArgumentException">
     /// No address was given and the actor system does not run a node, or an address is not of the form host:port.
     /// </exception>
-    public static FirecloudClient For(ActorSystem system, FirecloudClientOptions options, params string[] nodes) =>
-        ClientFactory.CreateFor(system, options, nodes);
+    public static FirecloudClient For(ActorSystem system, FirecloudClientOptions options, params string[] nodes)
+    {
+        ArgumentNullException.ThrowIfNull(system);
+        ArgumentNullException.ThrowIfNull(options);
+        ArgumentNullException.ThrowIfNull(nodes);
+        if (nodes.Length == 0 && LocalNode.Find(system) is not null)
+            return new FirecloudClient(StoreOperations.ForLocalNode(system, options), options);
+        var transports = system.Settings.Config.GetStringList("akka.remote.enabled-transports", []);
+        var client = transports.Contains("akka.remote.firecloud-udp")
+            ? new FirecloudClient(
+                new RemoteConnection(ClientSystem.ParseAddresses(nodes), options, system.Time(), system),
+                options
+            )
+            : Create(nodes, options);
+        client.Operations.AttachTo(system);
+        return client;
+    }
 
     /// <inheritdoc cref="IFirecloudClient.WithTimeout"/>
     [Pure]
@@ -175,7 +221,7 @@ public sealed class FirecloudClient : IFirecloudClient
 
     /// <inheritdoc/>
     public Task<Entry?> GetAndRenewAsync(StoreKey key, CancellationToken cancellationToken = default) =>
-        CompoundOperations.GetAndRenewAsync(this, CheckCall(key), cancellationToken);
+        CompoundOperations.GetAndRenewAsync(Operations, CheckCall(key), cancellationToken);
 
     /// <inheritdoc/>
     public Task<EntryVersion> PutAsync(
@@ -251,7 +297,7 @@ public sealed class FirecloudClient : IFirecloudClient
         StoreKey key,
         Func<Entry?, EntryChange> update,
         CancellationToken cancellationToken = default
-    ) => CompoundOperations.UpdateAsync(this, CheckCall(key), update, cancellationToken);
+    ) => CompoundOperations.UpdateAsync(Operations, CheckCall(key), update, cancellationToken);
 
     /// <inheritdoc/>
     public Task<bool> ExpireAsync(StoreKey key, Expiry expiry, CancellationToken cancellationToken = default)
@@ -282,22 +328,22 @@ public sealed class FirecloudClient : IFirecloudClient
 
     /// <inheritdoc/>
     public Task<IReadOnlyList<Entry?>> GetManyAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default) =>
-        Batches.GetAsync(this, keys, cancellationToken);
+        Batches.GetAsync(Operations, keys, cancellationToken);
 
     /// <inheritdoc/>
     public Task<IReadOnlyList<EntryVersion>> PutManyAsync(
         IEnumerable<KeyValuePair<StoreKey, StoreValue>> entries,
         Expiry expiry = default,
         CancellationToken cancellationToken = default
-    ) => Batches.PutAsync(this, entries, expiry, cancellationToken);
+    ) => Batches.PutAsync(Operations, entries, expiry, cancellationToken);
 
     /// <inheritdoc/>
     public Task<int> DeleteManyAsync(IEnumerable<StoreKey> keys, CancellationToken cancellationToken = default) =>
-        Batches.DeleteAsync(this, keys, cancellationToken);
+        Batches.DeleteAsync(Operations, keys, cancellationToken);
 
     /// <inheritdoc/>
-    public Task<StoreValue?> HashGetAsync(StoreKey key, StoreKey field, CancellationToken cancellationToken = default) =>
-        Hashes.GetFieldAsync(this, key, field, cancellationToken);
+    public async Task<StoreValue?> HashGetAsync(StoreKey key, StoreKey field, CancellationToken cancellationToken = default) =>
+        Hashes.GetField(field.Bytes.AsSpan().ToArray(), await GetAsync(key, cancellationToken).ConfigureAwait(false));
 
     /// <inheritdoc/>
     public async Task<IReadOnlyDictionary<StoreKey, StoreValue>> HashGetAllAsync(
@@ -337,25 +383,25 @@ public sealed class FirecloudClient : IFirecloudClient
         KeyRange range,
         int? limit = null,
         CancellationToken cancellationToken = default
-    ) => FirecloudScans.KeysAsync(this, range, limit, cancellationToken);
+    ) => FirecloudScans.KeysAsync(Operations, range, limit, cancellationToken);
 
     /// <inheritdoc/>
     public IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> EntriesAsync(
         KeyRange range,
         int? limit = null,
         CancellationToken cancellationToken = default
-    ) => FirecloudScans.EntriesAsync(this, range, limit, cancellationToken);
+    ) => FirecloudScans.EntriesAsync(Operations, range, limit, cancellationToken);
 
     /// <inheritdoc/>
     public Task<EntryPage> GetPageAsync(KeyRange range, int limit, CancellationToken cancellationToken = default) =>
-        FirecloudScans.GetPageAsync(this, range, limit, cancellationToken);
+        FirecloudScans.GetPageAsync(Operations, range, limit, cancellationToken);
 
     /// <inheritdoc/>
     public Task<long> DeletePrefixAsync(
         StoreKey prefix,
         IProgress<long>? progress = null,
         CancellationToken cancellationToken = default
-    ) => PrefixDeletion.RunAsync(this, prefix, progress, cancellationToken);
+    ) => PrefixDeletion.RunAsync(Operations, prefix, progress, cancellationToken);
 
     /// <inheritdoc/>
     public IAsyncEnumerable<WatchEvent> WatchAsync(
@@ -376,14 +422,14 @@ public sealed class FirecloudClient : IFirecloudClient
         StoreKey name,
         LockOptions? options = null,
         CancellationToken cancellationToken = default
-    ) => FirecloudLocks.LockAsync(this, name, options ?? new(), cancellationToken);
+    ) => FirecloudLocks.LockAsync(Operations, name, options ?? new(), cancellationToken);
 
     /// <inheritdoc/>
     public Task<IFirecloudLock?> TryLockAsync(
         StoreKey name,
         LockOptions? options = null,
         CancellationToken cancellationToken = default
-    ) => FirecloudLocks.AcquireAsync(this, name, options ?? new(), TimeSpan.Zero, cancellationToken);
+    ) => FirecloudLocks.AcquireAsync(Operations, name, options ?? new(), TimeSpan.Zero, cancellationToken);
 
     /// <summary>Requests the status of one node, which includes that node's view of the other members.</summary>
     /// <param name="node">The address of the node, as host:port.</param>
@@ -435,10 +481,10 @@ public sealed class FirecloudClient : IFirecloudClient
     ) => Operations.CallAsync(CheckCall(key), operation, convert, cancellationToken);
 
     /// <summary>Throws if the client is closed or the key is empty, and otherwise returns a copy of the key.</summary>
-    internal StoreKey CheckCall(StoreKey key)
+    private StoreKey CheckCall(StoreKey key)
     {
         Operations.ThrowIfClosed();
-        return key with { Bytes = [.. key.RequireBytes()] };
+        return key.Copy();
     }
 
     private Task<CompareAndSetResult> CompareAsync(StoreKey key, Operation operation, CancellationToken cancellationToken) =>

@@ -2,19 +2,9 @@ using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
-using static Firecloud.Client.JsonValues;
+using static Firecloud.Client.Json.JsonValues;
 
 namespace Firecloud.Client;
-
-/// <summary>A value that was deserialized from JSON, together with its version.</summary>
-/// <typeparam name="T">The type to which the JSON was deserialized.</typeparam>
-/// <param name="Value">The deserialized value.</param>
-/// <param name="Version">The version of the value, which increases with every write to the key.</param>
-public sealed record JsonEntry<T>(T Value, EntryVersion Version)
-{
-    /// <inheritdoc cref="Entry.ExpiresAt"/>
-    public DateTimeOffset? ExpiresAt { get; init; }
-}
 
 /// <summary>
 /// Provides extension methods that store values as JSON. Each method has an overload that takes source-generated type metadata,

@@ -1,5 +1,4 @@
 using Akka.Configuration;
-using Firecloud.Actors.Control;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;

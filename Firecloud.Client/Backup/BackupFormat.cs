@@ -2,6 +2,7 @@
 // with this file.
 using System.Buffers.Binary;
 using System.IO.Hashing;
+using Firecloud.Client.Entries;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 

@@ -1,3 +1,4 @@
+using Firecloud.Client.Entries;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 

@@ -1,3 +1,4 @@
+using Firecloud.Client.Connections;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;

@@ -3,6 +3,8 @@ using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
 using System.Text.Unicode;
+using Firecloud.Client.Entries;
+using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
@@ -76,7 +78,7 @@ public static class FirecloudLines
     )
     {
         var records = FirecloudScans
-            .ReadPagesAsync(client, range, null, withValues: true)
+            .ReadPagesAsync(client.Operations, range, null, withValues: true)
             .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry)));
         return WriteAllAsync(records, () => 0, output, progress, cancellationToken);
     }

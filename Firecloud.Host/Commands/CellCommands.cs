@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.Globalization;
 using Firecloud.Client;
+using Firecloud.Client.Connections;
 using Firecloud.Host.Doctor;
 using Firecloud.Host.Shared;
 using Firecloud.Protocol.Cells;

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
+using Firecloud.Client.Ranges;
 using Firecloud.Host.Shared;
 
 namespace Firecloud.Host.Commands;

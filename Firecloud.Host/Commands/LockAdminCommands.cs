@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.Text;
 using Firecloud.Client;
+using Firecloud.Client.Calls;
 using Firecloud.Host.Shared;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

@@ -5,6 +5,8 @@ using System.Text.Json;
 using System.Text.Json.Nodes;
 using System.Text.Unicode;
 using Firecloud.Client;
+using Firecloud.Client.Entries;
+using Firecloud.Client.Transactions;
 using Firecloud.Host.Shared;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Logs;

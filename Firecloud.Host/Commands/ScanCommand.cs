@@ -1,5 +1,7 @@
 using System.CommandLine;
 using Firecloud.Client;
+using Firecloud.Client.Calls;
+using Firecloud.Client.Ranges;
 using Firecloud.Host.Shared;
 
 namespace Firecloud.Host.Commands;
@@ -66,7 +68,7 @@ internal static class ScanCommand
     {
         var (range, isCount, withValues) = (GetRange(parseResult), parseResult.GetValue(Count), parseResult.GetValue(Values));
         var (count, remaining) = (0L, range.Remaining);
-        var pages = FirecloudScans.ReadPagesAsync(client, range, parseResult.GetValue(Limit), withValues);
+        var pages = FirecloudScans.ReadPagesAsync(client.Operations, range, parseResult.GetValue(Limit), withValues);
         await foreach (var page in pages.WithCancellation(stop))
         {
             (count, remaining) = (count + page.Entries.Count, page.Remaining);

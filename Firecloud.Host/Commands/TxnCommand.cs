@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Firecloud.Client;
+using Firecloud.Client.Transactions;
 using Firecloud.Host.Shared;
 
 namespace Firecloud.Host.Commands;

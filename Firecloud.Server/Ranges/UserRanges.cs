@@ -1,6 +1,7 @@
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
-using Firecloud.Client;
+using Firecloud.Client.Keys;
+using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;

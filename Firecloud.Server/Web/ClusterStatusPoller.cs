@@ -4,6 +4,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Client;
+using Firecloud.Client.Calls;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Transport.Timing;
 

@@ -3,6 +3,7 @@ using System.Text;
 using System.Text.Json;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
+using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Ranges;

@@ -3,6 +3,8 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Client;
+using Firecloud.Client.Calls;
+using Firecloud.Client.Transactions;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;

@@ -9,6 +9,7 @@ using Akka.Event;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Shared;
 using Firecloud.Client;
+using Firecloud.Client.Calls;
 using Firecloud.Server.Access;
 using Firecloud.Server.Limits;
 using Firecloud.Transport.Timing;

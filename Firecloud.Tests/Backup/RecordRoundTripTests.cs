@@ -5,6 +5,8 @@ using System.Reflection;
 using CsCheck;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
+using Firecloud.Client.Entries;
+using Firecloud.Client.Keys;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

@@ -1,4 +1,4 @@
-using Firecloud.Client;
+using Firecloud.Client.Connections;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Data;
 using Microsoft.Extensions.Logging;

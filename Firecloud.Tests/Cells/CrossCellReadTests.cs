@@ -3,6 +3,7 @@ using System.Text;
 using System.Text.RegularExpressions;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
+using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Model;
 using Firecloud.TestSupport.Clusters;
@@ -154,7 +155,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
 
     private static async Task AssertRestoredAsync(FirecloudClient client, BackupSummary summary, string[] keys)
     {
-        var pages = FirecloudScans.ReadPagesAsync(client, KeyRange.All, null, withValues: false);
+        var pages = FirecloudScans.ReadPagesAsync(client.Operations, KeyRange.All, null, withValues: false);
         var entries = await pages.SelectMany(page => page.Entries).ToListAsync();
         Assert.Equal(keys, entries.Select(entry => $"{entry.Key}"));
         Assert.All(entries, entry => Assert.True(entry.Version.Ballot.Epoch >= summary.HighestEpoch + Epochs.RestoreJump));

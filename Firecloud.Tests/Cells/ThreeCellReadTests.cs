@@ -4,6 +4,8 @@ using System.Text.RegularExpressions;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
+using Firecloud.Client.Ranges;
+using Firecloud.Client.Watches;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -84,7 +86,7 @@ public sealed class ThreeCellReadTests(ThreeCellReadTests.Fixture fixture) : ICl
         lines.Position = 0;
         await FirecloudLines.ImportAsync(fixture.Admin, lines);
 
-        var pages = FirecloudScans.ReadPagesAsync(fixture.Admin, KeyRange.All, null, withValues: false);
+        var pages = FirecloudScans.ReadPagesAsync(fixture.Admin.Operations, KeyRange.All, null, withValues: false);
         var entries = await pages.SelectMany(page => page.Entries).ToListAsync();
         Assert.Equal(Keys, entries.Select(entry => $"{entry.Key}"));
         Assert.All(entries, entry => Assert.True(entry.Version.Ballot.Epoch > highest));

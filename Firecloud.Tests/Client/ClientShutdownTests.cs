@@ -1,6 +1,7 @@
 using System.Net;
 using Akka.Actor;
 using Firecloud.Client;
+using Firecloud.Client.Connections;
 using Firecloud.Tests.Transport;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.Transport;
@@ -27,7 +28,7 @@ public sealed class ClientShutdownTests
             options,
             TimeProvider.System
         );
-        await using var client = ClientFactory.Create(connection, options);
+        await using var client = new FirecloudClient(connection, options);
         // The first request still passes through Akka.Remote, and all later frames take the fast path.
         await client.PutAsync("k", "v");
         var system = (ExtendedActorSystem)await connection.SystemTask;

@@ -2,6 +2,7 @@ using System.Net;
 using System.Text;
 using System.Text.Json;
 using Firecloud.Client;
+using Firecloud.Client.Connections;
 using Xunit;
 using static Firecloud.Tests.Client.ClientJsonTests;
 

@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.Client.Connections;
 using Xunit;
 
 namespace Firecloud.Tests.Client;

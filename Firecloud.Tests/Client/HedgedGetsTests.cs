@@ -1,4 +1,5 @@
-using Firecloud.Client;
+using Firecloud.Client.Calls;
+using Firecloud.Client.Connections;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Tests.Protocol;
@@ -58,11 +59,11 @@ public sealed class HedgedGetsTests
         Assert.InRange(_bench.TakeAllRequests().Count, 8, 12);
     }
 
-    private ClientCall<OperationResult> SubmitGet()
+    private TaskCall<OperationResult> SubmitGet()
     {
         // The call is submitted directly to the gateway, so its dispatcher needs no connection.
         var dispatcher = new CallDispatcher(new LocalConnection(null!, null!), new ClientLog(null));
-        var get = new ClientCall<OperationResult>(Make.Key, Operation.Get, 5000, result => result, null, dispatcher);
+        var get = new TaskCall<OperationResult>(Make.Key, Operation.Get, 5000, result => result, null, dispatcher);
         _bench.Gateway.Submit(get);
         _hedges.Add(get, _bench.NowMs);
         return get;

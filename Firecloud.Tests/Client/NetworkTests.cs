@@ -8,6 +8,7 @@ using System.Text;
 using Akka.Actor;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
+using Firecloud.Client.Connections;
 using Firecloud.Host.Doctor;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

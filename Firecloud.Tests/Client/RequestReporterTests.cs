@@ -1,5 +1,6 @@
 using System.Diagnostics;
-using Firecloud.Client;
+using Firecloud.Client.Calls;
+using Firecloud.Client.Connections;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -100,10 +101,10 @@ public sealed class RequestReporterTests
         Assert.Equal("The report has 513 requests, but the limit is 512.", error.Message);
     }
 
-    private ClientCall<OperationResult> Submit(Operation operation)
+    private TaskCall<OperationResult> Submit(Operation operation)
     {
         var dispatcher = new CallDispatcher(new LocalConnection(null!, null!), new ClientLog(null));
-        var call = new ClientCall<OperationResult>(Make.Key, operation, 5000, result => result, null, dispatcher)
+        var call = new TaskCall<OperationResult>(Make.Key, operation, 5000, result => result, null, dispatcher)
         {
             ReceivedTimestamp = Stopwatch.GetTimestamp(),
         };

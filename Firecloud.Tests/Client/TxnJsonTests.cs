@@ -1,5 +1,6 @@
 using System.Text;
 using Firecloud.Client;
+using Firecloud.Client.Transactions;
 using Xunit;
 
 namespace Firecloud.Tests.Client;

@@ -5,6 +5,7 @@ using Akka.Actor;
 using Akka.Remote;
 using Akka.TestKit.Xunit2;
 using Firecloud.Client;
+using Firecloud.Client.Connections;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Processes;
 using Firecloud.Transport;

@@ -440,7 +440,7 @@ internal sealed class RandomMessages(Random random)
         var members = random.Next(1, 9);
         return new ConfigurationReply(
             random.Next(256),
-            Firecloud.Protocol.Model.Configuration.Create(
+            Configuration.Create(
                 [.. Enumerable.Range(0, members).Select(i => new Member($"knoten-ä{i}", random.Next(65536)))],
                 [.. Enumerable.Range(0, members).Select(_ => random.Next(1, 101))],
                 random.Next(1, 257),

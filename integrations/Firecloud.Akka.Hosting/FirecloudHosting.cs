@@ -5,6 +5,7 @@ using Akka.Configuration;
 using Akka.Hosting;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
+using Firecloud.Client.Connections;
 using Firecloud.Transport.Common;
 using Firecloud.Transport.Settings;
 using Microsoft.Extensions.DependencyInjection;

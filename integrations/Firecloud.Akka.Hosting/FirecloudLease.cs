@@ -9,6 +9,7 @@ using System.Text;
 using Akka.Actor;
 using Akka.Coordination;
 using Firecloud.Client;
+using Firecloud.Client.Locks;
 
 namespace Firecloud.Hosting;
 
@@ -55,7 +56,7 @@ public sealed class FirecloudLease : Lease, IDisposable
     public override async Task<bool> Acquire(Action<Exception?>? leaseLostCallback)
     {
         // Each request gets less than half of the operation timeout, because an unknown outcome requires a second request.
-        var requestTimeout = Settings.TimeoutSettings.OperationTimeout * 0.45;
+        var requestTimeout = FirecloudClientOptions.ValidateTimeout(Settings.TimeoutSettings.OperationTimeout * 0.45, "timeout");
         if (!await _operationLock.WaitAsync(requestTimeout * 2).ConfigureAwait(false))
             throw new LeaseTimeoutException(
                 $"Timed out waiting for another acquire or release operation on the lease {Settings.LeaseName}."
@@ -69,7 +70,7 @@ public sealed class FirecloudLease : Lease, IDisposable
                 return true;
             var key = _pendingKey ??= CreateLockKey();
             var result = key.GetOverallResult(
-                await key.TryAcquireAsync(_client, requestTimeout, CancellationToken.None).ConfigureAwait(false)
+                await key.TryAcquireAsync(_client.Operations, requestTimeout, CancellationToken.None).ConfigureAwait(false)
             );
             var heldLock = result switch
             {
@@ -109,7 +110,7 @@ public sealed class FirecloudLease : Lease, IDisposable
         {
             // An acquire attempt with an unknown outcome may have taken the lease, so release the lease and discard the holder
             // name. The next acquisition uses a new name, so that a delayed release request cannot remove its lease.
-            _pendingKey?.ReleaseIfUnconfirmed(_client);
+            _pendingKey?.ReleaseIfUnconfirmed(_client.Operations);
             _pendingKey = null;
             if (Interlocked.Exchange(ref _heldLock, null) is { } heldLock)
                 await heldLock.DisposeAsync().ConfigureAwait(false);

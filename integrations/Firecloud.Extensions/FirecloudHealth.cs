@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.Client.Keys;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 
@@ -18,7 +19,7 @@ internal sealed class FirecloudHealth(IFirecloudClient client, IConfiguration? c
         CancellationToken cancellationToken = default
     )
     {
-        var keys = client is FirecloudClient own ? CellProbes.FindKeys(own, ProbeKey) : [];
+        var keys = client is FirecloudClient own ? CellProbes.FindKeys(own.Operations, ProbeKey) : [];
         if (keys.Count < 2)
         {
             return await ReadAsync(ProbeKey, cancellationToken).ConfigureAwait(false) is { } error

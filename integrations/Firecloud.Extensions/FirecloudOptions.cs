@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.Client.Connections;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;

@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.Client.Connections;
 using Firecloud.Extensions;
 using Medallion.Threading;
 using Microsoft.AspNetCore.DataProtection;

@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.Client.Keys;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
 using Firecloud.Server.Resp.Wire;

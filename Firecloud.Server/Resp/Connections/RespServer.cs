@@ -9,7 +9,6 @@ using Akka.Event;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
-using Firecloud.Client;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Server.Access;
 using Firecloud.Server.Limits;

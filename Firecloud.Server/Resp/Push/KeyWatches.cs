@@ -1,4 +1,6 @@
 using Firecloud.Client;
+using Firecloud.Client.Calls;
+using Firecloud.Client.Watches;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Watch;

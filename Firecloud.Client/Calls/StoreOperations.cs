@@ -1,0 +1,150 @@
+using Akka.Actor;
+using Firecloud.Client.Connections;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Client.Calls;
+
+/// <summary>
+/// Runs calls, transactions and watches on an <see cref="IStore"/>, for the public client and for the servers of a node. This
+/// class is thread-safe.
+/// </summary>
+/// <remarks>Keys and values are not copied, so a caller must never change an array that it has passed.</remarks>
+internal sealed class StoreOperations
+{
+    private readonly CallDispatcher _calls;
+
+    public StoreOperations(IClusterConnection connection, FirecloudClientOptions options)
+    {
+        (Connection, Timeout) = (connection, options.OperationTimeout);
+        Log = new ClientLog(options.LoggerFactory)
+        {
+            HasCells = () => connection.Store.Cells is { Placement.HasOtherCells: true },
+        };
+        _calls = new CallDispatcher(connection, Log);
+        Nodes = new NodeCalls(connection, options);
+        (Watches, Ranges) = (new SharedWatches(Nodes), new RangeCalls(connection, options, Log));
+        Transactions = new TransactionRunner(_calls, connection, () => Time);
+    }
+
+    private StoreOperations(StoreOperations owner, TimeSpan timeout, Flow? flow)
+    {
+        (Connection, _calls, Log, Nodes) = (owner.Connection, owner._calls, owner.Log, owner.Nodes);
+        (Watches, Ranges, Transactions) = (owner.Watches, owner.Ranges, owner.Transactions);
+        (Time, Timeout, Flow) = (owner.Time, timeout, flow);
+    }
+
+    public IClusterConnection Connection { get; }
+
+    /// <summary>Gets a value indicating whether the instance is not closed and its actor system is running.</summary>
+    public bool IsOpen => _calls.IsOpen;
+
+    /// <summary>Gets the helper that sends status requests and admin commands to individual nodes.</summary>
+    public NodeCalls Nodes { get; }
+
+    /// <summary>Gets or sets the clock that locks, watches, backups and the cache use. Tests replace the clock.</summary>
+    public TimeProvider Time { get; set; } = TimeProvider.System;
+
+    public SharedWatches Watches { get; }
+
+    public RangeCalls Ranges { get; }
+
+    public TransactionRunner Transactions { get; }
+
+    public ClientLog Log { get; }
+
+    /// <summary>Gets the flow to which a local node charges the operations on keys, or null for the local application.</summary>
+    public Flow? Flow { get; }
+
+    /// <summary>Gets the timeout of one call.</summary>
+    public TimeSpan Timeout { get; }
+
+    /// <summary>Creates an instance for the node of an actor system. It is closed when the actor system terminates.</summary>
+    public static StoreOperations ForLocalNode(ActorSystem system, FirecloudClientOptions? options = null)
+    {
+        var node = LocalNode.Find(system) ?? throw new ArgumentException("The actor system does not run a node.", nameof(system));
+        var operations = new StoreOperations(
+            new LocalConnection(system, node),
+            (options ?? new()) with
+            {
+                NodeSystemName = system.Name,
+            }
+        );
+        operations.AttachTo(system);
+        return operations;
+    }
+
+    /// <summary>Uses the clock of an application's actor system, and closes this instance when that system terminates.</summary>
+    public void AttachTo(ActorSystem system)
+    {
+        Time = system.Time();
+        _ = system.WhenTerminated.ContinueWith(_ => OnSystemTerminatedAsync(), TaskScheduler.Default);
+    }
+
+    /// <summary>Returns a view that shares the connection and has another timeout.</summary>
+    public StoreOperations WithTimeout(TimeSpan timeout) => new(this, timeout, Flow);
+
+    /// <summary>Returns a view that shares the connection and charges its operations on keys to a flow.</summary>
+    public StoreOperations WithFlow(Flow flow) => new(this, Timeout, flow);
+
+    /// <exception cref="ObjectDisposedException">The instance is closed.</exception>
+    public void ThrowIfClosed()
+    {
+        if (!IsOpen)
+            throw new ObjectDisposedException("Firecloud.Client.FirecloudClient");
+    }
+
+    /// <inheritdoc cref="CallDispatcher.CallAsync"/>
+    /// <exception cref="ObjectDisposedException">The instance is closed.</exception>
+    public Task<T> CallAsync<T>(
+        StoreKey key,
+        Operation operation,
+        Func<OperationResult, T> convert,
+        CancellationToken cancellationToken
+    )
+    {
+        ThrowIfClosed();
+        return _calls.CallAsync(key, operation, convert, Timeout, Flow, cancellationToken);
+    }
+
+    /// <inheritdoc cref="CallDispatcher.RunAsync"/>
+    public Task<OperationResult> RunAsync(
+        StoreKey key,
+        Operation operation,
+        TimeSpan? timeout,
+        CancellationToken cancellationToken
+    ) => _calls.RunAsync(key, operation, timeout ?? Timeout, Flow, cancellationToken);
+
+    /// <inheritdoc cref="CallDispatcher.RunBatchAsync"/>
+    public Task<OperationResult[]> RunBatchAsync(
+        IReadOnlyList<(StoreKey Key, Operation Operation)> operations,
+        TimeSpan timeout,
+        bool isInternal,
+        CancellationToken cancellationToken
+    ) => _calls.RunBatchAsync(operations, timeout, Flow, isInternal, cancellationToken);
+
+    /// <summary>Closes this instance, all of its views and the connection.</summary>
+    public async ValueTask CloseAsync()
+    {
+        _calls.Close();
+        Ranges.Close();
+        try
+        {
+            await Connection.DisposeAsync().ConfigureAwait(false);
+        }
+        finally
+        {
+            if (Connection is not LocalConnection)
+                _calls.AbortAll();
+        }
+    }
+
+    private async Task OnSystemTerminatedAsync()
+    {
+        _calls.AbortAll();
+        Ranges.Close();
+        await Connection.DisposeAsync().ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,182 @@
+using Firecloud.Client.Connections;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Logs;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Client.Calls;
+
+/// <summary>
+/// Receives each read of a transaction as it arrives, and returns the result to keep. A server uses it to discard values that it
+/// has no memory for. It can run on any thread, and must not block or throw.
+/// </summary>
+internal delegate OperationResult ReadFilter(Key key, OperationResult result);
+
+/// <summary>Hosts the transaction state machines of a client. The Redis and HTTP servers use it too. It is thread-safe.</summary>
+/// <param name="calls">The dispatcher that sends the operations.</param>
+/// <param name="connection">The connection, which knows the size limits.</param>
+/// <param name="getTime">
+/// Returns the wall clock of the client. Timeouts use the system clock, like those of other requests.
+/// </param>
+internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection connection, Func<TimeProvider> getTime)
+{
+    private readonly TransactionContext _context = new(
+        () => TimeProvider.System.MonotonicMs(),
+        RandomId.Next128,
+        () => connection.Store.Limits!,
+        () => connection.Store.Cells?.Placement.Map
+    );
+
+    /// <summary>Gets the size limits of the cluster. They are known during an evaluation that has at least one key.</summary>
+    public SizeLimits Limits => _context.Limits;
+
+    /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>
+    public long CreatePriority() => _context.CreatePriority(getTime().UnixMs());
+
+    /// <inheritdoc cref="IStore.Report"/>
+    public void Report(CompletedRequest request) => connection.Store.Report(request);
+
+    /// <summary>Runs a transaction. The locks are removed in the background after the task has completed.</summary>
+    /// <param name="keys">The distinct keys. A server must have authorized them for its user.</param>
+    /// <param name="evaluate">
+    /// Runs operations on the keys, or calls <see cref="Transaction.Abort"/>. It sees a consistent state, and can be called again
+    /// with a newer one. If it throws, nothing is written and the task faults with the exception.
+    /// </param>
+    /// <param name="timeout">The time in which the transaction must produce its result.</param>
+    /// <param name="flow">The flow to which an embedded node charges the operations, or null for the local application.</param>
+    /// <param name="cancellationToken">A token that refuses the transaction unless its commit has been sent.</param>
+    /// <param name="priority">The priority of an earlier transaction that this one repeats, or null.</param>
+    /// <param name="filter">The filter for the reads, or null to keep all values.</param>
+    /// <param name="mayLock">False if a server runs the transaction for a user who may only read. No key is then locked.</param>
+    /// <returns>A result that is done, refused or unknown for the transaction as a whole.</returns>
+    public Task<OperationResult> RunAsync(
+        TransactionKey[] keys,
+        Func<Transaction, ValueTask> evaluate,
+        TimeSpan timeout,
+        Flow? flow,
+        CancellationToken cancellationToken,
+        long? priority = null,
+        ReadFilter? filter = null,
+        bool mayLock = true
+    )
+    {
+        var transaction = new Transaction(_context, keys, (int)timeout.TotalMilliseconds, priority ?? CreatePriority())
+        {
+            MayLockReads = mayLock && !connection.Rights.IsReadOnly,
+        };
+        var result = new TaskCompletionSource<OperationResult>(TaskCreationOptions.RunContinuationsAsynchronously);
+        _ = RunAsync(transaction, evaluate, flow, filter, result, cancellationToken);
+        return result.Task;
+    }
+
+    /// <summary>Runs the phases of a state machine that has no evaluation.</summary>
+    public async Task RunAsync(IEnumerable<Phase> phases, Flow? flow, CancellationToken cancellationToken)
+    {
+        foreach (var phase in phases)
+            phase.Results = await SendAsync(phase, flow, null, cancellationToken).ConfigureAwait(false);
+    }
+
+    private static OperationResult? Validate(IReadOnlyList<TransactionKey> keys, SizeLimits limits, ClientRights rights)
+    {
+        foreach (var key in keys)
+        {
+            if (limits.ValidateKeyOrLock(key.Key.Span, valueLength: 0) is { } error)
+                return OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.");
+            if (key.MayWrite && rights.IsReadOnly)
+                return Deny("this client may only read. Grant write rights");
+            if (!rights.Covers(key.Key))
+                return Deny(
+                    $"{Escaping.Word(LockNames.TrimPrefix(key.Key.Span))} is outside the key prefixes of this client. "
+                        + "Use another key, or add a prefix"
+                );
+        }
+        return null;
+
+        static OperationResult Deny(string reason) =>
+            OperationResult.Refused(
+                RefusalCode.PermissionDenied,
+                $"Permission denied: {reason} in firecloud.security.users. Nothing was written."
+            );
+    }
+
+    private async Task RunAsync(
+        Transaction transaction,
+        Func<Transaction, ValueTask> evaluate,
+        Flow? flow,
+        ReadFilter? filter,
+        TaskCompletionSource<OperationResult> result,
+        CancellationToken cancellationToken
+    )
+    {
+        try
+        {
+            var isValidated = false;
+            if (TryRefuse(ref isValidated))
+                return;
+            foreach (var phase in transaction.Run())
+            {
+                if (TryRefuse(ref isValidated))
+                    return;
+                if (phase == Phase.Evaluation)
+                {
+                    await EvaluateAsync().ConfigureAwait(false);
+                    continue;
+                }
+                // The locks of a closed flow must still be removed, so their removal uses a new flow of the principal.
+                var phaseFlow =
+                    flow is not null && phase.Requests[0].Operation.Kind == OperationKind.Finish
+                        ? new Flow(flow.Principal)
+                        : flow;
+                var sending = SendAsync(phase, phaseFlow, filter, phase.IsCancellable ? cancellationToken : default);
+                // The caller continues only now, so that its next request follows the removal of the locks.
+                if (transaction.Result is { } early)
+                    result.TrySetResult(early);
+                phase.Results = await sending.ConfigureAwait(false);
+            }
+            result.TrySetResult(transaction.Result!.Value);
+        }
+        catch (Exception e)
+        {
+            result.TrySetException(e);
+        }
+
+        // A new client learns the limits and its rights during the first phase, which creates a slot or reads but never locks.
+        bool TryRefuse(ref bool isValidated)
+        {
+            if (isValidated || connection.Store.Limits is not { } limits)
+                return false;
+            isValidated = true;
+            return Validate(transaction.Keys, limits, connection.Rights) is { } refusal && result.TrySetResult(refusal);
+        }
+
+        async ValueTask EvaluateAsync()
+        {
+            try
+            {
+                await evaluate(transaction).ConfigureAwait(false);
+                if (cancellationToken.IsCancellationRequested)
+                    transaction.Abort(FailureResults.Cancelled);
+            }
+            catch (Exception e)
+            {
+                transaction.Abort(FailureResults.Cancelled);
+                result.TrySetException(e);
+            }
+        }
+    }
+
+    private Task<OperationResult[]> SendAsync(Phase phase, Flow? flow, ReadFilter? filter, CancellationToken cancellationToken) =>
+        calls.RunBatchAsync(
+            [.. phase.Requests.Select(request => (new StoreKey(request.Key.Bytes) { AllowsLock = true }, request.Operation))],
+            TimeSpan.FromMilliseconds(phase.TimeoutMs),
+            flow ?? Flow.Local,
+            isInternal: true,
+            cancellationToken,
+            phase.IsUrgent,
+            filter
+        );
+}

@@ -1,0 +1,293 @@
+// A remote client acts as its own gateway (see "At-most-once execution" in docs/internals/protocol.md). The client keeps the ID,
+// attempt number and ballots of each request, so that a request can be retried at another node without being applied twice.
+//
+// This actor hosts the Gateway and CellLinks state machines, as the coordinator actor does on a node.
+using System.Diagnostics;
+using Akka.Actor;
+using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Client.Connections;
+
+/// <summary>Discovers the seed nodes of a client, and connects its gateway to the transport.</summary>
+internal sealed class ClientActor : UntypedActor, IWithTimers
+{
+    private const int FrameBytes = 48 * 1024;
+    private const int DiscoveryIntervalMs = 250;
+    private const int RoundsPerRediscovery = 8; // While a member serves, the silent seeds are tried less often.
+    private static readonly TimeSpan TickInterval = TimeSpan.FromMilliseconds(50);
+
+    private readonly SeedNodes _seeds;
+    private readonly RemoteActors _remoteActors;
+    private readonly Action<Membership> _publish;
+    private readonly ClientLog _log;
+    private readonly GatewayLimits _limits;
+    private readonly TimeProvider _time = Context.System.Time();
+    private readonly ulong _clientId = RandomId.Next();
+    private readonly RequestReporter _reporter;
+    private Gateway? _gateway;
+    private CellLinks? _links;
+    private CellLink? _contactCell; // The cell that receives the reports and the requests that any node can serve.
+    private HedgedGets? _hedges;
+    private SizeLimits? _sizeLimits;
+    private ClientRights _rights = ClientRights.Unrestricted;
+    private Codec _codec = Codec.AnyCluster;
+    private long _nextDiscoveryMs = long.MinValue;
+    private int _discoveryRounds;
+    private bool _isMembershipStale;
+    private bool _isHedgeCheckScheduled;
+    private bool _isFlushScheduled;
+
+    public ClientActor(IReadOnlyList<Member> seeds, FirecloudClientOptions options, Action<Membership> publish)
+    {
+        (_publish, _log) = (publish, new ClientLog(options.LoggerFactory));
+        _limits = FirecloudClientOptions.GatewayLimits with { QuorumGraceMs = (int)options.QuorumGrace.TotalMilliseconds };
+        _remoteActors = new RemoteActors(Context.System, options.NodeSystemName, $"user/{ActorNames.Node}/{ActorNames.Clients}");
+        _seeds = new SeedNodes(Context.System, seeds, _log);
+        _reporter = new RequestReporter((member, report) => Send(_contactCell!.Members[member], report));
+    }
+
+    public ITimerScheduler Timers { get; set; } = null!;
+
+    private long NowMs => _time.MonotonicMs();
+
+    protected override void PreStart()
+    {
+        Context.System.EventStream.Subscribe(Self, typeof(PeerReachable));
+        Context.System.EventStream.Subscribe(Self, typeof(PeerUnreachable));
+        Context.System.EventStream.Subscribe(Self, typeof(PeerSuspected));
+        Timers.StartPeriodicTimer(Tick.Instance, Tick.Instance, TimeSpan.Zero, TickInterval);
+        FrameFastPath.For(Context.System).Register(Self);
+    }
+
+    protected override void OnReceive(object message)
+    {
+        switch (message)
+        {
+            case PendingRequest request:
+                SubmitRequest(request);
+                break;
+            case CancelRequest cancel:
+                _gateway?.Cancel(cancel.Pending);
+                break;
+            case Frame frame:
+                OnMessage(Sender.Path.Address, _codec.DecodeOrNull(frame.Bytes.Span));
+                frame.Release();
+                break;
+            case PeerReachable peer:
+                _links?.OnLinkChanged(ToMember(peer.Peer), isUp: true);
+                break;
+            case PeerUnreachable peer:
+                _seeds.OnUnreachable(peer.Peer);
+                _links?.OnLinkChanged(ToMember(peer.Peer), isUp: false);
+                _isMembershipStale = true;
+                break;
+            case PeerSuspected peer:
+                _links?.OnSuspicion(ToMember(peer.Peer), peer.Suspected);
+                break;
+            case SeedDiscovered discovered:
+                _seeds.OnDiscovered(discovered);
+                _isMembershipStale = true;
+                if (discovered.Node is { } node && _links?.IsHome(node) != false)
+                    Send(node, new ConfigurationRequest());
+                break;
+            case MapRefresh refresh:
+                Send(refresh.Node, new ConfigurationRequest());
+                break;
+            case CompletedRequest completed:
+                _reporter.Add(completed);
+                return;
+            case Tick:
+                OnTick();
+                break;
+            case HedgeCheck:
+                _isHedgeCheckScheduled = false;
+                _hedges!.Poll(NowMs);
+                break;
+            case Flush:
+                _isFlushScheduled = false;
+                SendPendingRequests(_links!);
+                return;
+            // This case comes last, because an interface type test costs more than all the other tests.
+            case IReadOnlyList<PendingRequest> batch:
+                foreach (var item in batch)
+                    SubmitRequest(item);
+                break;
+            default:
+                Unhandled(message);
+                return;
+        }
+        if (_isMembershipStale && _links is not null)
+            Publish(_links);
+        ScheduleHedgeCheck();
+        if (_isFlushScheduled || _gateway is null)
+            return;
+        _isFlushScheduled = true;
+        // After a response, defer the flush through the thread pool. The continuations of the completed calls are queued first
+        // and often submit new requests, which are then sent in one batch.
+        if (message is Frame)
+        {
+            ThreadPool.UnsafeQueueUserWorkItem(static self => self.Tell(Flush.Instance, ActorRefs.NoSender), Self, false);
+        }
+        else
+            Self.Tell(Flush.Instance, ActorRefs.NoSender);
+    }
+
+    protected override void PostStop()
+    {
+        FrameFastPath.For(Context.System).Unregister(Self);
+        _gateway?.Close("The client was closed.");
+        SendReports();
+    }
+
+    private void SubmitRequest(PendingRequest request)
+    {
+        if (_sizeLimits?.ValidateRequest(request.Key, request.Operation) is { } sizeError)
+            request.Complete(OperationResult.Refused(RefusalCode.BadRequest, sizeError));
+        else if (request.Operation.ValidationError is { } validationError)
+            request.Complete(OperationResult.Refused(RefusalCode.BadRequest, $"{validationError} Nothing was written."));
+        else if (_gateway is not null)
+        {
+            request.ReceivedTimestamp = Stopwatch.GetTimestamp();
+            _gateway.Submit(request);
+            if (request is ClientCall { IsCompleted: false, Operation.IsGet: true } get)
+                _hedges!.Add(get, NowMs);
+        }
+        else
+            request.Complete(OperationResult.Refused(RefusalCode.NotReady, "The client is reconnecting. Nothing was written."));
+    }
+
+    // The sender is identified by its address, because any process with the client secret can send messages to this actor.
+    private void OnMessage(Address sender, object? message)
+    {
+        if (message is ConfigurationReply reply)
+            VerifyCluster(sender, reply);
+        if (message is not null)
+            _links?.TryHandle(sender.Host ?? "", sender.Port ?? 0, message);
+    }
+
+    // Checks the cluster ID of a seed or of a member of the home cell, and creates a gateway if the cluster is new.
+    private void VerifyCluster(Address sender, ConfigurationReply reply)
+    {
+        var (node, home, previousId) = (ToMember(sender), _links?.Home, _seeds.ClusterId);
+        if (_links is null ? !_seeds.Contains(sender) : !_links.IsHome(node) || _links.IsOfOtherCell(reply))
+            return;
+        _isMembershipStale = true;
+        var isOnlyNode =
+            home is null
+            || (home.Reachable.All(m => home.Members[m].HasSameAddress(node)) && !_links!.IsContradictedByOtherCell(reply));
+        if (!_seeds.Verify(sender, reply.ClusterId, isOnlyNode))
+            return;
+        _rights = reply.Rights;
+        var isRecreated = previousId != 0 && previousId != _seeds.ClusterId;
+        if (home is null || isRecreated || reply.Configuration.Epoch > home.Configuration.Epoch)
+            _sizeLimits = reply.Limits;
+        if (home is null || (isRecreated && !CanContinue(home.Configuration, reply.Configuration)))
+            CreateGateway(reply.Configuration);
+    }
+
+    // A recreated cluster cannot serve requests that are based on the map or on the higher epochs of its predecessor.
+    private bool CanContinue(Configuration previous, Configuration recreated) =>
+        recreated.Epoch >= previous.Epoch && recreated.Shards == previous.Shards && _links!.Placement.Map.ClusterId == 0;
+
+    private void CreateGateway(Configuration configuration)
+    {
+        _gateway?.Close("The cluster has been recreated.");
+        _codec = new Codec(Votes.MaxMembers, configuration.Shards);
+        _gateway = new Gateway(configuration, -1, RandomId.Next(), _limits, new Random((int)_clientId));
+        _gateway.RequestCompleted = _reporter.Add;
+        _gateway.OnTick(NowMs);
+        _hedges = new HedgedGets(_gateway);
+        _links = new CellLinks(_gateway, FrameBytes, node => _remoteActors.IsLinkUp(node.Host, node.Port));
+        _links.Changed = () => _isMembershipStale = true;
+        _links.LinkHome(MayUse, NowMs);
+    }
+
+    private bool MayUse(Member node) => _seeds.MayUse(_remoteActors.Get(node.Host, node.Port).Path.Address);
+
+    // A hash of the client ID breaks ties, so that different clients send their watches and scans to different members.
+    private void Publish(CellLinks links)
+    {
+        _isMembershipStale = false;
+        var home = links.Home!;
+        var reachable = links.Live.Where(link => !link.Reachable.IsEmpty);
+        var cell = reachable.MaxBy(link => (link == home, link.Responsive.Count, HashCode.Combine(_clientId, link.Cell))) ?? home;
+        var byHealth = cell
+            .Configuration.Votes.AllMembers.OrderByDescending(cell.Serving.Contains)
+            .ThenByDescending(cell.Reachable.Contains)
+            .ThenBy(cell.View.Suspected.Contains)
+            .ThenBy(member => HashCode.Combine(_clientId, member))
+            .ToArray();
+        var contacts = byHealth.Where(m => cell == home ? MayUse(home.Members[m]) : cell.Responsive.Contains(m));
+        var unreachable = cell.Reachable.IsEmpty ? [] : cell.Members.Where((_, m) => !cell.Reachable.Contains(m));
+        _contactCell = cell;
+        _log.OnReachability(links.Live.Contains(home) ? home.Members : [], home.Reachable);
+        _log.OnCells(links.CreateView());
+        _publish(
+            Membership.From(contacts.DefaultIfEmpty(byHealth[0]).Select(m => cell.Members[m]), _sizeLimits) with
+            {
+                ClusterId = cell == home ? _seeds.ClusterId : 0, // Every cell has its own cluster ID.
+                Rights = _rights,
+                IsAnyNodeReachable = !cell.Reachable.IsEmpty,
+                Cells = links.CreateView(cell == home ? null : cell.Cell),
+                Unreachable = Membership.From(unreachable).Nodes,
+                Unverified = Membership.From(home.Members.Where(node => links.IsHome(node) && !MayUse(node))).Nodes,
+            }
+        );
+    }
+
+    private void OnTick()
+    {
+        var now = NowMs;
+        _gateway?.TimeoutMultiplier = PeerDirectory.For(Context.System).TimeoutMultiplier;
+        _gateway?.OnTick(now);
+        _links?.OnTick(now);
+        if (now < _nextDiscoveryMs)
+            return;
+        _nextDiscoveryMs = now + DiscoveryIntervalMs;
+        SendReports();
+        if (_links?.Home is not { } home)
+            _seeds.Discover(_ => false, Self);
+        else if (_links.Live.Contains(home) && (++_discoveryRounds % RoundsPerRediscovery == 0 || home.Serving.IsEmpty))
+            _seeds.Discover(node => home.Reachable.Any(m => home.Members[m].HasSameAddress(node)), Self);
+    }
+
+    private void SendPendingRequests(CellLinks links)
+    {
+        links.Flush(NowMs);
+        foreach (var (node, message) in links.Outbox)
+            Send(node, message);
+        links.Outbox.Clear();
+        while (links.Unresponsive.TryDequeue(out var silent))
+            _remoteActors.RenewSession(silent.Host, silent.Port);
+        if (_reporter.HasFullReport)
+            SendReports();
+    }
+
+    private void SendReports() => _reporter.Flush(_contactCell is { } cell ? cell.Reachable - cell.View.Suspected : []);
+
+    // The cluster ID makes a node of another cluster drop the frame, if that node has just taken over the member's address.
+    private void Send(Member node, object message)
+    {
+        var clusterId = message is not ConfigurationRequest && _links!.IsHome(node) ? _seeds.ClusterId : 0;
+        new OutgoingFrame(_codec.EncodeToSpan(message, clusterId)).SendTo(_remoteActors.Get(node.Host, node.Port), Self);
+    }
+
+    private void ScheduleHedgeCheck()
+    {
+        if (_isHedgeCheckScheduled || _hedges is not { HasPendingGets: true })
+            return;
+        _isHedgeCheckScheduled = true;
+        Timers.StartSingleTimer(HedgeCheck.Instance, HedgeCheck.Instance, TimeSpan.FromMilliseconds(HedgedGets.HedgeDelayMs / 2));
+    }
+
+    private static Member ToMember(Address address) => new(address.Host ?? "", address.Port ?? 0);
+}

@@ -1,0 +1,39 @@
+using Akka.Actor;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Connections;
+
+/// <summary>
+/// A connection to a node in the same actor system or to remote nodes. It provides the store and the addresses of the nodes.
+/// </summary>
+internal interface IClusterConnection : IAsyncDisposable
+{
+    /// <summary>
+    /// Gets a task that completes with the actor system that communicates with the nodes, as soon as that system has been
+    /// created.
+    /// </summary>
+    Task<ActorSystem> SystemTask { get; }
+
+    /// <summary>Gets the node addresses that the application specified.</summary>
+    IReadOnlyList<Member> Seeds => [];
+
+    /// <summary>Gets the state of the current outage, or null if the connection never waits for a node.</summary>
+    OutageTimer? Outage { get; }
+
+    /// <summary>Gets the store that executes the operations on keys.</summary>
+    IStore Store { get; }
+
+    /// <summary>Gets the nodes that the client currently knows.</summary>
+    Membership Membership { get; }
+
+    /// <inheritdoc cref="Membership.Rights"/>
+    ClientRights Rights => Membership.Rights;
+
+    /// <summary>Asks a node for its map. An embedded client does nothing, because its node receives every new map.</summary>
+    void RefreshMap(Member node) { }
+
+    /// <summary>Waits until operations can be sent, and throws if no node responds within the timeout.</summary>
+    Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken);
+}

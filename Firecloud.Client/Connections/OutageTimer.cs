@@ -1,0 +1,59 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Client.Connections;
+
+/// <summary>
+/// Decides when a client that can reach no node stops waiting for one. Without this limit, every operation during an outage would
+/// block for its full timeout. Only one thread may call <see cref="Update"/>, and the other members are thread-safe.
+/// </summary>
+/// <param name="seeds">The configured nodes, which the error message lists.</param>
+/// <param name="options">The options that specify how long to wait before and after the first connection.</param>
+/// <param name="remedy">The text that tells the user what to check while no node responds.</param>
+/// <param name="time">The clock that measures the outage.</param>
+internal sealed class OutageTimer(IReadOnlyList<Member> seeds, FirecloudClientOptions options, string remedy, TimeProvider time)
+{
+    private const long NoOutage = long.MaxValue;
+
+    private long _refuseFromMs = time.MonotonicMs() + (long)options.ConnectTimeout.TotalMilliseconds;
+    private volatile bool _hasOperationFailed;
+
+    /// <summary>Gets the result with which new operations are refused, or null if they may be submitted.</summary>
+    public OperationResult? Refusal =>
+        _hasOperationFailed && time.MonotonicMs() >= Volatile.Read(ref _refuseFromMs)
+            ? OperationResult.Refused(
+                RefusalCode.NotReady,
+                $"No node is reachable. Nothing was written. The client keeps trying to connect to {string.Join(", ", seeds)}. "
+                    + remedy
+            )
+            : null;
+
+    /// <summary>
+    /// Records a completed operation. Refusals start only after an operation has waited without success, so that an outage during
+    /// which the client was idle, such as a restart of the cluster, causes no failure while the client reconnects.
+    /// </summary>
+    public void OnResult(in OperationResult result)
+    {
+        if (
+            result is { Kind: ResultKind.Unknown } or { Reason: RefusalCode.TimedOut }
+            && Volatile.Read(ref _refuseFromMs) != NoOutage
+        )
+            _hasOperationFailed = true;
+    }
+
+    /// <summary>Returns the error message for a wait during which no node has responded.</summary>
+    public string DescribeTimeout(double timeoutMs) =>
+        $"None of the nodes {string.Join(", ", seeds)} responded within {timeoutMs:0} ms. {remedy}";
+
+    /// <summary>Starts or ends an outage.</summary>
+    public void Update(bool isAnyNodeReachable)
+    {
+        if (isAnyNodeReachable == (_refuseFromMs == NoOutage))
+            return;
+        _hasOperationFailed = false;
+        Volatile.Write(
+            ref _refuseFromMs,
+            isAnyNodeReachable ? NoOutage : time.MonotonicMs() + (long)options.QuorumGrace.TotalMilliseconds
+        );
+    }
+}

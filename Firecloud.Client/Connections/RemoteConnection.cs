@@ -1,0 +1,230 @@
+// An application can start before the nodes are running and before their host names can be resolved. The connection is therefore
+// established in the background, and operations are queued until a node has responded or their timeout expires.
+using Akka.Actor;
+using Akka.Configuration;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Client.Connections;
+
+/// <summary>Makes the <see cref="ClientActor"/> ask a node for its map.</summary>
+internal sealed record MapRefresh(Member Node);
+
+/// <summary>A connection to remote nodes, which sends all requests through a <see cref="ClientActor"/>.</summary>
+internal sealed class RemoteConnection : IClusterConnection, IStore
+{
+    private const int MaxWaiting = 16384;
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan TimeoutCheckInterval = TimeSpan.FromMilliseconds(50);
+
+    private readonly FirecloudClientOptions _options;
+    private readonly TimeProvider _time;
+    private readonly OutageTimer _outage;
+    private readonly bool _ownsSystem;
+    private readonly Lock _gate = new();
+    private readonly List<(PendingRequest Request, long QueuedMs)> _waiting = [];
+    private readonly CancellationTokenSource _closing = new();
+    private readonly TaskCompletionSource _responded = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly Task _connecting;
+    private volatile IActorRef? _actor;
+    private volatile Membership _membership;
+    private volatile Exception? _lastError; // The most recent error that prevented the creation of the actor system.
+    private volatile bool _isConnected;
+    private string? _permanentError;
+    private int _isClosed;
+
+    /// <param name="nodes">The addresses that the application specified.</param>
+    /// <param name="options">The options of the client.</param>
+    /// <param name="time">The clock that measures the time without a connection.</param>
+    /// <param name="system">The application's actor system, or null if the connection creates its own.</param>
+    /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
+    public RemoteConnection(
+        IReadOnlyList<Member> nodes,
+        FirecloudClientOptions options,
+        TimeProvider time,
+        ActorSystem? system = null
+    )
+    {
+        (Seeds, _options, _time, _ownsSystem, _membership) = (nodes, options, time, system is null, Membership.From(nodes));
+        var config = system?.Settings.Config ?? ClientSystem.BuildConfig(options);
+        _outage = new OutageTimer(nodes, options, ClientSystem.GetConnectRemedy(config, options.NodeSystemName), time);
+        SystemTask = system is null ? Task.Run(() => CreateSystemAsync(config)) : Task.FromResult(StartActor(system));
+        _connecting = ConnectAsync();
+    }
+
+    public Task<ActorSystem> SystemTask { get; }
+
+    public IReadOnlyList<Member> Seeds { get; }
+
+    // A connection that has failed permanently refuses operations itself, with the cause of the failure.
+    public OutageTimer? Outage => SystemTask is { IsFaulted: true } ? null : _outage;
+
+    public Membership Membership => _membership;
+
+    public IStore Store => this;
+
+    public SizeLimits? Limits => Membership.Limits;
+
+    public CellView? Cells => Membership.Cells;
+
+    public void RefreshMap(Member node) => _actor?.Tell(new MapRefresh(node), ActorRefs.NoSender);
+
+    public void Report(CompletedRequest request) => _actor?.Tell(request, ActorRefs.NoSender);
+
+    public void Submit(PendingRequest request)
+    {
+        if (_isConnected || !TryQueueOrRefuse(request))
+            _actor!.Tell(request, ActorRefs.NoSender);
+    }
+
+    public void Submit(IReadOnlyList<PendingRequest> requests)
+    {
+        if (_isConnected)
+            _actor!.Tell(requests, ActorRefs.NoSender);
+        else
+            foreach (var request in requests)
+                Submit(request);
+    }
+
+    public void Cancel(PendingRequest request)
+    {
+        lock (_gate)
+        {
+            if (_waiting.RemoveAll(w => w.Request == request) > 0)
+                Refuse(request, RefusalCode.Cancelled, "The operation was cancelled.");
+        }
+        _actor?.Tell(new CancelRequest(request), ActorRefs.NoSender);
+    }
+
+    public async Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        try
+        {
+            await SystemTask.WaitAsync(timeout, cancellationToken).ConfigureAwait(false);
+            await _responded.Task.WaitAsync(timeout, cancellationToken).ConfigureAwait(false);
+        }
+        catch (TimeoutException e)
+        {
+            throw _lastError is { } lastError
+                ? new FirecloudRefusedException(lastError.Message, e)
+                : new FirecloudRefusedException(RefusalReason.TimedOut, _outage.DescribeTimeout(timeout.TotalMilliseconds));
+        }
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        if (Interlocked.Exchange(ref _isClosed, 1) == 1)
+            return;
+        await _closing.CancelAsync().ConfigureAwait(false);
+        await _connecting.ConfigureAwait(false);
+        _closing.Dispose();
+        if (_actor is null || await SystemTask.ConfigureAwait(false) is not { WhenTerminated.IsCompleted: false } system)
+            return;
+        await _actor.GracefulStop(TimeSpan.FromSeconds(2)).ConfigureAwait(false);
+        if (_ownsSystem)
+            await ClientSystem.CloseAsync(system).ConfigureAwait(false);
+    }
+
+    private static void Refuse(PendingRequest request, RefusalCode code, string reason) =>
+        request.Complete(OperationResult.Refused(code, $"{reason} Nothing was written."));
+
+    // Returns false if the connection has been established in the meantime.
+    private bool TryQueueOrRefuse(PendingRequest request)
+    {
+        lock (_gate)
+        {
+            if (_isConnected)
+                return false;
+            if (_permanentError is not null)
+                Refuse(request, RefusalCode.NotReady, _permanentError);
+            else if (request.Operation.ValidationError is { } error)
+                Refuse(request, RefusalCode.BadRequest, error);
+            else if (_waiting.Count >= MaxWaiting)
+                Refuse(request, RefusalCode.Busy, $"{MaxWaiting} requests are already waiting for the client to connect.");
+            else
+                _waiting.Add((request, _time.MonotonicMs()));
+            return true;
+        }
+    }
+
+    private async Task<ActorSystem> CreateSystemAsync(Config config)
+    {
+        var log = _options.LoggerFactory is { } factory ? new ClientLog(factory) : null;
+        for (var attempt = 0; ; attempt++)
+        {
+            _closing.Token.ThrowIfCancellationRequested();
+            try
+            {
+                var local = await ClientSystem.FindLocalAddressAsync(Seeds[attempt % Seeds.Count]).ConfigureAwait(false);
+                _lastError = null;
+                var selector = new AddressFamilySelector(Seeds, address => ClientSystem.Create(address, config, log));
+                var selection = selector.SelectAsync(local, _closing.Token);
+                await RefuseOverdueUntilAsync(selection).ConfigureAwait(false);
+                return StartActor(await selection.ConfigureAwait(false));
+            }
+            catch (NoRouteException e)
+            {
+                _lastError = e;
+                await RefuseOverdueUntilAsync(Task.Delay(RetryDelay, _closing.Token)).ConfigureAwait(false);
+            }
+        }
+    }
+
+    private ActorSystem StartActor(ActorSystem system)
+    {
+        Action<Membership> publish = membership =>
+        {
+            _membership = membership;
+            _outage.Update(membership.IsAnyNodeReachable);
+            if (membership.IsAnyNodeReachable)
+                _responded.TrySetResult();
+        };
+        var props = Props.Create(() => new ClientActor(Seeds, _options, publish));
+        _actor = system.ActorOf(props.WithDispatcher(FrameFastPath.InlineDispatcherId));
+        return system;
+    }
+
+    private async Task ConnectAsync()
+    {
+        await ((Task)SystemTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        // The timeouts restart, because a new process can take longer to create an actor system than a request may wait.
+        if (SystemTask.IsCompletedSuccessfully)
+            await RefuseOverdueUntilAsync(_responded.Task.WaitAsync(_closing.Token), _time.MonotonicMs()).ConfigureAwait(false);
+        // The lock keeps the queued requests in order and ahead of any new request.
+        lock (_gate)
+        {
+            var requests = _waiting.ConvertAll(w => w.Request);
+            _waiting.Clear();
+            if (_responded.Task.IsCompleted && !_closing.IsCancellationRequested)
+            {
+                _actor!.Tell(requests, ActorRefs.NoSender);
+                _isConnected = true;
+                return;
+            }
+            _permanentError = SystemTask.Exception?.InnerException?.Message ?? "The client was closed.";
+            requests.ForEach(request => Refuse(request, RefusalCode.NotReady, _permanentError));
+        }
+    }
+
+    // Refuses the queued requests whose timeouts expire before a step has ended. No timeout starts before the given time.
+    private async Task RefuseOverdueUntilAsync(Task step, long startMs = long.MinValue)
+    {
+        while (!step.IsCompleted)
+        {
+            await Task.WhenAny(step, Task.Delay(TimeoutCheckInterval)).ConfigureAwait(false);
+            var nowMs = _time.MonotonicMs();
+            lock (_gate)
+            {
+                foreach (var (request, _) in _waiting.FindAll(IsOverdue))
+                    Refuse(request, RefusalCode.TimedOut, _lastError?.Message ?? _outage.DescribeTimeout(request.TimeoutMs));
+                _waiting.RemoveAll(IsOverdue);
+            }
+
+            bool IsOverdue((PendingRequest Request, long QueuedMs) w) =>
+                nowMs - Math.Max(w.QueuedMs, startMs) >= w.Request.TimeoutMs;
+        }
+    }
+}

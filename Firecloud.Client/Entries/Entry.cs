@@ -1,0 +1,132 @@
+using System.Text;
+using Firecloud.Client.Entries;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client;
+
+/// <summary>
+/// The stored value of a key. Two entries are equal if they have the same type, bytes, version and expiration time.
+/// </summary>
+/// <param name="Value">The bytes of a string.</param>
+/// <param name="Version">
+/// The version of the value. The version increases with every write to the key, even if the key is deleted and recreated.
+/// </param>
+public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
+{
+    /// <summary>
+    /// Gets the bytes of a string. For any other type, each call formats the value as the JSON that <see cref="Text"/> returns;
+    /// use <see cref="GetFields"/>, <see cref="GetMembers"/> or <see cref="GetScores"/> for the exact content.
+    /// </summary>
+    public ReadOnlyMemory<byte> Value
+    {
+        get => ValueFormat.ToDisplayBytes(StoredBytes, ValueKind);
+        init => (StoredBytes, Type) = (value, EntryType.String);
+    }
+
+    /// <summary>
+    /// Gets the time at which the value expires, or null if the value never expires. The time refers to the clock of the node
+    /// that owns the key. For a sliding expiration, this time is a lower bound.
+    /// </summary>
+    public DateTimeOffset? ExpiresAt { get; init; }
+
+    /// <summary>Gets the data type of the value.</summary>
+    public EntryType Type { get; internal init; }
+
+    /// <summary>Gets a string decoded as UTF-8 text, a set as a JSON array, or a hash or a sorted set as a JSON object.</summary>
+    public string Text => Encoding.UTF8.GetString(Value.Span);
+
+    internal ValueKind ValueKind => (ValueKind)Type;
+
+    /// <summary>Gets the value in the encoding of the store, which must not reach an application.</summary>
+    internal ReadOnlyMemory<byte> StoredBytes { get; private init; } = Value;
+
+    /// <summary>Returns the fields of a hash. Each call decodes the fields into a new dictionary.</summary>
+    /// <exception cref="InvalidOperationException"><see cref="Type"/> is not <see cref="EntryType.Hash"/>.</exception>
+    public IReadOnlyDictionary<StoreKey, StoreValue> GetFields() =>
+        Type == EntryType.Hash
+            ? Hashes.GetAllFields(this)
+            : throw new InvalidOperationException($"The entry has the type {Type}, so it has no fields. Use Value or Text.");
+
+    /// <summary>
+    /// Returns the members of a set in byte order, or the members of a sorted set in ascending order of score. Each call decodes
+    /// the members into a new list.
+    /// </summary>
+    /// <exception cref="InvalidOperationException">The value is neither a set nor a sorted set.</exception>
+    public IReadOnlyList<StoreKey> GetMembers() =>
+        Type is EntryType.Set or EntryType.SortedSet
+            ? [.. CollectionValue.Decode(StoredBytes.ToArray()).Order().Select(member => (StoreKey)member.Name.ToArray())]
+            : throw new InvalidOperationException($"The entry has the type {Type}, so it has no members. Check Type first.");
+
+    /// <summary>Returns the score of each member of a sorted set. Each call decodes the scores into a new dictionary.</summary>
+    /// <exception cref="InvalidOperationException"><see cref="Type"/> is not <see cref="EntryType.SortedSet"/>.</exception>
+    public IReadOnlyDictionary<StoreKey, double> GetScores() =>
+        Type == EntryType.SortedSet
+            ? CollectionValue
+                .Decode(StoredBytes.ToArray())
+                .ToDictionary(member => (StoreKey)member.Name.ToArray(), member => member.Score)
+            : throw new InvalidOperationException($"The entry has the type {Type}, so it has no scores. Check Type first.");
+
+    /// <summary>Returns true if both entries have the same type, bytes, version and expiration time.</summary>
+    /// <param name="other">The entry to compare with.</param>
+    public bool Equals(Entry? other) =>
+        other is not null
+        && Version == other.Version
+        && Type == other.Type
+        && ExpiresAt == other.ExpiresAt
+        && StoredBytes.Span.SequenceEqual(other.StoredBytes.Span);
+
+    /// <inheritdoc/>
+    public override int GetHashCode() => HashCode.Combine(Version, StoredBytes.Length);
+
+    /// <summary>Returns <see cref="Text"/>.</summary>
+    public override string ToString() => Text;
+}
+
+/// <summary>The result of a put or delete that returns the previous value of the key.</summary>
+/// <param name="PreviousValue">
+/// The value before the write, or null if the key did not exist or the previous value is unknown. A value that is not a
+/// string is returned as JSON, as in <see cref="Entry.Text"/>.
+/// </param>
+/// <param name="IsPreviousValueKnown">
+/// True if the previous value is known. The value can be unknown after an internal retry, if the first attempt applied the write
+/// and the cluster has since discarded the previous value.
+/// </param>
+/// <param name="Version">The version of the new value, or <see cref="EntryVersion.None"/> after a delete.</param>
+public sealed record ReplaceResult(StoreValue? PreviousValue, bool IsPreviousValueKnown, EntryVersion Version)
+{
+    /// <summary>Gets the data type of the previous value, which is a string if <see cref="PreviousValue"/> is null.</summary>
+    public EntryType PreviousType { get; init; }
+}
+
+/// <summary>The result of a compare-and-set or compare-and-delete operation.</summary>
+/// <param name="Swapped">True if the comparison succeeded and the write was applied.</param>
+/// <param name="Version">The version of the new value if one was written; otherwise <see cref="EntryVersion.None"/>.</param>
+/// <param name="Current">
+/// The entry that the key had when the comparison failed. Null if the write was applied, the key does not exist, or the cluster
+/// no longer retains that entry.
+/// </param>
+public sealed record CompareAndSetResult(bool Swapped, EntryVersion Version, Entry? Current);
+
+/// <summary>The change that the function passed to <see cref="IFirecloudClient.UpdateAsync"/> makes to a key.</summary>
+public readonly record struct EntryChange
+{
+    /// <summary>Gets the change that writes nothing. This is the default value.</summary>
+    public static EntryChange None => default;
+
+    /// <summary>Gets the change that deletes the key.</summary>
+    public static EntryChange Delete { get; } = new() { IsDelete = true };
+
+    /// <summary>Gets the new value, or null if the change does not set a value.</summary>
+    public StoreValue? Value { get; private init; }
+
+    /// <summary>Gets the expiration of the new value.</summary>
+    public Expiry Expiry { get; private init; }
+
+    /// <summary>Gets a value indicating whether the change deletes the key.</summary>
+    public bool IsDelete { get; private init; }
+
+    /// <summary>Creates a change that sets the value of the key.</summary>
+    /// <param name="value">The new value.</param>
+    /// <param name="expiry">The new expiration. By default, the key keeps its current expiration.</param>
+    public static EntryChange Set(StoreValue value, Expiry expiry = default) => new() { Value = value, Expiry = expiry };
+}

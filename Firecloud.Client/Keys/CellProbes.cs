@@ -1,0 +1,29 @@
+using Firecloud.Client.Calls;
+
+namespace Firecloud.Client.Keys;
+
+/// <summary>Finds keys with which a health check can read from every cell.</summary>
+internal static class CellProbes
+{
+    /// <summary>
+    /// Returns one key for each cell that serves shards, according to the client's map. The result is empty until a node has
+    /// responded.
+    /// </summary>
+    /// <param name="store">The store whose map is used.</param>
+    /// <param name="prefix">The prefix of the keys.</param>
+    public static SortedDictionary<int, string> FindKeys(StoreOperations store, string prefix)
+    {
+        var keys = new SortedDictionary<int, string>();
+        var shards = store.Nodes.Membership.Cells?.Placement.Map.Shards ?? [];
+        var cells = shards.DistinctBy(shard => shard.Cell).Count();
+        // A hash tag in the prefix puts all keys into one shard.
+        if (StoreKey.FromString($"{prefix}-0").CopyToKey().ShardHash == StoreKey.FromString($"{prefix}-1").CopyToKey().ShardHash)
+            cells = Math.Min(cells, 1);
+        for (var i = 0; keys.Count < cells; i++)
+        {
+            var key = $"{prefix}-{i}";
+            keys.TryAdd(shards[StoreKey.FromString(key).CopyToKey().Shard(shards.Count)].Cell, key);
+        }
+        return keys;
+    }
+}

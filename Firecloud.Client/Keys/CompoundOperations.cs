@@ -1,0 +1,79 @@
+using System.Diagnostics;
+using Firecloud.Client.Calls;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Keys;
+
+/// <summary>Implements the operations on one key that may need more than one request.</summary>
+internal static class CompoundOperations
+{
+    public static async Task<Entry?> GetAndRenewAsync(StoreOperations store, StoreKey key, CancellationToken cancellationToken)
+    {
+        var result = await store.RunAsync(key, ClientOperations.Renew, null, cancellationToken).ConfigureAwait(false);
+        cancellationToken.ThrowIfCancellationRequested();
+        // A renewal normally returns the value. Read the key separately if another write has replaced the value since the
+        // renewal, or if the renewal was refused because the disks are full.
+        if (result is not ({ Kind: ResultKind.Done, ValueKnown: false } or { Reason: RefusalCode.DiskFull }))
+            return ResultConverter.ToResult(result, ResultConverter.ToEntry).GetValueOrThrow();
+        try
+        {
+            return await GetAsync(store, key, cancellationToken).ConfigureAwait(false);
+        }
+        catch (FirecloudRefusedException e) when (result is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
+        {
+            throw new FirecloudOutcomeUnknownException(
+                $"The expiration was renewed, but the value could not be read ({e.Reason}). Try again.",
+                e
+            );
+        }
+    }
+
+    public static async Task<Entry?> UpdateAsync(
+        StoreOperations store,
+        StoreKey key,
+        Func<Entry?, EntryChange> update,
+        CancellationToken cancellationToken
+    )
+    {
+        ArgumentNullException.ThrowIfNull(update);
+        var start = Stopwatch.GetTimestamp();
+        var existing = await GetAsync(store, key, cancellationToken).ConfigureAwait(false);
+        while (true)
+        {
+            var change = update(existing);
+            if (change.Value is null && (!change.IsDelete || existing is null))
+                return existing;
+            var expected = existing?.Version ?? EntryVersion.None;
+            var operation = change.Value is { } value
+                ? ClientOperations.CreateCompareAndSet(expected, value, change.Expiry)
+                : ClientOperations.CreateCompareAndDelete(expected);
+            var result = await WithRemainingTime().CallAsync(key, operation, r => r, cancellationToken).ConfigureAwait(false);
+            if (ResultConverter.IsApplied(result))
+            {
+                // The response to a retried write may lack the expiration time, so a kept expiration is taken from the old entry.
+                var entry = ResultConverter.ToEntry(result with { Value = operation.Value });
+                return entry is not null && change.Expiry.Rule == ExpiryRule.Keep
+                    ? entry with
+                    {
+                        ExpiresAt = existing?.ExpiresAt,
+                    }
+                    : entry;
+            }
+            existing = result.ValueKnown
+                ? ResultConverter.ToEntry(result)
+                : await GetAsync(WithRemainingTime(), key, cancellationToken).ConfigureAwait(false);
+        }
+
+        StoreOperations WithRemainingTime() =>
+            store.Timeout - Stopwatch.GetElapsedTime(start) is var remaining && remaining > TimeSpan.Zero
+                ? store.WithTimeout(remaining > FirecloudClientOptions.MinTimeout ? remaining : FirecloudClientOptions.MinTimeout)
+                : throw new FirecloudRefusedException(
+                    RefusalReason.TimedOut,
+                    $"The update timed out after {store.Timeout.TotalMilliseconds:0} ms, for example because other clients kept "
+                        + "modifying the key. Nothing was written. Try again later."
+                );
+    }
+
+    private static Task<Entry?> GetAsync(StoreOperations store, StoreKey key, CancellationToken cancellationToken) =>
+        store.CallAsync(key, ClientOperations.Get, ResultConverter.ToEntry, cancellationToken);
+}

@@ -1,0 +1,63 @@
+using System.Diagnostics;
+using Firecloud.Client.Calls;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Locks;
+
+/// <summary>Acquires distributed locks, and retries while a lock has another holder or the cluster is unavailable.</summary>
+internal static class FirecloudLocks
+{
+    private const int MaxRetryDelayMs = 250;
+
+    public static async Task<IFirecloudLock> LockAsync(
+        StoreOperations store,
+        StoreKey name,
+        LockOptions options,
+        CancellationToken cancellationToken
+    ) =>
+        await AcquireAsync(store, name, options, Timeout.InfiniteTimeSpan, cancellationToken).ConfigureAwait(false)
+        ?? throw new FirecloudRefusedException(
+            RefusalReason.TimedOut,
+            $"The lock was not acquired within {options.Wait?.TotalSeconds:0.###} s, because another holder has it."
+        );
+
+    /// <summary>Returns the lock, or null if another holder still has it at the end of the wait.</summary>
+    public static async Task<IFirecloudLock?> AcquireAsync(
+        StoreOperations store,
+        StoreKey name,
+        LockOptions options,
+        TimeSpan defaultWait,
+        CancellationToken cancellationToken
+    )
+    {
+        store.ThrowIfClosed();
+        if (name.Bytes is not { Length: > 0 })
+            throw new ArgumentException(LockNames.EmptyNameError, nameof(name));
+        var (wait, key) = (options.Wait ?? defaultWait, LockKey.Create(name, options));
+        var (clock, lastSuccess) = (Stopwatch.StartNew(), TimeSpan.Zero);
+        for (var delayMs = 10; ; delayMs = Math.Min(2 * delayMs, MaxRetryDelayMs))
+        {
+            // Return an acquired lock even if the call was cancelled. Throwing would leak a lock that is renewed forever.
+            var result = await key.TryAcquireAsync(store, null, cancellationToken).ConfigureAwait(false);
+            if (result is Done<FirecloudLock?>({ } acquired))
+                return acquired;
+            lastSuccess = result.IsDone ? clock.Elapsed : lastSuccess;
+            var hasTimedOut =
+                (wait != Timeout.InfiniteTimeSpan && clock.Elapsed >= wait)
+                || (options.Wait is null && !result.IsDone && clock.Elapsed - lastSuccess >= store.Timeout);
+            var isPermanent =
+                result is Refused<FirecloudLock?> { Reason: RefusalReason.InvalidRequest or RefusalReason.PermissionDenied };
+            if (hasTimedOut || isPermanent || cancellationToken.IsCancellationRequested || !store.IsOpen)
+            {
+                key.ReleaseIfUnconfirmed(store);
+                cancellationToken.ThrowIfCancellationRequested();
+                // A closed client must not report that another holder had the lock for the entire wait.
+                if (result.IsDone && !hasTimedOut)
+                    store.ThrowIfClosed();
+                return key.GetOverallResult(result).GetValueOrThrow();
+            }
+            await Task.Delay(Random.Shared.Next(delayMs / 2, delayMs + 1), cancellationToken)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+}

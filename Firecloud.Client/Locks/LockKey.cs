@@ -1,0 +1,145 @@
+using System.Security.Cryptography;
+using Firecloud.Client.Calls;
+using Firecloud.Client.Watches;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Locks;
+
+/// <summary>Acquires, renews and releases a lock key on behalf of one holder. This class is not thread-safe.</summary>
+/// <param name="name">The name of the lock, which is independent of the data key with the same name.</param>
+/// <param name="holder">The unique name of the holder, which is stored as the key's value while the lock is held.</param>
+/// <param name="lease">The time for which the lock remains valid without a renewal.</param>
+internal sealed class LockKey(StoreKey name, byte[] holder, TimeSpan lease)
+{
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
+
+    private readonly StoreKey _key = StoreKey.ForLock(name);
+    private bool _mayBeAcquired; // True if an attempt acquired the lock or had an unknown outcome.
+
+    public TimeSpan Lease { get; } = lease;
+
+    public TimeSpan RenewalInterval { get; init; } = lease / 3;
+
+    /// <summary>Gets a value indicating whether the lock's key is watched. See <see cref="LockOptions.Watch"/>.</summary>
+    public bool IsWatched { get; init; }
+
+    /// <summary>
+    /// Gets the timeout of one renewal attempt, which is a fraction of the lease so that there is time for further attempts.
+    /// </summary>
+    private TimeSpan AttemptTimeout => TimeSpan.FromSeconds(Math.Clamp(Lease.TotalSeconds / 3, 0.1, 10));
+
+    /// <summary>Creates a lock key with a new random holder name.</summary>
+    public static LockKey Create(StoreKey name, LockOptions options) =>
+        new(name, System.Text.Encoding.ASCII.GetBytes(RandomNumberGenerator.GetHexString(32, lowercase: true)), options.Lease)
+        {
+            IsWatched = options.Watch,
+        };
+
+    /// <summary>
+    /// Makes one attempt to acquire the lock. If the outcome is unknown or the response takes half of the lease or more, the
+    /// method renews the lock to confirm that it is held. A returned lock therefore has enough time left for its next renewal.
+    /// </summary>
+    /// <returns>The lock, or a Done result whose value is null if the lock has another holder.</returns>
+    public async Task<FirecloudResult<FirecloudLock?>> TryAcquireAsync(
+        StoreOperations store,
+        TimeSpan? timeout,
+        CancellationToken cancellationToken
+    )
+    {
+        var sentAt = store.Time.GetTimestamp();
+        var result = await store
+            .RunAsync(_key, WithLease(LockOperations.Acquire(holder)), timeout, cancellationToken)
+            .ConfigureAwait(false);
+        _mayBeAcquired |= result.Kind == ResultKind.Unknown || IsGranted();
+        if (_mayBeAcquired && !IsUsable() && !cancellationToken.IsCancellationRequested)
+        {
+            sentAt = store.Time.GetTimestamp();
+            result = await RenewAsync(store, timeout, cancellationToken).ConfigureAwait(false);
+        }
+        if (IsUsable())
+            return new Done<FirecloudLock?>(new FirecloudLock(store, this, result.Version, sentAt, store.Time));
+        if (IsGranted())
+        {
+            return new Unknown<FirecloudLock?>(
+                $"The lock was granted after {store.Time.GetElapsedTime(sentAt).TotalMilliseconds:0} ms, which is at least "
+                    + $"half of its lease of {Lease.TotalMilliseconds:0} ms. Try again, or use a longer lease."
+            );
+        }
+        // An attempt with an unknown outcome may still hold or acquire the lock. After such an attempt, report that another
+        // holder has the lock only if the response names that holder. Otherwise, report Unknown.
+        var hasOtherHolder = result.Value is { } value && !value.AsSpan().SequenceEqual(holder);
+        return _mayBeAcquired && result.Kind == ResultKind.Done && !hasOtherHolder
+            ? Unconfirmed("it is not confirmed")
+            : ResultConverter.ToResult(result, _ => default(FirecloudLock));
+
+        bool IsGranted() => result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
+
+        bool IsUsable() => IsGranted() && store.Time.GetElapsedTime(sentAt) < Lease / 2;
+    }
+
+    /// <summary>
+    /// Returns the final result of the acquisition. A refusal of the last attempt becomes Unknown if any attempt may have
+    /// acquired the lock.
+    /// </summary>
+    public FirecloudResult<FirecloudLock?> GetOverallResult(FirecloudResult<FirecloudLock?> last) =>
+        _mayBeAcquired && last is Refused<FirecloudLock?> refused
+            ? Unconfirmed($"the last attempt failed ({refused.Reason})")
+            : last;
+
+    /// <summary>Extends the lock by a full lease duration, if this holder still has the lock.</summary>
+    public Task<OperationResult> RenewAsync(StoreOperations store, TimeSpan? timeout, CancellationToken cancellationToken) =>
+        store.RunAsync(_key, WithLease(LockOperations.Renew(holder)), timeout ?? AttemptTimeout, cancellationToken);
+
+    /// <summary>
+    /// Cleans up after a failed acquisition. If any attempt may have acquired the lock, the lock is released in the background.
+    /// </summary>
+    public void ReleaseIfUnconfirmed(StoreOperations store)
+    {
+        if (_mayBeAcquired)
+            _ = ReleaseAsync(store);
+    }
+
+    /// <summary>Releases the lock, if this holder still has the lock.</summary>
+    public Task<OperationResult> ReleaseAsync(StoreOperations store) =>
+        store.RunAsync(_key, LockOperations.Release(holder), TimeSpan.FromSeconds(2), CancellationToken.None);
+
+    /// <summary>
+    /// Watches the lock key and completes when the key no longer contains this holder's name. This method may run concurrently
+    /// with the other methods.
+    /// </summary>
+    /// <exception cref="OperationCanceledException">The watch was cancelled.</exception>
+    /// <exception cref="FirecloudException">The client was closed.</exception>
+    public async Task WaitUntilRemovedAsync(StoreOperations store, CancellationToken stop)
+    {
+        await foreach (
+            var watchEvent in FirecloudWatches
+                .WatchKeyAsync(store, _key, new WatchOptions { OnlyChanges = true }, stop)
+                .ConfigureAwait(false)
+        )
+        {
+            if (watchEvent.Entry is { } entry && entry.Value.Span.SequenceEqual(holder))
+                continue; // The event is a renewal by this holder.
+            // Confirm the loss with a linearizable read, because the event may predate the acquisition of the lock.
+            var current = await store.RunAsync(_key, Operation.Get, AttemptTimeout, stop).ConfigureAwait(false);
+            // Retry the read until it succeeds. The watch reports a removal only once, so there is no later event that would
+            // trigger another check.
+            while (current.Kind != ResultKind.Done && store.IsOpen)
+            {
+                await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+                current = await store.RunAsync(_key, Operation.Get, AttemptTimeout, stop).ConfigureAwait(false);
+            }
+            if (current.Kind == ResultKind.Done && !current.Value.AsSpan().SequenceEqual(holder))
+                return;
+        }
+    }
+
+    private static Unknown<FirecloudLock?> Unconfirmed(string reason) =>
+        new($"An earlier attempt may have acquired the lock, but {reason}. The caller does not hold the lock. Try again.");
+
+    private Operation WithLease(Operation operation) =>
+        operation with
+        {
+            ExpiresAt = (long)Lease.TotalMilliseconds,
+            ExpiresFromNow = true,
+        };
+}

@@ -1,0 +1,142 @@
+using System.Runtime.CompilerServices;
+using Firecloud.Client.Calls;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Ranges;
+
+/// <summary>Reads ranges of keys page by page. <see cref="IFirecloudClient.KeysAsync"/> describes the guarantees.</summary>
+internal static class FirecloudScans
+{
+    public static IAsyncEnumerable<StoreKey> KeysAsync(
+        StoreOperations store,
+        KeyRange range,
+        int? limit,
+        CancellationToken cancellationToken
+    ) =>
+        FlattenAsync(
+            ReadPagesAsync(store, range, limit, withValues: false),
+            e => new StoreKey([.. e.Key.Bytes]),
+            cancellationToken
+        );
+
+    public static IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> EntriesAsync(
+        StoreOperations store,
+        KeyRange range,
+        int? limit,
+        CancellationToken cancellationToken
+    ) => FlattenAsync(ReadPagesAsync(store, range, limit, withValues: true), ToEntry, cancellationToken);
+
+    public static Task<EntryPage> GetPageAsync(StoreOperations store, KeyRange range, int limit, CancellationToken stop)
+    {
+        Validate(store, range, limit);
+        return ReadAsync();
+
+        // A response is empty if the node found only tombstones within its work limit, so several requests may be needed.
+        async Task<EntryPage> ReadAsync()
+        {
+            var request = CreateRequest(store, range, limit, withValues: true);
+            var deadlineMs = RangeCalls.NowMs + request.TimeoutMs;
+            for (var hasAdvanced = false; ; hasAdvanced = true)
+            {
+                var response = await store.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
+                if (hasAdvanced && response.Refusal is { Reason: RefusalCode.TimedOut })
+                    return new EntryPage([], range.FormatCursor(request.Interval));
+                ThrowIfFailed(store, range, response, stop);
+                var remainingMs = deadlineMs - RangeCalls.NowMs;
+                if (response is not { Entries.Count: 0, Remaining: { } remaining } || remainingMs <= 0)
+                    return new EntryPage([.. response.Entries.Select(ToEntry)], range.FormatCursor(response.Remaining));
+                request = request with { Interval = remaining, TimeoutMs = (int)remainingMs };
+            }
+        }
+    }
+
+    /// <summary>Validates the arguments immediately, and returns the nodes' responses, which may be empty.</summary>
+    /// <param name="store">The store that reads the range.</param>
+    /// <param name="range">The keys to read.</param>
+    /// <param name="limit">The maximum number of keys in all responses together, or null to read the whole range.</param>
+    /// <param name="withValues">True to include the values.</param>
+    /// <param name="returnsRefusal">True to return a refusal as the last response instead of throwing.</param>
+    public static IAsyncEnumerable<RangeResponse> ReadPagesAsync(
+        StoreOperations store,
+        KeyRange range,
+        int? limit,
+        bool withValues,
+        bool returnsRefusal = false
+    )
+    {
+        Validate(store, range, limit);
+        return ReadAsync(limit, CancellationToken.None);
+
+        async IAsyncEnumerable<RangeResponse> ReadAsync(int? wanted, [EnumeratorCancellation] CancellationToken stop)
+        {
+            var request = CreateRequest(store, range, wanted ?? int.MaxValue, withValues);
+            for (var next = store.Ranges.ReadAsync(request, stop); next is not null; )
+            {
+                var response = await next.ConfigureAwait(false);
+                if (returnsRefusal)
+                    ValidateBounds(store, range);
+                else
+                    ThrowIfFailed(store, range, response, stop);
+                wanted -= response.Entries.Count;
+                // The next page is read while the caller consumes this one. If the caller stops early, that read ends by itself.
+                next =
+                    response.Remaining is { } remaining && wanted is not <= 0
+                        ? store.Ranges.ReadAsync(request with { Interval = remaining, Limit = wanted ?? int.MaxValue }, stop)
+                        : null;
+                yield return response;
+            }
+        }
+    }
+
+    private static async IAsyncEnumerable<T> FlattenAsync<T>(
+        IAsyncEnumerable<RangeResponse> pages,
+        Func<RangeEntry, T> convert,
+        [EnumeratorCancellation] CancellationToken cancellationToken
+    )
+    {
+        await foreach (var page in pages.WithCancellation(cancellationToken).ConfigureAwait(false))
+        {
+            foreach (var entry in page.Entries)
+            {
+                cancellationToken.ThrowIfCancellationRequested();
+                yield return convert(entry);
+            }
+        }
+    }
+
+    private static RangeRequest CreateRequest(StoreOperations store, KeyRange range, int limit, bool withValues) =>
+        new(range.Remaining, limit, (int)store.Timeout.TotalMilliseconds)
+        {
+            IsReverse = range.IsReverse,
+            WithValues = withValues,
+        };
+
+    private static KeyValuePair<StoreKey, Entry> ToEntry(RangeEntry entry) =>
+        new(entry.Key.Span.ToArray(), ResultConverter.ToEntry(entry.ToResult())!);
+
+    private static void Validate(StoreOperations store, KeyRange range, int? limit)
+    {
+        ArgumentNullException.ThrowIfNull(range);
+        ArgumentOutOfRangeException.ThrowIfLessThan(limit ?? 1, 1, nameof(limit));
+        store.ThrowIfClosed();
+        ValidateBounds(store, range);
+    }
+
+    private static void ThrowIfFailed(StoreOperations store, KeyRange range, RangeResponse response, CancellationToken stop)
+    {
+        // The bounds are checked again, because the client learns the key size limit only when it connects.
+        ValidateBounds(store, range);
+        if (response.Refusal is { } refusal)
+            throw ResultConverter.GetException(refusal, stop)!;
+    }
+
+    private static void ValidateBounds(StoreOperations store, KeyRange range)
+    {
+        var length = Math.Max(range.Bounds.Start.Length, range.Bounds.End?.Length ?? 0);
+        if (store.Nodes.Membership.Limits is { MaxKeyBytes: var max } && length > max)
+            throw new ArgumentException(
+                $"A prefix or bound of the range has {length} bytes, but keys have at most {max} (firecloud.limits.key). Shorten it."
+            );
+    }
+}

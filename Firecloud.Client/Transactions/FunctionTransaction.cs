@@ -1,0 +1,156 @@
+// The function first runs against ordinary gets, which shows the keys that it uses. A transaction then locks and reads those
+// keys. If their versions are unchanged, it commits the buffered writes. Otherwise, the function runs again against the
+// transaction's values while the locks are held, so that a client cannot starve on keys that others keep changing.
+//
+// If that run uses another key, the locks are released at once, and the run continues like the first one.
+using Firecloud.Client.Calls;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Client.Transactions;
+
+/// <summary>One run of the function passed to <see cref="IFirecloudClient.TransactAsync"/>.</summary>
+/// <param name="call">The call that the run belongs to.</param>
+/// <param name="known">The state of the keys that a transaction has read, or null for the first run.</param>
+internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, OperationResult>? known) : ITransaction
+{
+    private static readonly OperationResult NeedsOtherKeys = new(ResultKind.Done) { Outcome = Outcome.Conflict };
+
+    private readonly Dictionary<Key, KeyUse> _keys = [];
+    private readonly TaskCompletionSource _usedOtherKey = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private bool _hasEnded;
+
+    public static async Task<T> RunAsync<T>(
+        StoreOperations store,
+        Func<ITransaction, Task<T>> function,
+        CancellationToken cancellationToken
+    )
+    {
+        ArgumentNullException.ThrowIfNull(function);
+        store.ThrowIfClosed();
+        cancellationToken.ThrowIfCancellationRequested();
+        using var call = new TransactionCall(store, cancellationToken);
+        var run = new FunctionTransaction(call, known: null);
+        var task = run.InvokeAsync(function);
+        while (true)
+        {
+            await ((Task)task).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            // Any other exception may have been caused by inconsistent reads, so it is rethrown only if the reads are valid.
+            if (task.IsCanceled || task.Exception?.InnerException is FirecloudException)
+                return await task.ConfigureAwait(false);
+            TransactionKey[] keys = [.. run._keys.Select(use => new TransactionKey(use.Key, use.Value.Writes.Count > 0))];
+            if (keys is [] or [{ MayWrite: false }])
+                return await task.ConfigureAwait(false);
+            var result = await call.RunAsync(keys, EvaluateAsync).ConfigureAwait(false);
+            if (result.Outcome != NeedsOtherKeys.Outcome)
+                return await task.ConfigureAwait(false);
+        }
+
+        async ValueTask EvaluateAsync(Transaction transaction)
+        {
+            if (!transaction.Keys.All(run.HasCurrentRead))
+            {
+                run = new FunctionTransaction(call, transaction.Keys.ToDictionary(key => key.Key, key => key.Read));
+                task = run.InvokeAsync(function);
+                await Task.WhenAny(task, run._usedOtherKey.Task).ConfigureAwait(false);
+            }
+            if (!task.IsCompleted || !run.UsesOnly(transaction.Keys))
+                transaction.Abort(NeedsOtherKeys);
+            else if (task.IsCompletedSuccessfully)
+                run.Apply(transaction, store.Transactions.Limits.MaxValueBytes);
+        }
+    }
+
+    public async Task<Entry?> GetAsync(StoreKey key)
+    {
+        var (pending, lastWrite) = StartRead(key.CopyToKey());
+        if (lastWrite is null)
+            return ResultConverter.ToEntry(await pending!.ConfigureAwait(false));
+        return lastWrite.Value is { } value ? new Entry(value, EntryVersion.None) : null;
+    }
+
+    public async Task<bool> IsLockHeldAsync(StoreKey name, string fencingToken)
+    {
+        var condition = TxnCondition.LockHeld(name, fencingToken);
+        return condition.Holds(await StartRead(condition.Key).Pending!.ConfigureAwait(false));
+    }
+
+    public void Put(StoreKey key, StoreValue value, Expiry expiry = default) => Add(TxnOperation.Put(key, value, expiry));
+
+    public void Delete(StoreKey key) => Add(TxnOperation.Delete(key));
+
+    private async Task<T> InvokeAsync<T>(Func<ITransaction, Task<T>> function)
+    {
+        try
+        {
+            return await function(this).ConfigureAwait(false);
+        }
+        finally
+        {
+            lock (_keys)
+                _hasEnded = true;
+        }
+    }
+
+    private (Task<OperationResult>? Pending, Operation? LastWrite) StartRead(Key key)
+    {
+        lock (_keys)
+        {
+            var use = Use(key);
+            if (use.Writes.Count > 0)
+                return (null, use.Writes[^1]);
+            if (use.Read is null && known is not null && !known.ContainsKey(key))
+                _usedOtherKey.TrySetResult();
+            return (
+                use.Read ??= known?.TryGetValue(key, out var state) == true ? Task.FromResult(state) : call.ReadAsync(key),
+                null
+            );
+        }
+    }
+
+    private void Add(TxnOperation write)
+    {
+        lock (_keys)
+            Use(write.Key).Writes.Add(write.Operation);
+    }
+
+    private KeyUse Use(Key key)
+    {
+        if (_hasEnded)
+            throw new InvalidOperationException(
+                "The transaction's function has returned. Await all of its operations inside it."
+            );
+        if (_keys.TryGetValue(key, out var use))
+            return use;
+        if (Transaction.ValidateKeyCount(_keys.Count + 1) is { } refusal)
+            call.ThrowIfFailed(refusal);
+        return _keys[key] = new KeyUse();
+    }
+
+    // A read that has not succeeded returned no value, so the function's result cannot depend on the key.
+    private bool HasCurrentRead(TransactionKey key) =>
+        _keys.GetValueOrDefault(key.Key)?.Read is not { IsCompletedSuccessfully: true } done
+        || done.Result.Version == key.Read.Version;
+
+    private bool UsesOnly(IReadOnlyList<TransactionKey> keys) =>
+        keys.Count(key => _keys.TryGetValue(key.Key, out var use) && (key.MayWrite || use.Writes.Count == 0)) == _keys.Count;
+
+    private void Apply(Transaction transaction, int maxValueBytes)
+    {
+        foreach (var key in transaction.Keys)
+        {
+            foreach (var write in _keys.GetValueOrDefault(key.Key)?.Writes ?? [])
+            {
+                if (key.Run(write, maxValueBytes) is { Outcome: Outcome.TooLarge } failed)
+                    transaction.Abort(failed);
+            }
+        }
+    }
+
+    private sealed class KeyUse
+    {
+        public Task<OperationResult>? Read { get; set; }
+
+        public List<Operation> Writes { get; } = [];
+    }
+}

@@ -1,0 +1,94 @@
+using System.Diagnostics;
+using Firecloud.Client.Calls;
+using Firecloud.Client.Keys;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Client.Transactions;
+
+/// <summary>
+/// One call of a transaction method. All of its steps share one timeout, and the client's telemetry and the nodes' request
+/// metrics count the call once, when it is disposed.
+/// </summary>
+/// <param name="store">The operations that execute the call.</param>
+/// <param name="cancellationToken">The caller's token.</param>
+internal sealed class TransactionCall(StoreOperations store, CancellationToken cancellationToken) : IDisposable
+{
+    private const string Name = "Transaction";
+
+    private readonly long _startedAt = Stopwatch.GetTimestamp();
+    private readonly long _priority = store.Transactions.CreatePriority();
+    private readonly Activity? _activity = ClientTelemetry.StartActivity(Name);
+    private OperationKind _kind = OperationKind.Get;
+
+    // The result of the last step if it failed. The reads of a function can set it concurrently.
+    private volatile Failure? _failure;
+
+    private TimeSpan Remaining => store.Timeout - Stopwatch.GetElapsedTime(_startedAt);
+
+    /// <summary>Reads a key with an ordinary get, and throws if that fails.</summary>
+    public async Task<OperationResult> ReadAsync(Key key)
+    {
+        var read = new Phase([(key, ClientOperations.Get)], (long)RequireTime().TotalMilliseconds);
+        await store.Transactions.RunAsync([read], store.Flow, cancellationToken).ConfigureAwait(false);
+        return ThrowIfFailed(read.Results[0]);
+    }
+
+    /// <summary>Runs a transaction in the remaining time, and throws if it fails.</summary>
+    public async Task<OperationResult> RunAsync(
+        TransactionKey[] keys,
+        Func<Transaction, ValueTask> evaluate,
+        ReadFilter? filter = null,
+        bool mayLock = true
+    )
+    {
+        (_kind, _failure) = (Array.Exists(keys, key => key.MayWrite) ? OperationKind.Update : OperationKind.Get, null);
+        return ThrowIfFailed(
+            await store
+                .Transactions.RunAsync(keys, evaluate, RequireTime(), store.Flow, cancellationToken, _priority, filter, mayLock)
+                .ConfigureAwait(false)
+        );
+    }
+
+    /// <summary>Returns a result if it is a success. Otherwise, records it as the outcome of the call and throws.</summary>
+    public OperationResult ThrowIfFailed(OperationResult result)
+    {
+        if (ResultConverter.GetException(result, cancellationToken) is not { } exception)
+            return result;
+        var error = exception switch
+        {
+            FirecloudRefusedException refused => refused.Reason.ToString(),
+            OperationCanceledException => nameof(RefusalCode.Cancelled),
+            _ => nameof(ResultKind.Unknown),
+        };
+        _failure = new Failure(result, error);
+        throw exception;
+    }
+
+    public void Dispose()
+    {
+        var (failure, duration) = (_failure, Stopwatch.GetElapsedTime(_startedAt));
+        ClientTelemetry.Record(Name, _activity, duration, failure?.ErrorType);
+        if (store.IsOpen)
+            store.Transactions.Report(CompletedRequest.From(_kind, failure?.Result ?? new(ResultKind.Done), duration));
+    }
+
+    private TimeSpan RequireTime()
+    {
+        var remainingMs = Math.Ceiling(Remaining.TotalMilliseconds);
+        if (remainingMs <= 0)
+        {
+            ThrowIfFailed(
+                OperationResult.Refused(
+                    RefusalCode.TimedOut,
+                    $"The transaction did not complete within {store.Timeout.TotalMilliseconds:0} ms, including "
+                        + "the time of its function. Nothing was written. Try again, or use a longer timeout."
+                )
+            );
+        }
+        return TimeSpan.FromMilliseconds(remainingMs);
+    }
+
+    private sealed record Failure(OperationResult Result, string ErrorType);
+}

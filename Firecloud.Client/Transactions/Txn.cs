@@ -1,0 +1,185 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Text.Json;
+using System.Text.Json.Serialization.Metadata;
+using Firecloud.Client.Keys;
+using Firecloud.Protocol.Model;
+using static Firecloud.Client.Json.JsonValues;
+
+namespace Firecloud.Client;
+
+/// <summary>
+/// A conditional transaction: if all conditions hold, the <see cref="Then"/> operations run, and otherwise the <see cref="Else"/>
+/// operations. Pass it to <see cref="IFirecloudClient.ExecuteAsync"/>. An instance can be executed repeatedly.
+/// </summary>
+/// <remarks>Changes to an instance are not thread-safe, and do not affect an execution that has started.</remarks>
+/// <example>
+/// <code>
+/// var move = new Txn()
+///     .If(TxnCondition.Exists("todo/7"))
+///     .Then(TxnOperation.Delete("todo/7"), TxnOperation.Put("done/7", "ok"));
+/// </code>
+/// </example>
+public sealed class Txn
+{
+    /// <summary>Gets the conditions. A transaction without conditions always runs the <see cref="ThenOperations"/>.</summary>
+    public IReadOnlyList<TxnCondition> Conditions { get; private set; } = [];
+
+    /// <summary>Gets the operations that run in order if all conditions hold.</summary>
+    public IReadOnlyList<TxnOperation> ThenOperations { get; private set; } = [];
+
+    /// <summary>Gets the operations that run in order if any condition fails.</summary>
+    public IReadOnlyList<TxnOperation> ElseOperations { get; private set; } = [];
+
+    /// <summary>Adds conditions, and returns this transaction.</summary>
+    /// <param name="conditions">The conditions, all of which must hold.</param>
+    /// <exception cref="ArgumentNullException">The list or an element is null.</exception>
+    public Txn If(params IEnumerable<TxnCondition> conditions)
+    {
+        Conditions = Append(Conditions, conditions);
+        return this;
+    }
+
+    /// <summary>Adds operations for the case that all conditions hold, and returns this transaction.</summary>
+    /// <param name="operations">The operations. Each one sees the effects of the earlier ones.</param>
+    /// <exception cref="ArgumentNullException">The list or an element is null.</exception>
+    public Txn Then(params IEnumerable<TxnOperation> operations)
+    {
+        ThenOperations = Append(ThenOperations, operations);
+        return this;
+    }
+
+    /// <summary>Adds operations for the case that a condition fails, and returns this transaction.</summary>
+    /// <inheritdoc cref="Then" path="/param|/exception"/>
+    public Txn Else(params IEnumerable<TxnOperation> operations)
+    {
+        ElseOperations = Append(ElseOperations, operations);
+        return this;
+    }
+
+    /// <summary>Returns the operations that run if all conditions hold, or those that run otherwise.</summary>
+    internal IReadOnlyList<TxnOperation> GetBranch(bool succeeded) => succeeded ? ThenOperations : ElseOperations;
+
+    /// <summary>Returns an independent copy. It can share the lists, because every change replaces a list.</summary>
+    internal Txn Copy() => (Txn)MemberwiseClone();
+
+    private static T[] Append<T>(IReadOnlyList<T> existing, IEnumerable<T> items)
+    {
+        ArgumentNullException.ThrowIfNull(items);
+        return
+        [
+            .. existing,
+            .. items.Select(item => item ?? throw new ArgumentNullException(nameof(items), "An element is null.")),
+        ];
+    }
+}
+
+/// <summary>
+/// A condition of a <see cref="Txn"/>. The factory methods throw <see cref="ArgumentException"/> for an empty key.
+/// </summary>
+public sealed class TxnCondition
+{
+    private readonly Func<OperationResult, bool> _holds;
+
+    private TxnCondition(Key key, Func<OperationResult, bool> holds) => (Key, _holds) = (key, holds);
+
+    internal Key Key { get; }
+
+    /// <summary>Creates a condition that holds if a key has a value.</summary>
+    /// <param name="key">The key.</param>
+    public static TxnCondition Exists(StoreKey key) => new(key.CopyToKey(), read => read.Value is not null);
+
+    /// <summary>Creates a condition that holds if a key has no value.</summary>
+    /// <param name="key">The key.</param>
+    public static TxnCondition Absent(StoreKey key) => Not(Exists(key));
+
+    /// <summary>Creates a condition that holds if a key has the given version.</summary>
+    /// <param name="key">The key.</param>
+    /// <param name="version">The version, or <see cref="EntryVersion.None"/> to require that the key has no value.</param>
+    public static TxnCondition VersionEquals(StoreKey key, EntryVersion version) =>
+        new(key.CopyToKey(), read => read.Version == version.Value);
+
+    /// <summary>Creates a condition that holds if a key has the given string value.</summary>
+    /// <param name="key">The key.</param>
+    /// <param name="value">The value.</param>
+    public static TxnCondition ValueEquals(StoreKey key, StoreValue value)
+    {
+        var expected = value.CopyBytes();
+        return new(key.CopyToKey(), read =>
+            read is { Value: { } actual, ValueKind: ValueKind.String } && actual.SequenceEqual(expected)
+        );
+    }
+
+    /// <summary>Creates a condition that holds if a lock is still held by the holder that received a fencing token.</summary>
+    /// <param name="name">The name of the lock.</param>
+    /// <param name="fencingToken">The holder's <see cref="IFirecloudLock.FencingToken"/>.</param>
+    public static TxnCondition LockHeld(StoreKey name, string fencingToken)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(fencingToken);
+        return new(new Key(LockNames.ToKey(name.RequireBytes())), read =>
+            read.Value is not null && read.Version.ToToken() == fencingToken
+        );
+    }
+
+    /// <summary>Creates a condition that holds if another condition does not.</summary>
+    /// <param name="condition">The condition to negate.</param>
+    public static TxnCondition Not(TxnCondition condition)
+    {
+        ArgumentNullException.ThrowIfNull(condition);
+        return new(condition.Key, read => !condition.Holds(read));
+    }
+
+    internal bool Holds(in OperationResult read) => _holds(read);
+}
+
+/// <summary>
+/// An operation of a <see cref="Txn"/>. The factory methods throw <see cref="ArgumentException"/> for an empty key.
+/// </summary>
+public sealed class TxnOperation
+{
+    private TxnOperation(StoreKey key, Operation operation) => (Key, Operation) = (key.CopyToKey(), operation);
+
+    internal Key Key { get; }
+
+    internal Operation Operation { get; }
+
+    /// <summary>Creates an operation that reads a key. Its result is the entry, or null if the key does not exist.</summary>
+    /// <param name="key">The key.</param>
+    public static TxnOperation Get(StoreKey key) => new(key, ClientOperations.Get);
+
+    /// <summary>Creates an operation that sets the value of a key. Its result is the new entry.</summary>
+    /// <param name="key">The key.</param>
+    /// <param name="value">The value, which is copied.</param>
+    /// <param name="expiry">The expiration of the value. By default, the value never expires.</param>
+    public static TxnOperation Put(StoreKey key, StoreValue value, Expiry expiry = default) =>
+        new(key, ClientOperations.CreatePut(value, expiry));
+
+    /// <summary>Creates an operation that sets a key to a value serialized as JSON. Its result is the new entry.</summary>
+    public static TxnOperation PutJson<T>(StoreKey key, T value, JsonTypeInfo<T> type, Expiry expiry = default) =>
+        Put(key, Serialize(value, type), expiry);
+
+    /// <summary>Creates an operation that sets a key to a value serialized as JSON. Its result is the new entry.</summary>
+    [RequiresUnreferencedCode(UsesReflection), RequiresDynamicCode(UsesReflection)]
+    public static TxnOperation PutJson<T>(
+        StoreKey key,
+        T value,
+        Expiry expiry = default,
+        JsonSerializerOptions? options = null
+    ) => PutJson(key, value, GetTypeInfo<T>(options), expiry);
+
+    /// <summary>Creates an operation that deletes a key. Its result is the deleted entry, or null if there was none.</summary>
+    /// <param name="key">The key.</param>
+    public static TxnOperation Delete(StoreKey key) => new(key, ClientOperations.Delete);
+
+    /// <summary>
+    /// Creates an operation that adds to a 64-bit integer, where a missing key counts as 0. Its result is the new entry. If the
+    /// value is not an integer or the sum overflows, the whole transaction is refused.
+    /// </summary>
+    /// <param name="key">The key.</param>
+    /// <param name="delta">The amount to add, which may be negative.</param>
+    public static TxnOperation Increment(StoreKey key, long delta = 1) => new(key, Operation.Increment(delta));
+}
+
+/// <summary>The result of a <see cref="Txn"/>.</summary>
+/// <param name="Succeeded">True if all conditions held and the Then operations ran, or false if the Else operations ran.</param>
+/// <param name="Entries">The result of each operation that ran, in order. See <see cref="TxnOperation"/>.</param>
+public sealed record TxnResult(bool Succeeded, IReadOnlyList<Entry?> Entries);

@@ -1,0 +1,178 @@
+using System.Globalization;
+using System.Text.Json;
+using System.Text.Unicode;
+using Firecloud.Client.Entries;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Client.Transactions;
+
+/// <summary>
+/// Parses a transaction and formats its result in the JSON format of the command line and the HTTP API. See
+/// docs/reference/transaction-format.md.
+/// </summary>
+internal static class TxnJson
+{
+    /// <summary>The maximum number of elements in each of the three lists.</summary>
+    public const int MaxListLength = Transaction.MaxKeys;
+
+    private static readonly string[] ListNames = ["if", "then", "else"];
+    private static readonly string[] ConditionNames = ["check", "not", "key", "version", "value", "name", "fencingToken"];
+    private static readonly string[] OperationNames = ["op", "key", "value", "expiresMs", "delta"];
+
+    /// <summary>Parses a transaction. The input is read as a stream of tokens, so that invalid input costs no memory.</summary>
+    /// <param name="json">The UTF-8 text, which may start with a byte order mark.</param>
+    /// <exception cref="FormatException">The input is invalid. The message names the JSON path and the remedy.</exception>
+    public static Txn Parse(ReadOnlySpan<byte> json)
+    {
+        var reader = new Utf8JsonReader(json.StartsWith("\uFEFF"u8) ? json["\uFEFF"u8.Length..] : json);
+        var (txn, seen, path) = (new Txn(), new HashSet<string>(), "$");
+        try
+        {
+            reader.Read();
+            TxnJsonObject.RequireStart(ref reader, path);
+            while (TxnJsonObject.ReadName(ref reader, path = "$", ListNames, seen.Contains) is { } name)
+            {
+                seen.Add(name);
+                txn = name switch
+                {
+                    "if" => txn.If(ReadList(ref reader, name, ref path, ConditionNames, ToCondition)),
+                    "then" => txn.Then(ReadList(ref reader, name, ref path, OperationNames, ToOperation)),
+                    _ => txn.Else(ReadList(ref reader, name, ref path, OperationNames, ToOperation)),
+                };
+            }
+            reader.Read(); // Throws if any text follows the object.
+            return txn;
+        }
+        catch (JsonException e)
+        {
+            throw TxnJsonObject.CreateError(
+                path,
+                $"The text is not valid JSON at line {e.LineNumber + 1}, byte {e.BytePositionInLine + 1}. Specify one complete "
+                    + "object, without comments or trailing commas."
+            );
+        }
+    }
+
+    /// <summary>Writes the properties "succeeded" and "results" to the current JSON object.</summary>
+    public static void WriteResult(Utf8JsonWriter json, Txn txn, TxnResult result)
+    {
+        json.WriteBoolean("succeeded", result.Succeeded);
+        json.WriteStartArray("results");
+        foreach (var (step, entry) in txn.GetBranch(result.Succeeded).Zip(result.Entries))
+        {
+            json.WriteStartObject();
+            WriteResult(json, step.Operation, entry);
+            json.WriteEndObject();
+        }
+        json.WriteEndArray();
+    }
+
+    private static void WriteResult(Utf8JsonWriter json, Operation operation, Entry? entry)
+    {
+        if (operation.IsGet || operation.DeletesKey)
+            json.WriteBoolean("found", entry is not null);
+        if (entry is null || operation.DeletesKey)
+            return;
+        if (operation.Kind == OperationKind.Increment)
+            json.WriteNumber("number", long.Parse(entry.Value.Span, CultureInfo.InvariantCulture));
+        else if (operation.IsGet && entry.Type != EntryType.String)
+            ValueFormat.WriteJsonProperties(json, entry.StoredBytes.Span, entry.ValueKind);
+        else if (operation.IsGet && Utf8.IsValid(entry.Value.Span))
+            ValueFormat.WriteText(json, "value", entry.Value.Span);
+        else if (operation.IsGet)
+            json.WriteBase64String("valueBase64", entry.Value.Span);
+        json.WriteString("version", entry.Version.ToString());
+        if (entry.ExpiresAt is { } time)
+            json.WriteNumber("expiresAtMs", time.ToUnixTimeMilliseconds());
+    }
+
+    // The path follows the position of the reader, so that the caller can report the location of a syntax error.
+    private static List<T> ReadList<T>(
+        ref Utf8JsonReader reader,
+        string name,
+        ref string path,
+        string[] propertyNames,
+        Func<TxnJsonObject, T> convert
+    )
+    {
+        path = $"$.{name}";
+        if (!reader.Read() || reader.TokenType != JsonTokenType.StartArray)
+            throw TxnJsonObject.CreateError(
+                path,
+                "The value is not an array. Specify an array of objects, or omit the property."
+            );
+        var list = new List<T>();
+        while (reader.Read() && reader.TokenType != JsonTokenType.EndArray)
+        {
+            path = $"$.{name}[{list.Count}]";
+            if (list.Count == MaxListLength)
+                throw TxnJsonObject.CreateError(path, $"The limit is {MaxListLength} elements. Split the transaction.");
+            var element = TxnJsonObject.Read(ref reader, path, propertyNames);
+            list.Add(convert(element));
+            element.RequireAllTaken();
+        }
+        return list;
+    }
+
+    private static TxnCondition ToCondition(TxnJsonObject json)
+    {
+        var condition = json.TakeChoice("check", "exists", "absent", "version", "value", "lock") switch
+        {
+            "exists" => TxnCondition.Exists(TakeKey(json)),
+            "absent" => TxnCondition.Absent(TakeKey(json)),
+            "version" => TxnCondition.VersionEquals(TakeKey(json), TakeVersion(json)),
+            "value" => TxnCondition.ValueEquals(TakeKey(json), json.TakeBytes("value")),
+            _ => TxnCondition.LockHeld(
+                json.TakeBytes("name") is { Length: > 0 } name ? name : throw json.Fail("name", LockNames.EmptyNameError),
+                json.TakeText("fencingToken") is { Length: > 0 } token
+                    ? token
+                    : throw json.Fail("fencingToken", "The token is empty. Specify the token that the lock holder received.")
+            ),
+        };
+        return json.Take("not") switch
+        {
+            null or false => condition,
+            true => TxnCondition.Not(condition),
+            _ => throw json.Fail("not", "The value is not a Boolean. Specify true or false."),
+        };
+    }
+
+    private static TxnOperation ToOperation(TxnJsonObject json) =>
+        json.TakeChoice("op", "get", "put", "delete", "increment") switch
+        {
+            "get" => TxnOperation.Get(TakeKey(json)),
+            "put" => TxnOperation.Put(TakeKey(json), json.TakeBytes("value"), TakeExpiry(json)),
+            "delete" => TxnOperation.Delete(TakeKey(json)),
+            _ => TxnOperation.Increment(
+                TakeKey(json),
+                (json.Take("delta") ?? 1L) as long?
+                    ?? throw json.Fail("delta", "The value is not a 64-bit integer. Specify a whole number without quotes.")
+            ),
+        };
+
+    private static StoreKey TakeKey(TxnJsonObject json) =>
+        json.TakeBytes("key") switch
+        {
+            [] => throw json.Fail("key", SizeLimits.EmptyKeyError),
+            var key when ReservedKeys.Contains(key.AsSpan()) => throw json.Fail("key", ReservedKeys.Error),
+            var key => key,
+        };
+
+    private static EntryVersion TakeVersion(TxnJsonObject json) =>
+        EntryVersion.TryParse(json.TakeText("version"), out var version)
+            ? version
+            : throw json.Fail("version", "The value is not a version. Specify the version that a read returned, or \"none\".");
+
+    private static Expiry TakeExpiry(TxnJsonObject json) =>
+        json.Take("expiresMs") switch
+        {
+            null => default,
+            long ms and >= 1 and <= Expiry.MaxExpiresMs => Expiry.After(TimeSpan.FromMilliseconds(ms)),
+            byte[] text when text.AsSpan().SequenceEqual("keep"u8) => Expiry.Keep,
+            _ => throw json.Fail(
+                "expiresMs",
+                $"The value is not a valid duration. Specify 1 to {Expiry.MaxExpiresMs} milliseconds, or \"keep\"."
+            ),
+        };
+}

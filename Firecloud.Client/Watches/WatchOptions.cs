@@ -1,0 +1,52 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
+
+namespace Firecloud.Client;
+
+/// <summary>The options that control how a watch starts.</summary>
+public sealed record WatchOptions
+{
+    /// <summary>
+    /// Gets a value indicating whether the watch skips the listing of existing keys, both at the start and after a
+    /// <see cref="WatchEventKind.Gap"/>. Use this option for cache invalidation.
+    /// </summary>
+    public bool OnlyChanges { get; init; }
+
+    /// <summary>
+    /// Gets the <see cref="WatchEvent.ResumeToken"/> from which to resume, or null to start a new watch. A resumed watch delivers
+    /// the changes since that event, or a <see cref="WatchEventKind.Gap"/> if those changes are no longer available.
+    /// </summary>
+    public string? ResumeAfter { get; init; }
+
+    /// <summary>
+    /// Gets a callback that receives an error message every 6 s while no node serves the watch. If the callback throws, the watch
+    /// ends.
+    /// </summary>
+    internal Action<string>? OnStall { get; init; }
+
+    /// <summary>
+    /// Gets a value indicating whether a stall causes an event with <see cref="WatchEvent.Stall"/> instead of a call of
+    /// <see cref="OnStall"/> while another cell serves the watch. With <see cref="OnlyChanges"/>, the watch then also starts.
+    /// </summary>
+    internal bool ReportsPartialStalls { get; init; }
+
+    /// <summary>
+    /// Gets a callback that is invoked after each response from a node. A response arrives at least every 3 s, even if no key has
+    /// changed.
+    /// </summary>
+    internal Func<Task>? OnProgress { get; init; }
+
+    /// <summary>Gets the keys that a watch of a prefix may read and report, or null if the watch is not restricted.</summary>
+    internal RangeScope? Scope { get; init; }
+
+    /// <summary>
+    /// Gets a function that decides whether a changed value that is too large for a notification is read. Null reads all values.
+    /// </summary>
+    internal Func<Key, bool>? NeedsValue { get; init; }
+
+    /// <summary>Gets the number of changed keys whose values the watch reads and holds at a time.</summary>
+    internal int ReadBatchSize { get; init; } = 256;
+
+    /// <summary>An <see cref="OnStall"/> handler that ends the watch with a <see cref="FirecloudException"/>.</summary>
+    internal static void FailOnStall(string message) => throw new FirecloudRefusedException(message);
+}
