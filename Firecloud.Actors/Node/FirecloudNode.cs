@@ -16,7 +16,6 @@ using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport;
 using Firecloud.Transport.Common;
-using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Timing;
 

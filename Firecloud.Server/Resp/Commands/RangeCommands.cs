@@ -1,5 +1,4 @@
 using System.Runtime.CompilerServices;
-using Firecloud.Actors.Node;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Ranges;

@@ -3,7 +3,6 @@ using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
 using Akka.Actor;
-using Firecloud.Actors.Node;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Server.Ranges;
