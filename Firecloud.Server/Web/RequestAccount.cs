@@ -1,4 +1,3 @@
-using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Server.Limits;

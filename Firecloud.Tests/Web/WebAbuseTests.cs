@@ -6,7 +6,6 @@ using System.Net.Sockets;
 using System.Text;
 using System.Text.RegularExpressions;
 using Firecloud.Actors.Settings;
-using Firecloud.Server.Limits;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
 using Microsoft.AspNetCore.Routing;

@@ -1,7 +1,6 @@
 using System.Globalization;
 using System.Net;
 using Firecloud.Actors.Settings;
-using Firecloud.Protocol.Fairness;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Transport.Timing;
 
