@@ -93,7 +93,8 @@ internal sealed class PubSubCommand(CommandCall call, CancellationToken stop)
         });
         if (bytes > maxBytes)
             return Fail(
-                $"ERR PUBSUB matched more than {maxBytes} bytes of names (firecloud.advanced.resp.max-output). Use a narrower pattern."
+                $"ERR PUBSUB matched more than {maxBytes} bytes of names (firecloud.advanced.resp.max-output). "
+                    + "Use a narrower pattern."
             );
         return writer =>
         {

@@ -231,7 +231,8 @@ internal static class RangeCommands
     {
         var maxBytes = call.Server.Settings.MaxOutputBytes;
         if (bytes > maxBytes)
-            return $"ERR {call.Spec.Name} matched more than {maxBytes} bytes of {content} (firecloud.advanced.resp.max-output). {remedy}";
+            return $"ERR {call.Spec.Name} matched more than {maxBytes} bytes of {content} (firecloud.advanced.resp.max-output). "
+                + remedy;
         return call.Client.ChargeRetainedBytes(bytes) ? null : RespErrors.Evicted;
     }
 

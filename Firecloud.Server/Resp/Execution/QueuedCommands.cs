@@ -55,7 +55,8 @@ internal sealed class QueuedCommands(IClientContext client)
         return _calls.Count >= CommandRules.MaxArguments
                 ? $"ERR A transaction can contain at most {CommandRules.MaxArguments} commands. Split it into smaller ones."
             : _bytes > settings.MaxQueryBytes
-                ? $"ERR A transaction can contain at most {settings.MaxQueryBytes} bytes (firecloud.advanced.resp.max-query-buffer)."
+                ? $"ERR A transaction can contain at most {settings.MaxQueryBytes} bytes "
+                    + "(firecloud.advanced.resp.max-query-buffer)."
             : null;
     }
 

@@ -41,7 +41,8 @@ internal sealed class RespPipeline : Pipeline
         OperationResult.Refused(
             RefusalCode.BadRequest,
             $"The command would {verb} at least {bytes} bytes of values, but the limit per client is "
-                + $"{server.Settings.MaxOutputBytes} (firecloud.advanced.resp.max-output). Nothing was written. Use fewer keys at a time."
+                + $"{server.Settings.MaxOutputBytes} (firecloud.advanced.resp.max-output). "
+                + "Nothing was written. Use fewer keys at a time."
         );
 
     /// <summary>Runs the commands, and sets the responses of the first <see cref="Pipeline.CompletedCount"/>.</summary>
