@@ -1,4 +1,3 @@
-using Firecloud.Client;
 using Firecloud.Client.Keys;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;
