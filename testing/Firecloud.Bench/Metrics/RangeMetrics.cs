@@ -14,7 +14,7 @@ internal static class RangeMetrics
 
     private const int WatchesPerRun = 20;
 
-    /// <summary>Creates a metric that first grows the store from <paramref name="loadedKeys"/> keys to the given number.</summary>
+    /// <summary>Creates a metric that first grows the store from <paramref name="loadedKeys"/> to the given size.</summary>
     public static Metric Create(Contender contender, int keys, int loadedKeys = 0)
     {
         var metric = Metric.Create<IRangeStore>($"{Spread.Format(keys)} keys", contender, async (store, time) =>

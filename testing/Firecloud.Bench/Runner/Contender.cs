@@ -1,6 +1,6 @@
 namespace Firecloud.Bench.Runner;
 
-/// <summary>A cluster to measure, or one way to access such a cluster. <see cref="StoreManager"/> starts it on first use.</summary>
+/// <summary>A cluster to measure, or one way to access a cluster. <see cref="StoreManager"/> starts it on first use.</summary>
 /// <param name="title">The display name.</param>
 /// <param name="startAsync">A function that starts the contender and returns the object that its metrics receive.</param>
 internal sealed class Contender(string title, Func<StoreManager, Task<IAsyncDisposable>> startAsync)

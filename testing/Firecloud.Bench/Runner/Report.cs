@@ -25,7 +25,8 @@ internal sealed class Report(IReadOnlyList<Row> rows, IReadOnlyDictionary<Metric
     public bool HasPassed => !rows.Any(row => Judge(row) is Verdict.Missed or Verdict.Invalid);
 
     public string Summary =>
-        $"Targets and checks met: {rows.Count(row => Judge(row) == Verdict.Met)} of {rows.Count(row => (row.Min ?? row.Max) is not null)}.";
+        $"Targets and checks met: {rows.Count(row => Judge(row) == Verdict.Met)} "
+        + $"of {rows.Count(row => (row.Min ?? row.Max) is not null)}.";
 
     /// <summary>Returns the median and range of a quantity, or null if it was not measured or a run was invalid.</summary>
     public Spread? Summarize(Series series) => GetValues(series) is { } values ? Spread.FromValues(values) : null;
