@@ -14,79 +14,16 @@ public partial class RepositoryConventionTests
 
     private static readonly string Root = Command.Root;
 
-    // Each entry has a banned pattern, the paths in which it is banned, and the alternative to use.
-    private static readonly (string Banned, string Where, string Instead)[] Bans =
-    [
-        (
-            @"using System\.(Net|IO(?!\.Hashing)|Threading|Timers)\b",
-            "Firecloud.Protocol/",
-            "the state machine's inputs, because sockets, files and timers belong to the hosting actor"
-        ),
-        (
-            @"\b(DateTime|DateTimeOffset|TimeProvider|Stopwatch)\b|Environment\.Tick",
-            "Firecloud.Protocol/",
-            "the nowMs argument of OnTick"
-        ),
-        (
-            @"Random\.Shared|new Random\(|RandomNumberGenerator|Guid\.NewGuid",
-            "Firecloud.Protocol/",
-            "the Random passed to the constructor, so that a seed reproduces a run"
-        ),
-        (
-            @"\b(Thread|Timer|Monitor|Interlocked)\b|\block \(|Task\.(Run|Delay)|\bawait\b",
-            "Firecloud.Protocol/",
-            "synchronous code without locks, because a state machine runs on a single thread"
-        ),
-        (
-            @"Environment\.TickCount|\bDateTime(Offset)?\.(UtcNow|Now|Today)\b",
-            "(Firecloud.(?!Transport/Timing/Clocks.cs)(Transport|Storage|Actors|Client|Server|Host)|integrations)/",
-            "the TimeProvider of the node, client or server, so that tests can run on virtual time"
-        ),
-        (@"using (Akka|System\.Net)", "Firecloud.Storage/", "plain .NET types, because only the replica actor calls the store"),
-        // Thread.Sleep is allowed in the transport project, because its dedicated threads may block.
-        (
-            @"Thread\.Sleep",
-            "(Firecloud.(Storage|Actors|Client|Server|Host)|integrations)/",
-            "a timer of the actor, or await Task.Delay"
-        ),
-        (
-            @"Newtonsoft|BinaryFormatter",
-            "(Firecloud.(Protocol|Transport|Storage|Actors|Client|Server|Host)|integrations)/",
-            "Wire/Codec, or System.Text.Json with a generated context"
-        ),
-        (
-            @"\.Result;|\.GetAwaiter\(\)\.GetResult\(\)",
-            "Firecloud.(Protocol|Storage|Actors|Client)/",
-            "await, or PipeTo in an actor"
-        ),
-    ];
-
-    public static TheoryData<string, string, string> AllBans
-    {
-        get
-        {
-            var data = new TheoryData<string, string, string>();
-            foreach (var (banned, where, alternative) in Bans)
-                data.Add(banned, where, alternative);
-            return data;
-        }
-    }
-
-    [Theory, MemberData(nameof(AllBans))]
-    public void Source_files_do_not_use_APIs_that_are_banned_in_their_project(string banned, string where, string alternative)
-    {
-        var checkedFiles = 0;
-        foreach (var (path, lines) in Sources().Where(s => Regex.IsMatch(s.Path, "^" + where)))
-        {
-            checkedFiles++;
-            for (var i = 0; i < lines.Length; i++)
-            {
-                var code = StripComment(lines[i]);
-                Assert.False(Regex.IsMatch(code, banned), $"{path}:{i + 1}: {code.Trim()}\nUse {alternative}.");
-            }
-        }
-        Assert.True(checkedFiles > 0, $"No source file matches the path pattern {where}.");
-    }
+    // The lists in .config/banned-apis cannot ban keywords.
+    [Fact]
+    public void Protocol_neither_locks_nor_awaits_because_a_state_machine_runs_on_a_single_thread() =>
+        Assert.Empty(
+            Sources()
+                .Where(s => s.Path.StartsWith("Firecloud.Protocol/", StringComparison.Ordinal))
+                .SelectMany(s =>
+                    s.Lines.Where(l => Regex.IsMatch(StripComment(l), @"\block \(|\bawait\b")).Select(l => $"{s.Path}: {l}")
+                )
+        );
 
     // The generated ToString of a record prints all properties. A computed property of the record's own type therefore causes a
     // stack overflow, which terminates the process as soon as the record is logged.
@@ -182,7 +119,6 @@ public partial class RepositoryConventionTests
         Assert.All(files, file => Assert.Contains($"| `{file}` |", document, StringComparison.Ordinal));
     }
 
-    // Removes a line's comment, because comments may mention banned APIs.
     private static string StripComment(string line)
     {
         var comment = line.IndexOf("//", StringComparison.Ordinal);

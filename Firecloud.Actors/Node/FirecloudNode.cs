@@ -82,10 +82,12 @@ public sealed class FirecloudNode : IExtension, IStore
         // Wait until the coordinator exists, so that all requests go directly to its mailbox and keep their order. The actor
         // reference remains valid if the coordinator restarts.
         var created = coordinatorCreated.Task;
+#pragma warning disable RS0030 // The task has completed.
         _coordinator =
             Task.WaitAny([created], StartTimeout) == 0 && created.IsCompletedSuccessfully
                 ? created.Result
                 : throw CreateStartFailure(created.Exception?.InnerException);
+#pragma warning restore RS0030
         new LocalNode(this, () => [Address, .. Configuration.Members]).Register(system);
     }
 

@@ -147,7 +147,7 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
 
     /// <summary>
     /// Gets or sets the time at which the host of the gateway received the request, as a
-    /// <see cref="System.Diagnostics.Stopwatch.GetTimestamp"/> value.
+    /// <c>Stopwatch.GetTimestamp</c> value.
     /// </summary>
     internal long ReceivedTimestamp { get; set; }
 

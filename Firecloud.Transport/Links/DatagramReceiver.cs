@@ -104,7 +104,9 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
     private void PauseAfterError()
     {
         if (!socket.IsClosed)
+#pragma warning disable RS0030 // The receiver has a dedicated thread.
             Thread.Sleep(1);
+#pragma warning restore RS0030
     }
 
     private void ProcessSafely(Span<byte> datagram, SocketAddress from)

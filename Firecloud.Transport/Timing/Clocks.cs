@@ -17,8 +17,10 @@ internal static class Clocks
     /// Actors call this method for every message. For the system clock it therefore reads the tick count, which is coarser and
     /// cheaper than the high-resolution timestamp.
     /// </remarks>
+#pragma warning disable RS0030 // This method is the replacement.
     public static long MonotonicMs(this TimeProvider time) =>
         time == TimeProvider.System ? Environment.TickCount64 : time.GetTimestamp() / (time.TimestampFrequency / 1000);
+#pragma warning restore RS0030
 
     /// <summary>Returns the wall-clock time in milliseconds since the Unix epoch.</summary>
     public static long UnixMs(this TimeProvider time) => time.GetUtcNow().ToUnixTimeMilliseconds();
