@@ -42,8 +42,7 @@ internal class AtMostOnceRules
 
     /// <summary>
     /// Returns true if a requested ballot is not too far above the highest known ballot. Clients may raise the round only by a
-    /// bounded amount, because they could otherwise exhaust the round numbers. Members have a much higher limit. Mutation tests
-    /// cover this rule with the mutant UnboundedBallotJump.
+    /// bounded amount, because they could otherwise exhaust the round numbers. Members have a much higher limit.
     /// </summary>
     public virtual bool IsWithinJumpLimit(Ballot requested, Ballot seen, bool isTrusted)
     {

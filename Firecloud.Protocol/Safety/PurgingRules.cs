@@ -23,8 +23,7 @@ internal class PurgingRules
 
     /// <summary>
     /// Returns true if a tombstone can be purged, which requires every member to have accepted it. A member without the tombstone
-    /// could restore the old value. Mutation tests cover this rule with the mutants PurgeTombstoneAfterQuorum and
-    /// PurgeUnacceptedTombstone.
+    /// could restore the old value. Mutation tests cover this rule with the mutant PurgeTombstoneAfterQuorum.
     /// </summary>
     public virtual bool CanPurge(Votes votes, MemberSet accepted) => accepted == votes.AllMembers;
 

@@ -11,7 +11,7 @@ public sealed class MutantTests
     public static TheoryData<string> Scripted => [.. Scripts.ByName.Keys];
 
     public static TheoryData<string> Unpatched =>
-        [.. Mutant.All.Where(mutant => !mutant.IsPatched).Select(mutant => mutant.Name)];
+        [.. Mutant.All.Where(m => !m.IsPatched && m.UnitTest is null).Select(mutant => mutant.Name)];
 
     [Theory, MemberData(nameof(Scripted))]
     public void Scripted_schedule_has_no_violation_when_the_protocol_is_unmodified(string script)

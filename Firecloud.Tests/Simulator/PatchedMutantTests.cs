@@ -22,7 +22,8 @@ public sealed class PatchedMutantTests
     }
 
     [Fact]
-    public void Every_unit_test_that_a_mutant_names_exists() => Assert.All(PatchedMutants.UnitTested, mutant => GetTest(mutant));
+    public void Every_unit_test_that_a_mutant_names_exists() =>
+        Assert.All(Mutant.All.Where(mutant => mutant.UnitTest is not null), mutant => GetTest(mutant));
 
     // Otherwise, one misplaced patch could make every mutant appear to be detected.
     [Fact, Trait("Category", "Soak")]

@@ -1,5 +1,4 @@
 // The mutants of the rules with which range reads and watches cover the shards of several cells.
-using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Simulation;
 

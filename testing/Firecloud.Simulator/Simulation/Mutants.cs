@@ -125,6 +125,11 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         .. MoveMutants.All,
         .. PatchedMutants.SeveralCells,
         .. PatchedMutants.UnitTested,
+        new("SuppressGapEvent", () => new Rules { Watches = new SuppressGapEvent() })
+        {
+            PreferredSwarm = WatchSwarms.Watching,
+            UnitTest = "Watch_reports_missed_changes_if_only_a_minority_of_members_has_complete_change_logs",
+        },
     ];
 
     /// <summary>
@@ -139,7 +144,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
     /// <summary>Gets the fault that the patches introduce.</summary>
     public string? Description { get; init; }
 
-    /// <summary>Gets the name of the test that detects a patched mutant if the simulator cannot.</summary>
+    /// <summary>Gets the name of the test that detects this mutant if the simulator cannot.</summary>
     public string? UnitTest { get; init; }
 
     public bool IsPatched => Patches.Count > 0;
