@@ -183,8 +183,10 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
             _idleChannels.Add(channel);
             TrimChannels();
         }
+#pragma warning disable RS0030 // The task has completed.
         var message = Codec.AnyCluster.DecodeOrNull(frame.Result.Bytes.Span);
         frame.Result.Release();
+#pragma warning restore RS0030
         if (message is RangeResponse response)
             return response;
         var error = $"{channel.Node} sent an unexpected response. Check that the node runs a compatible version.";
@@ -203,7 +205,9 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
                 return channel;
             }
         }
+#pragma warning disable RS0030 // The actor system has started, because a node is known.
         return new ReplyChannel((ExtendedActorSystem)connection.SystemTask.Result, options.NodeSystemName, node);
+#pragma warning restore RS0030
     }
 
     private void TrimChannels()

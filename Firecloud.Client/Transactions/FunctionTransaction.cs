@@ -128,9 +128,11 @@ internal sealed class FunctionTransaction(TransactionCall call, Dictionary<Key, 
     }
 
     // A read that has not succeeded returned no value, so the function's result cannot depend on the key.
+#pragma warning disable RS0030 // The task has completed.
     private bool HasCurrentRead(TransactionKey key) =>
         _keys.GetValueOrDefault(key.Key)?.Read is not { IsCompletedSuccessfully: true } done
         || done.Result.Version == key.Read.Version;
+#pragma warning restore RS0030
 
     private bool UsesOnly(IReadOnlyList<TransactionKey> keys) =>
         keys.Count(key => _keys.TryGetValue(key.Key, out var use) && (key.MayWrite || use.Writes.Count == 0)) == _keys.Count;
