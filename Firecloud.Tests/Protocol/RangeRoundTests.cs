@@ -6,6 +6,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
+using Firecloud.Simulator.Simulation;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
@@ -73,7 +74,7 @@ public class RangeRoundTests
 
         // The scan must report the key's value as undetermined, so that the caller reads the key separately.
         Assert.False(Run(Rules.Protocol).IsDecided);
-        var mutantResult = Run(new Rules { Quorums = new ScanWithoutQuorumAgreement() });
+        var mutantResult = Run(new Rules { Quorums = new MutantRules.ScanWithoutQuorumAgreement() });
         Assert.Equal((true, "v"), (mutantResult.IsDecided, Make.Text(mutantResult.Value)));
     }
 
@@ -136,7 +137,7 @@ public class RangeRoundTests
         for (var seed = 0; seed < 400; seed++)
             Assert.True(IsScanResultValid(seed, Rules.Protocol), $"seed {seed}");
         Assert.Contains(Enumerable.Range(0, 400), seed =>
-            !IsScanResultValid(seed, new Rules { Quorums = new ScanWithoutQuorumAgreement() })
+            !IsScanResultValid(seed, new Rules { Quorums = new MutantRules.ScanWithoutQuorumAgreement() })
         );
     }
 
@@ -197,13 +198,6 @@ public class RangeRoundTests
             };
             return now == before || concurrentValues[key].Contains(now);
         });
-    }
-
-    // A deliberately faulty rule, with which a scan returns a record even if no quorum has accepted it. The tests use it to show
-    // that the quorum check is necessary.
-    private sealed class ScanWithoutQuorumAgreement : QuorumRules
-    {
-        public override bool ScanProvesChosen(Votes votes, MemberSet acceptors) => true;
     }
 
     private sealed class ScanHarness

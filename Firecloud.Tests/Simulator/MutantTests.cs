@@ -2,6 +2,7 @@
 // have scripted schedules, and the others are detected by random schedules. PatchedMutantTests covers those with patches.
 using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Simulation;
+using Firecloud.TestSupport.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Simulator;
@@ -64,10 +65,7 @@ public sealed class MutantTests
 
     [Fact]
     public void Reference_page_matches_the_code() =>
-        Assert.True(
-            File.ReadAllText(ReferencePage.FilePath) == ReferencePage.Generate(),
-            $"{ReferencePage.FilePath} is outdated. Run scripts/sim.sh --update."
-        );
+        GeneratedPage.AssertCurrent(ReferencePage.FilePath, ReferencePage.Generate());
 
     [Fact]
     public void Every_scripted_simulation_is_named_after_the_injected_protocol_bug_that_it_exposes() =>

@@ -267,6 +267,13 @@ internal static class MutantRules
         public override bool CanTransitionTo(ConfigurationRecord record, Votes votes) => true;
     }
 
+    // A deliberately faulty rule, with which a scan returns a record even if no quorum has accepted it. The tests use it to show
+    // that the quorum check is necessary.
+    internal sealed class ScanWithoutQuorumAgreement : QuorumRules
+    {
+        public override bool ScanProvesChosen(Votes votes, MemberSet acceptors) => true;
+    }
+
     internal sealed class RangeReturnsUndecidedKey : RangeRules
     {
         public override bool IsUndecided(in MergedKey key) => false;

@@ -125,6 +125,11 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         .. MoveMutants.All,
         .. PatchedMutants.SeveralCells,
         .. PatchedMutants.UnitTested,
+        new("ScanWithoutQuorumAgreement", () => new Rules { Quorums = new ScanWithoutQuorumAgreement() })
+        {
+            PreferredSwarm = RangeSwarms.DivergentPages,
+            UnitTest = "Scan_does_not_resurrect_a_deleted_key_when_one_member_returns_stale_results",
+        },
         new("SuppressGapEvent", () => new Rules { Watches = new SuppressGapEvent() })
         {
             PreferredSwarm = WatchSwarms.Watching,
