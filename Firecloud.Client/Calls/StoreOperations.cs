@@ -92,8 +92,10 @@ internal sealed class StoreOperations
     /// <exception cref="ObjectDisposedException">The instance is closed.</exception>
     public void ThrowIfClosed()
     {
+#pragma warning disable CA1513 // The error names the public type, which is in a higher layer.
         if (!IsOpen)
             throw new ObjectDisposedException("Firecloud.Client.FirecloudClient");
+#pragma warning restore CA1513
     }
 
     /// <inheritdoc cref="CallDispatcher.CallAsync"/>
