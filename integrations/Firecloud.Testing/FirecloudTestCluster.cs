@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using System.Net.Sockets;
 using Firecloud.Client;
-using Firecloud.Client.Connections;
 using Firecloud.Protocol.Model;
 using Microsoft.Extensions.Logging.Abstractions;
 
