@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 using System.Runtime.Versioning;
-using Firecloud.Host.Jobs;
+using Firecloud.Host.Shell;
 
 namespace Firecloud.Host;
 

@@ -4,7 +4,11 @@ using System.CommandLine;
 using System.CommandLine.Invocation;
 using Firecloud.Host;
 using Firecloud.Host.Commands;
-using Firecloud.Host.Shared;
+using Firecloud.Host.Commands.Cluster;
+using Firecloud.Host.Commands.Data;
+using Firecloud.Host.Commands.Node;
+using Firecloud.Host.Options;
+using Firecloud.Host.Shell;
 
 var root = CommandTree.Create();
 ParseResult parsed;

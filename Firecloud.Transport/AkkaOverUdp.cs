@@ -3,7 +3,7 @@ using Akka.Actor.Setup;
 using Akka.Configuration;
 using Akka.Event;
 using Akka.Remote;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport;
 

@@ -2,7 +2,7 @@ using System.Runtime.Serialization;
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Serialization;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Transport;

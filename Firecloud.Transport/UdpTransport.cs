@@ -14,7 +14,7 @@ using Akka.Configuration;
 using Akka.Event;
 using Akka.Remote;
 using Akka.Remote.Transport;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Links;
 using Firecloud.Transport.Management;

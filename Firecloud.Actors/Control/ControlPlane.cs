@@ -6,7 +6,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Actors.Control;
 

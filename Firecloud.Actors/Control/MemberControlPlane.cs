@@ -1,6 +1,6 @@
 using Akka;
 using Akka.Actor;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Actors.Control;

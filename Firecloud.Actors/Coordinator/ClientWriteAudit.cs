@@ -1,6 +1,6 @@
 using Akka.Actor;
 using Akka.Event;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Access;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;

@@ -6,8 +6,9 @@
 using System.Diagnostics;
 using Akka.Actor;
 using Akka.Event;
+using Firecloud.Actors.Access;
+using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -16,9 +17,9 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport.Common;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Coordinator;

@@ -1,7 +1,7 @@
 // Limits the number of client bytes that the coordinator processes between two flushes. Without a limit, a burst from one client
 // could keep the coordinator busy for minutes and delay the responses from other members.
 using Akka.Actor;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Access;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Transport.Remoting;
 

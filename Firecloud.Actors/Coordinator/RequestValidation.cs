@@ -1,4 +1,4 @@
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Access;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;

@@ -1,8 +1,8 @@
 using System.Globalization;
 using System.Text;
 using Akka.Event;
+using Firecloud.Actors.Access;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Actors.Master;

@@ -2,8 +2,9 @@
 // therefore breaks ties.
 using Akka.Actor;
 using Akka.Event;
+using Firecloud.Actors.Access;
+using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

@@ -1,7 +1,7 @@
 // This class hosts the Reconfigurator state machine and delivers its output. Reads and writes go to the local gateway, and page
 // requests go to the replicas. Each committed configuration is broadcast to all members.
 using Akka.Actor;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
@@ -9,7 +9,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Logs;
 using Firecloud.Transport.Timing;
 

@@ -3,8 +3,8 @@ using Akka.Configuration;
 using Akka.Event;
 using Firecloud.Actors.Control;
 using Firecloud.Actors.Master;
+using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -15,7 +15,7 @@ using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Timing;
 

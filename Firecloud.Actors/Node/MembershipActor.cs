@@ -1,8 +1,8 @@
 // This actor hosts the ClusterBootstrap and ReachabilityView state machines.
 using Akka.Actor;
 using Akka.Event;
+using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

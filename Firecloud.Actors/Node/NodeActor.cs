@@ -6,7 +6,7 @@ using Akka.Event;
 using Firecloud.Actors.Coordinator;
 using Firecloud.Actors.Master;
 using Firecloud.Actors.Replica;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Watch;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

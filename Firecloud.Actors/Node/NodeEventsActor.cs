@@ -1,5 +1,5 @@
 using Akka.Actor;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Actors.Node;

@@ -1,5 +1,6 @@
 using Akka.Actor;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Access;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.PubSub;

@@ -1,5 +1,5 @@
 using Akka.Actor;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;

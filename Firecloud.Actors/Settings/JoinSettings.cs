@@ -1,5 +1,5 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;

@@ -1,7 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using Akka.Configuration;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;

@@ -7,7 +7,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Actors.Spare;
 

@@ -4,8 +4,8 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
-using Firecloud.Transport.Common;
 using Firecloud.Transport.Logs;
+using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Calls;

@@ -4,7 +4,7 @@ using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Client.Connections;
 

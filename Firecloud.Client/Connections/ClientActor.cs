@@ -10,9 +10,9 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
-using Firecloud.Transport.Common;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Connections;

@@ -6,8 +6,9 @@ using Akka.Configuration;
 using Akka.Event;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Management;
+using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 

@@ -1,5 +1,5 @@
 using System.Globalization;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Client.Connections;
 

@@ -1,5 +1,5 @@
 using Firecloud.Protocol.Gateways;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Runtime;
 using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Client;

@@ -2,6 +2,9 @@ using System.CommandLine;
 using System.CommandLine.Help;
 using System.Globalization;
 using System.Numerics;
+using Firecloud.Host.Commands.Data;
+using Firecloud.Host.Commands.Node;
+using Firecloud.Host.Options;
 
 namespace Firecloud.Host.Commands;
 

@@ -1,4 +1,9 @@
 using System.CommandLine;
+using Firecloud.Host.Commands.Backups;
+using Firecloud.Host.Commands.Cluster;
+using Firecloud.Host.Commands.Data;
+using Firecloud.Host.Commands.Node;
+using Firecloud.Host.Options;
 
 namespace Firecloud.Host.Commands;
 
@@ -12,7 +17,19 @@ internal static class CommandTree
         Command[] commands =
         [
             ServeCommand.Create(),
-            .. ClientCommands.CreateAll(),
+            .. KeyCommands.CreateAll(),
+            StatusCommand.Create(ClientCommands.NodesOption, ClientCommands.JsonOption, ClientCommands.TimeoutOption),
+            TxnCommand.Create(ClientCommands.JsonOption),
+            ScanCommand.Create(ClientCommands.JsonOption),
+            DeletePrefixCommand.Create(ClientCommands.JsonOption),
+            WatchCommand.Create(ClientCommands.JsonOption),
+            LockCommand.Create(),
+            .. LockAdminCommands.CreateAll(ClientCommands.JsonOption),
+            LoadCommand.Create(),
+            DoctorCommand.Create(ClientCommands.NodesOption, ClientCommands.JsonOption),
+            .. BackupCommands.CreateAll(ClientCommands.NodesOption, ClientCommands.JsonOption),
+            .. MemberCommands.CreateAll(ClientCommands.NodesOption, ClientCommands.JsonOption),
+            CellCommands.Create(ClientCommands.NodesOption, ClientCommands.JsonOption),
             .. AdminCommands.CreateAll(),
             InitCommand.Create(),
             ConfigCommand.Create(),

@@ -1,5 +1,6 @@
 using System.CommandLine;
-using Firecloud.Host.Shared;
+using Firecloud.Host.Options;
+using Firecloud.Host.Shell;
 
 namespace Firecloud.Host.Commands;
 

@@ -1,6 +1,6 @@
 using System.CommandLine;
 using Firecloud.Actors.Settings;
-using Firecloud.Host.Shared;
+using Firecloud.Host.Shell;
 
 namespace Firecloud.Host.Commands;
 

@@ -1,7 +1,7 @@
 using System.Text.Json;
 using Firecloud.Client;
 using Firecloud.Protocol.Cluster;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Doctor;

@@ -5,7 +5,7 @@ using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Storage;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 

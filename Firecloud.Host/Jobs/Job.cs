@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using System.ComponentModel;
-using Firecloud.Host.Shared;
+using Firecloud.Host.Shell;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Jobs;

@@ -1,5 +1,6 @@
 using System.ComponentModel;
 using System.Text;
+using Firecloud.Host.Shell;
 using Microsoft.Win32.SafeHandles;
 
 namespace Firecloud.Host.Jobs;

@@ -1,7 +1,7 @@
 using System.Globalization;
 using Akka.Configuration;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Host.Settings;
 

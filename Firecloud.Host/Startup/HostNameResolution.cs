@@ -1,5 +1,5 @@
 using System.Net.Sockets;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Host.Startup;

@@ -1,5 +1,5 @@
 using Firecloud.Lab.Cells;
-using Firecloud.Lab.Runs;
+using Firecloud.Lab.Faults;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 

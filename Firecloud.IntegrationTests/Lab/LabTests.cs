@@ -1,3 +1,4 @@
+using Firecloud.Lab.Faults;
 using Firecloud.Lab.Report;
 using Firecloud.Lab.Runs;
 using Firecloud.TestSupport.Network;

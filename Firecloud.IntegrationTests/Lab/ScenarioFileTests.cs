@@ -1,5 +1,5 @@
 using Firecloud.Lab;
-using Firecloud.Lab.Runs;
+using Firecloud.Lab.Faults;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 

@@ -1,4 +1,5 @@
 using System.Xml.Linq;
+using Firecloud.Lab.Faults;
 using Firecloud.Lab.Report;
 using Firecloud.Lab.Runs;
 using Xunit;

@@ -1,7 +1,7 @@
 using System.Globalization;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Host.Commands;
+using Firecloud.Host.Commands.Backups;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.TestSupport.Processes;

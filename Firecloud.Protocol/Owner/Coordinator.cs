@@ -4,6 +4,7 @@
 //
 // Inputs only add messages to outboxes. The hosting actor calls Flush after each batch of inputs and sends the result. This
 // combines messages into few frames under load, and lets an idle node respond without waiting for a timer.
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

@@ -14,7 +14,6 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;
-using Firecloud.Protocol.Watch;
 
 namespace Firecloud.Protocol.Ranges;
 

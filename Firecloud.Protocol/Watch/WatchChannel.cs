@@ -1,6 +1,6 @@
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 
 namespace Firecloud.Protocol.Watch;
 

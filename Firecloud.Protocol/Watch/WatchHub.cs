@@ -11,9 +11,9 @@
 //
 // Watch requests and log pages may be delayed, duplicated or lost, but each get has exactly one result. The hosting actor drains
 // the output lists after each input.
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 

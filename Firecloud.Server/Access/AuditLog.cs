@@ -1,8 +1,8 @@
 using System.Net;
 using System.Text;
 using Akka.Event;
+using Firecloud.Actors.Access;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Server.Limits;
 using Firecloud.Transport.Logs;
 

@@ -1,8 +1,8 @@
 using System.Text.Json;
 using Akka.Actor;
+using Firecloud.Actors.Access;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Cluster;

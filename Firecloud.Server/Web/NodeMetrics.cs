@@ -3,7 +3,7 @@
 using System.Diagnostics.Metrics;
 using Akka.Actor;
 using Firecloud.Actors.Node;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;

@@ -1,7 +1,7 @@
 using System.Net;
+using Firecloud.Actors.Access;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Client.Transactions;

@@ -6,7 +6,7 @@ using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Client.Entries;
 using Firecloud.Client.Watches;
-using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Watch;
 using Firecloud.Server.Access;

@@ -7,7 +7,7 @@ using Akka.Actor;
 using Akka.Configuration;
 using Akka.Event;
 using Firecloud.Actors.Node;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Runtime;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Server.Access;

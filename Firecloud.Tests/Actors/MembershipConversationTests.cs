@@ -1,7 +1,7 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Node;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Messages;
 using Firecloud.Transport.Management;
 using Xunit;

@@ -1,7 +1,7 @@
 using System.Reflection;
 using Akka.Actor;
 using Firecloud.Actors.Replica;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;

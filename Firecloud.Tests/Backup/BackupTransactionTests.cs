@@ -1,8 +1,8 @@
 // Tests that a backup of a running cluster contains no partial transaction (docs/internals/backups.md).
 using System.Globalization;
 using System.Text;
+using Firecloud.Actors.Access;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Messages;

@@ -1,5 +1,5 @@
+using Firecloud.Actors.Access;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;

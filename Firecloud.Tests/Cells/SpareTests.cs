@@ -1,7 +1,8 @@
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Spare;
-using Firecloud.Host.Commands;
+using Firecloud.Host.Commands.Node;
+using Firecloud.Host.Options;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;

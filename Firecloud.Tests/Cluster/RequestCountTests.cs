@@ -3,7 +3,7 @@ using System.Diagnostics.Metrics;
 using System.Globalization;
 using System.Text.RegularExpressions;
 using Firecloud.Actors.Coordinator;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Runtime;
 using Firecloud.Client;
 using Firecloud.Host.Startup;
 using Firecloud.Protocol.Cluster;

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.CommandLine.Help;
 using Firecloud.Host.Commands;
+using Firecloud.Host.Options;
 using Xunit;
 
 namespace Firecloud.Tests.Commands;

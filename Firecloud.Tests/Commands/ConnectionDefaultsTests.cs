@@ -1,6 +1,7 @@
 using System.CommandLine;
 using Firecloud.Client;
 using Firecloud.Host.Commands;
+using Firecloud.Host.Options;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Settings;
 using Xunit;

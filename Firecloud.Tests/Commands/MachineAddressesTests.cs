@@ -1,5 +1,5 @@
 using Akka.Configuration;
-using Firecloud.Host.Commands;
+using Firecloud.Host.Commands.Node;
 using Xunit;
 
 namespace Firecloud.Tests.Commands;

@@ -1,4 +1,4 @@
-using Firecloud.Host.Commands;
+using Firecloud.Host.Commands.Cluster;
 using Firecloud.Host.Doctor;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;

@@ -1,4 +1,4 @@
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Runtime;
 using Xunit;
 
 namespace Firecloud.Tests.Node;

@@ -1,8 +1,8 @@
 using Akka.Actor;
+using Firecloud.Actors.Access;
 using Firecloud.Actors.Coordinator;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
-using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Transport.Remoting;
 using Xunit;
 

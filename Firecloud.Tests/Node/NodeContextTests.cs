@@ -1,7 +1,7 @@
 using Akka.Configuration;
 using Akka.Event;
+using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Xunit;
 
 namespace Firecloud.Tests.Node;

@@ -1,5 +1,6 @@
 // Tests how a coordinator validates requests from untrusted clients, so that a malicious client cannot harm other clients. See
 // docs/internals/protocol.md.
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

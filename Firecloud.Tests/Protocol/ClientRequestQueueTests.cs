@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Owner;
 using Firecloud.TestSupport.Data;

@@ -1,5 +1,6 @@
 // Tests request ordering, forwarding and batching in the Coordinator, both alone and in an in-memory cluster of four
 // coordinators.
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

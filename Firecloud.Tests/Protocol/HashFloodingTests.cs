@@ -4,6 +4,7 @@
 // the following eight bytes do not affect the hash.
 using System.Buffers.Binary;
 using System.Reflection;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;

@@ -6,7 +6,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
-using Firecloud.Simulator.Simulation;
+using Firecloud.Simulator.Mutation;
 using Firecloud.TestSupport.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;

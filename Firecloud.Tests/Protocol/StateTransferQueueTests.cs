@@ -3,7 +3,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
-using Firecloud.Simulator.Simulation;
+using Firecloud.Simulator.Engine;
 using Firecloud.TestSupport.Data;
 using Xunit;
 

@@ -1,5 +1,6 @@
 // Runs the coordinators and replicas of one cluster in virtual time, to expose faults that appear only in long runs or with slow
 // responses. Messages are never lost or reordered.
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

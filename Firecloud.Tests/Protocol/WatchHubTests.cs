@@ -1,13 +1,13 @@
 // Tests the resource limits of the watch hub and edge cases that random simulations rarely reach. Some tests also disable a
 // safety rule to show that the rule is necessary.
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Watch;
-using Firecloud.Simulator.Simulation;
+using Firecloud.Simulator.Mutation;
 using Firecloud.Tests.Wire;
 using Firecloud.TestSupport.Data;
 using Xunit;

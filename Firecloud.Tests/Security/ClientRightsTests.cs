@@ -1,12 +1,14 @@
 using System.Text;
 using Akka.Actor;
 using Akka.Event;
+using Firecloud.Actors.Access;
 using Firecloud.Actors.Coordinator;
 using Firecloud.Actors.Node;
+using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;

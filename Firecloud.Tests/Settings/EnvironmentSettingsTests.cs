@@ -1,6 +1,6 @@
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
-using Firecloud.Host.Commands;
+using Firecloud.Host.Commands.Node;
 using Firecloud.Host.Settings;
 using Xunit;
 

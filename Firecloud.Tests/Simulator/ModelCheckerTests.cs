@@ -1,7 +1,7 @@
 // Tests that the model checker finds no violation in the correct protocol, and that it detects deliberately broken protocol
 // variants (mutants). Each search covers a small, bounded configuration (a scope).
 using Firecloud.Simulator.ModelChecker;
-using Firecloud.Simulator.Simulation;
+using Firecloud.Simulator.Mutation;
 using Xunit;
 
 namespace Firecloud.Tests.Simulator;

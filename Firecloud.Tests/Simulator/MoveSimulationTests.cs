@@ -1,6 +1,6 @@
 // Runs the simulator with several cells and fixed seeds. MutantTests covers the mutants of these runs.
-using Firecloud.Simulator.Cells;
-using Firecloud.Simulator.Simulation;
+using Firecloud.Simulator.Engine;
+using Firecloud.Simulator.Options;
 using Xunit;
 
 namespace Firecloud.Tests.Simulator;

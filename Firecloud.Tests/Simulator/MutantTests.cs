@@ -1,7 +1,11 @@
 // Tests that the simulator detects every mutant, which is a protocol variant with one rule disabled. Mutants that fail rarely
 // have scripted schedules, and the others are detected by random schedules. PatchedMutantTests covers those with patches.
 using Firecloud.Protocol.Safety;
-using Firecloud.Simulator.Simulation;
+using Firecloud.Simulator;
+using Firecloud.Simulator.Engine;
+using Firecloud.Simulator.Mutation;
+using Firecloud.Simulator.Options;
+using Firecloud.Simulator.Schedules;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 

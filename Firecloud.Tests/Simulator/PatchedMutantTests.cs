@@ -1,6 +1,9 @@
 using System.Reflection;
 using Firecloud.Protocol.Safety;
-using Firecloud.Simulator.Simulation;
+using Firecloud.Simulator;
+using Firecloud.Simulator.Engine;
+using Firecloud.Simulator.Mutation;
+using Firecloud.Simulator.Options;
 using Xunit;
 using Xunit.Sdk;
 

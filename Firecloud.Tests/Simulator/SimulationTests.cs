@@ -1,5 +1,8 @@
 // Runs the simulator with fixed seeds in every build. scripts/sim.sh runs it with new random seeds.
-using Firecloud.Simulator.Simulation;
+using Firecloud.Simulator;
+using Firecloud.Simulator.Engine;
+using Firecloud.Simulator.Mutation;
+using Firecloud.Simulator.Options;
 using Firecloud.TestSupport.Processes;
 using Xunit;
 

@@ -2,7 +2,8 @@
 // observe them.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Simulator.Simulation;
+using Firecloud.Simulator.Engine;
+using Firecloud.Simulator.Mutation;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
 

@@ -2,7 +2,7 @@
 // is SimStore, an in-memory journal.
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
-using Firecloud.Simulator.Simulation;
+using Firecloud.Simulator.Engine;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Xunit;

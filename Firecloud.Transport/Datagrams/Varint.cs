@@ -1,7 +1,7 @@
 // Variable-length unsigned integers of 1, 2, 4 or 8 bytes (RFC 9000, section 16). The top two bits of the first byte encode the
 // length, and the remaining bits hold the big-endian value. Most IDs, lengths and offsets need only one or two bytes.
 using System.Buffers.Binary;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport.Datagrams;
 

@@ -1,7 +1,7 @@
 // KnownPeer is not thread-safe. Callers must hold the lock of the PeerLink that owns the instance, except to read AgreedSecret.
 using System.Net;
 using Akka.Actor;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;

@@ -2,7 +2,7 @@
 // release may change it.
 using System.Text;
 using Akka.Actor;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Transport.Remoting;
 

@@ -2,7 +2,7 @@
 // RemoteEnvelope in WireFormats.proto), so that either endpoint can use Akka.Remote instead of the fast path.
 using System.Buffers;
 using System.Buffers.Binary;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Transport.Remoting;
 

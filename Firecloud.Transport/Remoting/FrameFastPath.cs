@@ -13,7 +13,7 @@ using System.Text;
 using Akka.Actor;
 using Akka.Event;
 using Akka.Remote;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Transport.Remoting;
 

@@ -10,7 +10,7 @@
 // differently.
 using System.Text;
 using Akka.Actor;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Transport.Remoting;
 

@@ -6,7 +6,7 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sockets;
 

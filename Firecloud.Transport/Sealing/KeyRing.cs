@@ -9,7 +9,7 @@ using System.Buffers.Text;
 using System.Security.Cryptography;
 using System.Text;
 using Akka.Configuration;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 
 namespace Firecloud.Transport.Sealing;
 

@@ -1,5 +1,5 @@
 // Detects replayed packets with a sliding bitmap of recently received packet numbers (as in RFC 4303, section 3.4.3).
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport.Sealing;
 

@@ -2,9 +2,9 @@
 //
 // This code does no I/O and reads no clock. The caller passes in the time in microseconds and supplies the lists that receive
 // acknowledged and lost packets.
-using Firecloud.Transport.Common;
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport.Sessions;
 

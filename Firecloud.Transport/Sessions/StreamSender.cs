@@ -10,8 +10,8 @@ using System.Buffers;
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
 using Firecloud.Transport.Budgets;
-using Firecloud.Transport.Common;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport.Sessions;
 

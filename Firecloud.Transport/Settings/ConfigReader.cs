@@ -1,6 +1,7 @@
 using System.Globalization;
 using Akka.Configuration;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
+using Firecloud.Transport.Runtime;
 
 namespace Firecloud.Transport.Settings;
 

@@ -4,7 +4,7 @@ using System.Security.Cryptography;
 using System.Text.RegularExpressions;
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Settings;

@@ -3,7 +3,7 @@
 //
 // This class is thread-safe without locks, because each thread has its own batch.
 using System.Net;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Sockets;

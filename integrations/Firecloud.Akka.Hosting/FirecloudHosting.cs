@@ -6,7 +6,7 @@ using Akka.Hosting;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Client.Connections;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Addresses;
 using Firecloud.Transport.Settings;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;

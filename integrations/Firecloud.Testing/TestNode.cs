@@ -4,7 +4,7 @@ using Akka.Remote;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Transport;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Testing;

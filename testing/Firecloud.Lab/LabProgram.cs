@@ -4,6 +4,7 @@ using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text.Json;
 using Firecloud.Lab.Cells;
+using Firecloud.Lab.Faults;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Report;
 using Firecloud.Lab.Runs;

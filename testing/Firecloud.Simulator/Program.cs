@@ -1,4 +1,3 @@
-using Firecloud.Simulator.ModelChecker;
-using Firecloud.Simulator.Simulation;
+using Firecloud.Simulator;
 
 return args is ["--model-check", .. var rest] ? ModelCheckerProgram.Run(rest) : SimulationProgram.Run(args);

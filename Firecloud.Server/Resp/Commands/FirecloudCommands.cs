@@ -1,6 +1,6 @@
 using System.Text;
 using Akka.Actor;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Access;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Execution;

@@ -3,7 +3,7 @@ using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
 using Akka.Actor;
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Server.Ranges;
 using Firecloud.Server.Resp.Execution;

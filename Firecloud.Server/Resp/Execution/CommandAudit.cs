@@ -1,5 +1,5 @@
+using Firecloud.Actors.Access;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 
 namespace Firecloud.Server.Resp.Execution;
 

@@ -2,7 +2,7 @@ using System.Collections.Concurrent;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Transactions;
-using Firecloud.Transport.Common;
+using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Execution;

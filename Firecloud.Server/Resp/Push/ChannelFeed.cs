@@ -1,4 +1,4 @@
-using Firecloud.Actors.Shared;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.PubSub;
 using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Wire;

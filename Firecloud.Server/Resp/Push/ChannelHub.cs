@@ -4,8 +4,8 @@
 // served, while the subscriptions of other users cannot delay it.
 using System.Collections.Concurrent;
 using System.Numerics;
+using Firecloud.Actors.Runtime;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

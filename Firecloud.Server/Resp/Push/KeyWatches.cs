@@ -1,8 +1,8 @@
 using Firecloud.Client;
 using Firecloud.Client.Calls;
 using Firecloud.Client.Watches;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Watch;
 using Firecloud.Server.Access;
 using Firecloud.Server.Limits;

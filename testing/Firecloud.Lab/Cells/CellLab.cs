@@ -1,8 +1,8 @@
 using System.Globalization;
 using Firecloud.Lab.Bank;
 using Firecloud.Lab.Clients;
+using Firecloud.Lab.Faults;
 using Firecloud.Lab.Network;
-using Firecloud.Lab.Runs;
 using Firecloud.Lab.Stores;
 using Firecloud.TestSupport.Checker;
 using Firecloud.TestSupport.Clusters;

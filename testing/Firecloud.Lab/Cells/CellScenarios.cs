@@ -1,7 +1,7 @@
 // The scenarios with cells (see docs/internals/fault-injection.md). Their faults depend on the progress of a move instead of on
 // the clock, so they are code and not scenario files. Each scenario reuses one cluster for many trials.
 using Firecloud.Client;
-using Firecloud.Lab.Runs;
+using Firecloud.Lab.Faults;
 using Firecloud.Lab.Stores;
 using Firecloud.Protocol.Cells;
 using Firecloud.Protocol.Cluster;

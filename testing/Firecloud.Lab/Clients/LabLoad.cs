@@ -3,7 +3,7 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Globalization;
-using Firecloud.Lab.Runs;
+using Firecloud.Lab.Faults;
 using Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Lab.Clients;

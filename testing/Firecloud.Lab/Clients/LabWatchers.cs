@@ -3,7 +3,6 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using Firecloud.Client;
-using Firecloud.Lab.Stores;
 using Firecloud.TestSupport.Checker;
 
 namespace Firecloud.Lab.Clients;
@@ -33,8 +32,8 @@ internal sealed class LabWatchers : IAsyncDisposable
         _writing = Task.WhenAll(Enumerable.Range(0, Writers).Select(i => Task.Run(() => WriteAsync(i, new Random(seed + i)))));
     }
 
-    public static async Task<LabWatchers> StartAsync(FirecloudStore store, int watchers, int seed) =>
-        new(await Task.WhenAll(Enumerable.Range(0, watchers).Select(_ => store.ConnectAsync())), seed);
+    public static async Task<LabWatchers> StartAsync(Func<Task<FirecloudClient>> connect, int watchers, int seed) =>
+        new(await Task.WhenAll(Enumerable.Range(0, watchers).Select(_ => connect())), seed);
 
     /// <summary>Stops the writers, waits for the watchers to catch up, and checks the received events.</summary>
     /// <returns>

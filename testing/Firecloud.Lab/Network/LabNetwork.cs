@@ -3,7 +3,7 @@
 // faults never affect the link between a client and its node.
 using System.Globalization;
 using System.Text;
-using Firecloud.Lab.Runs;
+using Firecloud.Lab.Faults;
 using Firecloud.TestSupport.Network;
 using Firecloud.TestSupport.Processes;
 

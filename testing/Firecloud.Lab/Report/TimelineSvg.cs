@@ -1,5 +1,6 @@
 // Draws one scenario with one band per client. The x axis is in seconds. On the y axis each band is one unit high: the band of
 // client n extends from -n down to -(n + 1), and the fault labels are above 0.
+using Firecloud.Lab.Faults;
 using Firecloud.Lab.Runs;
 using ScottPlot;
 using ScottPlot.TickGenerators;

@@ -5,6 +5,8 @@
 //
 // Applying a fault takes time. During that time, success is required only if it is required both before and after the fault. A
 // restarted node counts as running once its own client has completed an operation.
+using Firecloud.Lab.Faults;
+
 namespace Firecloud.Lab.Runs;
 
 /// <summary>The intervals in which each client's operations are expected to succeed.</summary>

@@ -1,3 +1,5 @@
+using Firecloud.Lab.Faults;
+
 namespace Firecloud.Lab.Runs;
 
 /// <summary>The availability and the errors that one client observed during a scenario.</summary>

@@ -1,4 +1,5 @@
 using System.Text.Json.Serialization;
+using Firecloud.Lab.Faults;
 
 namespace Firecloud.Lab.Runs;
 

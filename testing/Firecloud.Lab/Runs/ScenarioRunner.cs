@@ -1,6 +1,7 @@
 using System.Globalization;
 using Firecloud.Lab.Bank;
 using Firecloud.Lab.Clients;
+using Firecloud.Lab.Faults;
 using Firecloud.Lab.Network;
 using Firecloud.Lab.Stores;
 using Firecloud.TestSupport.Checker;
@@ -55,7 +56,7 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
                     : null;
             await using var watchers =
                 scenario.Watchers > 0 && store is FirecloudStore watched
-                    ? await LabWatchers.StartAsync(watched, scenario.Watchers, seed)
+                    ? await LabWatchers.StartAsync(watched.ConnectAsync, scenario.Watchers, seed)
                     : null;
             var timeout = scenario.OperationTimeout ?? OperationTimeout;
             await using var bank =

@@ -1,7 +1,7 @@
 // Measures the sync latency of the disk that the nodes share, so that a client stall that coincides with a slow sync can be
 // attributed to the disk.
 using System.Collections.Concurrent;
-using Firecloud.Lab.Runs;
+using Firecloud.Lab.Faults;
 
 namespace Firecloud.Lab.Stores;
 

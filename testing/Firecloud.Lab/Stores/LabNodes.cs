@@ -2,7 +2,7 @@
 // exec", which replaces itself with the node process, so signals sent to its process ID reach the node.
 using System.Collections.Concurrent;
 using System.Globalization;
-using Firecloud.Lab.Runs;
+using Firecloud.Lab.Faults;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Lab.Stores;

@@ -1,0 +1,121 @@
+using System.Net;
+using System.Text;
+using Akka.Event;
+using Firecloud.Transport.Logs;
+
+namespace Firecloud.Actors.Access;
+
+/// <summary>Writes the audit entries of all listeners in one format. The caller checks the audit level first.</summary>
+/// <param name="log">The node's log.</param>
+/// <param name="noun">The plural word for the requests in a summary of refusals, such as "writes".</param>
+/// <param name="time">The clock that ends each interval, or null if the owner calls <see cref="EndInterval"/> itself.</param>
+internal sealed class AuditWriter(ILoggingAdapter log, string noun, TimeProvider? time)
+{
+    /// <summary>The outcome of a command that was executed.</summary>
+    public const string Ran = "ran";
+
+    /// <summary>The outcome of a command that had no effect.</summary>
+    public const string WasRefused = "was refused";
+
+    /// <summary>The outcome of a command that may or may not take effect.</summary>
+    public const string MayHaveRun = "may have run";
+
+    /// <summary>The maximum number of bytes of an argument that are logged.</summary>
+    public const int MaxArgumentBytes = 128;
+
+    /// <summary>The number of refusals of one principal that are logged individually in an interval.</summary>
+    public const int MaxRefusalsPerPrincipal = 100;
+
+    /// <summary>The number of refusals before a login that are logged individually for one address in an interval.</summary>
+    public const int MaxRefusalsPerAddress = 10;
+
+    /// <summary>
+    /// The number of addresses that have their own limit in an interval. Further addresses share one limit.
+    /// </summary>
+    public const int MaxAddresses = 32;
+
+    /// <summary>The length of an interval, in milliseconds.</summary>
+    public const int IntervalMs = 10_000;
+
+    private const int MaxArgumentsPerLine = 8;
+
+    private readonly LogLimiter<(string User, IPAddress? Source)> _refusals = new(IntervalMs);
+    private readonly HashSet<IPAddress> _sources = []; // The configuration bounds the principals, but not the addresses.
+    private bool _hasRefusals;
+
+    /// <summary>
+    /// Formats a key or name for the audit log. Spaces are escaped as well as control characters, so that one key cannot be
+    /// mistaken for several keys or for the text of another entry.
+    /// </summary>
+    public static string FormatArgument(byte[] bytes) =>
+        bytes.Length <= MaxArgumentBytes ? Escaping.Word(bytes) : $"{Escaping.Word(bytes.AsSpan(0, MaxArgumentBytes))}…";
+
+    /// <summary>
+    /// Writes one entry. It lists all arguments, on several lines if necessary. Only a refused command, which had no effect, is
+    /// cut off after the first line.
+    /// </summary>
+    /// <param name="user">The name of the principal that sent the command.</param>
+    /// <param name="clientAddress">The address of the client, which may contain a host name that the client chose.</param>
+    /// <param name="outcome">The outcome of the command.</param>
+    /// <param name="command">The name of the command, which must not come from the client.</param>
+    /// <param name="arguments">The keys or arguments, which are escaped and truncated.</param>
+    public void Write(string user, object? clientAddress, string outcome, string command, IReadOnlyList<byte[]> arguments)
+    {
+        var address = FormatArgument(Encoding.UTF8.GetBytes($"{clientAddress}"));
+        var omitted = arguments.Count - MaxArgumentsPerLine;
+        var lines = omitted <= 0 || outcome == WasRefused ? 1 : (arguments.Count - 1) / MaxArgumentsPerLine + 1;
+        for (var line = 0; line < lines; line++)
+        {
+            var part = arguments.Skip(line * MaxArgumentsPerLine).Take(MaxArgumentsPerLine);
+            var suffix =
+                lines > 1 ? $" (part {line + 1} of {lines})"
+                : omitted > 0 ? $" and {omitted} more"
+                : "";
+            log.Info(
+                "F301 Audit: {User} at {ClientAddress} {Outcome} {Command}{Arguments}{Suffix}",
+                user,
+                address,
+                outcome,
+                command,
+                string.Concat(part.Select(argument => " " + FormatArgument(argument))),
+                suffix
+            );
+        }
+    }
+
+    /// <summary>Counts a refusal, which costs the client almost nothing, and returns true if it gets its own entry.</summary>
+    /// <param name="user">The name of the principal.</param>
+    /// <param name="clientAddress">The address of the client, as it appears in the log.</param>
+    /// <param name="source">The normalized IP address of a client that has not logged in, and otherwise null.</param>
+    public bool AdmitRefusal(string user, object? clientAddress, IPAddress? source = null)
+    {
+        lock (_sources)
+        {
+            if (!_hasRefusals && time is not null)
+                _ = EndIntervalLaterAsync(time);
+            _hasRefusals = true;
+            if (source is not null && !_sources.Contains(source))
+                _sources.Add(source = _sources.Count < MaxAddresses ? source : IPAddress.None);
+            var limit = source is null ? MaxRefusalsPerPrincipal : MaxRefusalsPerAddress;
+            // The time is constant, so that no interval ends without its summary.
+            return _refusals.Admit((user, source), nowMs: 0, limit, clientAddress) is not null;
+        }
+    }
+
+    /// <summary>Writes one entry for each principal or address with the number of its refusals that were not logged.</summary>
+    public void EndInterval()
+    {
+        lock (_sources)
+        {
+            _refusals.Reset((kind, count, address) => Write(kind.User, address, WasRefused, $"{count} more {noun}", []));
+            _sources.Clear();
+            _hasRefusals = false;
+        }
+    }
+
+    private async Task EndIntervalLaterAsync(TimeProvider clock)
+    {
+        await Task.Delay(TimeSpan.FromMilliseconds(IntervalMs), clock).ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        EndInterval();
+    }
+}

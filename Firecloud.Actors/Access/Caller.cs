@@ -1,0 +1,136 @@
+using Akka.Actor;
+using Firecloud.Actors.Runtime;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Transport;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
+
+namespace Firecloud.Actors.Access;
+
+/// <summary>The sender of a frame with its rights. Every actor that serves .NET clients authorizes them with this type.</summary>
+/// <param name="Principal">The rights of the sender.</param>
+/// <param name="Requester">The identity to which the sender's requests and quotas are charged.</param>
+internal readonly record struct Caller(Principal Principal, Requester Requester)
+{
+    private static readonly Principal Local = new(Flow.Local.Principal, AccessLevel.Admin, []);
+
+    /// <summary>Gets a value indicating whether the sender is another member of this cell or of another cell.</summary>
+    public bool IsMember => Requester is { Principal: null, IsTrusted: true };
+
+    /// <summary>Gets the restrictions that the caller's client library applies before a transaction locks keys.</summary>
+    public ClientRights Rights => new(Principal.Level == AccessLevel.Read, Principal.Prefixes);
+
+    /// <summary>Formats a requester's verified IP address and its port for the audit log.</summary>
+    public static string DescribeAddress(ActorSystem system, Requester requester) =>
+        requester.Address is Address { HasGlobalScope: true } address
+            ? $"{UdpTransport.FindPeer(system, address)?.SourceAddress ?? address.Host}:{address.Port}"
+            : Local.Name;
+
+    /// <summary>
+    /// Identifies the sender of a frame. Returns null if the sender has no session, in which case the frame must be treated as
+    /// lost. A refusal would be wrong, because the client may have the rights when it retries in a new session.
+    /// </summary>
+    public static Caller? Identify(NodeContext node, ActorSystem system, IActorRef sender, Frame frame)
+    {
+        var (address, access) = (sender.Path.Address, node.Settings.Access);
+        var peer = PeerDirectory.For(system).Find(address, frame.MayBeFromClient);
+        // The address alone proves nothing, because a client can claim a host name before that name becomes a member's.
+        if (!access.HasSecret || peer is { Client: null })
+        {
+            var member = new Requester(address, Principal: null, IsTrusted: true);
+            if (node.IsMemberAddress(address))
+                return new Caller(AccessPolicy.Member, member);
+            if (node.IsCellAddress(address))
+                return new Caller(AccessPolicy.Member, member with { IsOfOtherCell = true });
+        }
+        // The dead-letter actor does not count as local, because Akka substitutes it when a remote message has no sender.
+        if (address.HasLocalScope && !sender.Equals(system.DeadLetters))
+            return new Caller(Local, new Requester(address, Local.Name, IsTrusted: false));
+        if (access.ForPeer(peer) is not { } principal)
+            return null;
+        var name = access.HasSecret ? principal.Name : peer?.SourceAddress ?? principal.Name;
+        return new Caller(principal, new Requester(address, name, IsTrusted: peer is { Client: null }));
+    }
+
+    /// <summary>Returns the reason why the caller may not perform an action, or null if it may.</summary>
+    /// <param name="required">The level that the action requires.</param>
+    /// <param name="key">The key that the action accesses, if any.</param>
+    public string? GetDenial(AccessLevel required, byte[]? key = null) =>
+        required == AccessLevel.Admin && Principal.Level < AccessLevel.Admin
+            ? "Admin commands require the members' secret (--secret-file). Nothing was changed."
+            : AccessPolicy.Authorize(Principal, required, key) switch
+            {
+                AccessDecision.Allowed => null,
+                AccessDecision.KeyForbidden => DescribeKeyDenial(key),
+                _ when Principal.Level == AccessLevel.Status =>
+                    $"Permission denied: user {Principal.Name} may only see the status. Grant read or write rights in firecloud.security.users.",
+                _ when Principal.Level == AccessLevel.None =>
+                    $"Permission denied: the client secret '{Principal.Name}' belongs to no user. "
+                        + $"Add \"{Principal.Name} - read|write [PREFIX ...]\" to firecloud.security.users on every node.",
+                _ => $"Permission denied: user {Principal.Name} may only read. Grant write rights in firecloud.security.users.",
+            };
+
+    /// <summary>
+    /// Returns the reason why the caller may not send a request, or null if it may. A lock counts as its name. A commit slot is
+    /// protected by its secret name, and its commit may name only keys that the caller may write.
+    /// </summary>
+    public string? GetDenial(Request request) =>
+        GetDenial(
+            request.Operation.RequiresAdmin || request.Key == LastBackup.Key ? AccessLevel.Admin
+                : request.Operation.IsRead && !TransactionKeys.IsSlot(request.Key.Span) ? AccessLevel.Read
+                : TransactionKeys.IsBackupList(request.Key) ? AccessLevel.Admin
+                : AccessLevel.Write,
+            Principal.Prefixes.Count == 0 || TransactionKeys.Contains(request.Key) ? null : GetKeyOrLockName(request.Key.Bytes)
+        ) ?? GetCommitDenial(request);
+
+    /// <summary>Returns the reason why the caller may not read any key of an interval, or null if it may read some.</summary>
+    public string? GetDenial(KeyInterval interval) =>
+        GetDenial(AccessLevel.Read)
+        ?? (
+            Principal.Prefixes.Count > 0 && !interval.IsEmpty && Principal.Scope.GetFirstPart(interval, isReverse: false) is null
+                ? DescribeKeyDenial(interval.Start)
+                : null
+        );
+
+    /// <summary>Restricts a watch to the keys that the caller may read.</summary>
+    /// <param name="request">The request, whose filter is replaced if it selects other keys as well.</param>
+    /// <returns>The reason why the caller may not read any of the watched keys, or null if the watch may run.</returns>
+    public string? Restrict(ref WatchRequest request)
+    {
+        var (prefix, principal) = (request.Prefix, Principal);
+        var denial = GetDenial(AccessLevel.Read, request.IsExactKey ? GetKeyOrLockName(prefix) : prefix);
+        if (denial is null || request.IsExactKey || principal.Level < AccessLevel.Read)
+            return denial;
+        // Two prefixes are either disjoint or nested, so the intersection consists of the inner prefix of each nested pair.
+        var requested = request.Filter.Length > 0 ? request.Filter : [prefix];
+        var allowed = principal.Prefixes.Where(own => Array.Exists(requested, other => own.AsSpan().StartsWith(other)));
+        byte[][] filter = [.. allowed.Union(requested.Where(principal.CanSeeKey), BytesComparer.Instance)];
+        if (filter.Length == 0)
+            return denial;
+        request = request with { Filter = filter };
+        return null;
+    }
+
+    private static byte[] GetKeyOrLockName(byte[] key) => LockNames.IsLockKey(key) ? LockNames.TrimPrefix(key).ToArray() : key;
+
+    // A backup copies the writes of a commit without seeing their locks, so a forged commit must not name other users' keys.
+    private string? GetCommitDenial(Request request)
+    {
+        if (Principal.Prefixes.Count == 0 || !TransactionKeys.IsSlot(request.Key.Span))
+            return null;
+        foreach (var write in CommitRecord.Decode(request.Operation.Value)?.Writes ?? [])
+        {
+            if (GetDenial(AccessLevel.Write, GetKeyOrLockName(write.Key.Bytes)) is { } denial)
+                return denial;
+        }
+        return null;
+    }
+
+    private string DescribeKeyDenial(byte[]? key) =>
+        $"Permission denied: {AuditWriter.FormatArgument(key ?? [])} is outside the key prefixes of user {Principal.Name}. "
+        + "Use another key, or add a prefix in firecloud.security.users.";
+}

@@ -1,0 +1,66 @@
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Cluster;
+
+namespace Firecloud.Actors.Access;
+
+/// <summary>Specifies how much of a node's status a user may see.</summary>
+internal enum StatusView
+{
+    /// <summary>The view of users with key prefixes, which has no totals of keys, data, clients or requests.</summary>
+    Health,
+
+    /// <summary>The view of other users without admin rights, which has no clients, paths or details of failures.</summary>
+    Totals,
+
+    /// <summary>The view of administrators.</summary>
+    Full,
+}
+
+/// <summary>Removes the parts of a node's status that a user may not see.</summary>
+internal static class StatusFilter
+{
+    private const string HiddenPath = "(hidden)";
+
+    /// <summary>Returns the view that a user may see.</summary>
+    public static StatusView GetView(Principal user) =>
+        user.Prefixes.Count > 0 ? StatusView.Health
+        : user.Level == AccessLevel.Admin ? StatusView.Full
+        : StatusView.Totals;
+
+    /// <summary>Returns the status as a user may see it.</summary>
+    public static NodeStatus Restrict(NodeStatus status, Principal user) => Restrict(status, GetView(user));
+
+    /// <summary>Returns one view of the status.</summary>
+    public static NodeStatus Restrict(NodeStatus status, StatusView view) =>
+        view switch
+        {
+            StatusView.Full => status,
+            StatusView.Totals => RemoveAdminDetails(status),
+            _ => RestrictToHealth(RemoveAdminDetails(status)),
+        };
+
+    private static NodeStatus RestrictToHealth(NodeStatus status) =>
+        status with
+        {
+            Counters = status.Counters.Where(counter => IsHealthCounter(counter.Key)).ToDictionary(),
+            Operations = [],
+            Store = status.Store is { } store ? store with { SizeBytes = 0, PendingCompactionBytes = 0 } : null,
+        };
+
+    private static bool IsHealthCounter(string name) => name is "shardsOwned" or "divergent" or "datagramsDroppedByKernel";
+
+    private static NodeStatus RemoveAdminDetails(NodeStatus status) =>
+        status with
+        {
+            Clients = [],
+            NotVotingReason = AdminDetails.Remove(status.NotVotingReason),
+            Store = status.Store is { DataDirectory: not null } store
+                ? store with
+                {
+                    DataDirectory = HiddenPath,
+                    MovedAsideDirectories = [.. store.MovedAsideDirectories.Select(_ => HiddenPath)],
+                }
+                : status.Store,
+            ReloadError = status.ReloadError is null ? null : "See F341 in the log of the node.",
+        };
+}

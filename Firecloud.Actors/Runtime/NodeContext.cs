@@ -1,0 +1,306 @@
+using System.Reflection;
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Actors.Access;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.PubSub;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport.Logs;
+using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Runtime;
+
+/// <summary>Holds the references to the actors of one cluster member.</summary>
+/// <param name="Replica">The member's replica actor.</param>
+/// <param name="Coordinator">The member's coordinator actor.</param>
+/// <param name="Membership">The member's membership actor, which exchanges heartbeats.</param>
+/// <param name="Master">The member's master actor, which carries out membership changes.</param>
+/// <param name="Watch">The member's watch actor, which notifies clients of changed keys.</param>
+internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef Membership, IActorRef Master, IActorRef Watch)
+{
+    /// <summary>Gets the member's range actor, which reads ranges of keys for clients.</summary>
+    public IActorRef Ranges { get; init; } = ActorRefs.Nobody;
+
+    /// <summary>Gets the member's actor that exchanges published messages.</summary>
+    public IActorRef PubSub { get; init; } = ActorRefs.Nobody;
+
+    /// <summary>The placeholder for an unused position in the member list.</summary>
+    public static readonly Peer Vacant = new(
+        ActorRefs.Nobody,
+        ActorRefs.Nobody,
+        ActorRefs.Nobody,
+        ActorRefs.Nobody,
+        ActorRefs.Nobody
+    );
+}
+
+/// <summary>
+/// Holds the state that all actors of a node share and that outlives configuration changes. This type is thread-safe.
+/// </summary>
+/// <param name="log">The log for messages that cannot be decoded.</param>
+/// <param name="time">The clock of the node.</param>
+internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
+{
+    private readonly ManualResetEventSlim _hasPeerResolver = new();
+    private readonly LogLimiter<int> _warnings = new(intervalMs: 60_000);
+    private Func<Configuration, IReadOnlyList<Peer>>? _peerResolver;
+
+    /// <summary>The ID of the cluster that this node belongs to, or 0 if the node has not joined a cluster.</summary>
+    public ulong ClusterId;
+
+    /// <summary>The current value of <see cref="NodeSettings.DeclaredClusterId"/>, which can be reloaded.</summary>
+    public ulong DeclaredClusterId;
+
+    /// <summary>True until the node has completed its warm-up requests.</summary>
+    public volatile bool IsWarmingUp;
+
+    /// <summary>The receiver of the messages that are published at other members, or null if there is none.</summary>
+    public volatile MessageDelivery? Subscribers;
+
+    /// <summary>The source of the local subscriptions, or null if there is none.</summary>
+    public volatile Func<SubscriptionQuery, SubscriptionPage>? Subscriptions;
+
+    /// <summary>The latest view of the other cells, or null until the coordinator has started.</summary>
+    public volatile CellView? OtherCells;
+
+    /// <summary>The source of the control plane's status, or null if the node does not run the control plane.</summary>
+    public volatile Func<ControlPlaneStatus?>? GetControlPlaneStatus;
+
+    public NodeCounters Counters { get; } = new();
+
+    public LargeValueSizes LargeValues { get; } = new();
+
+    public TimeProvider Time => time;
+
+    /// <summary>Sets the function that finds the actors of all members. Call this method only once.</summary>
+    public void SetPeerResolver(Func<Configuration, IReadOnlyList<Peer>> resolver)
+    {
+        _peerResolver = resolver;
+        _hasPeerResolver.Set();
+    }
+
+    /// <summary>Returns the actors of each member of a configuration.</summary>
+    /// <remarks>
+    /// This method blocks until the supervisor has called <see cref="SetPeerResolver"/>. The supervisor makes that call after
+    /// creating its children, so a child that receives an early message may have to wait.
+    /// </remarks>
+    public IReadOnlyList<Peer> GetPeers(Configuration configuration) =>
+        _hasPeerResolver.Wait(TimeSpan.FromMinutes(1))
+            ? _peerResolver!(configuration)
+            : throw new InvalidOperationException("The node's supervisor did not finish starting within one minute.");
+
+    public void LogUndecodableMessage(string reason)
+    {
+        if (_warnings.Admit(216, time.MonotonicMs()) is null)
+            return;
+        log.Warning(
+            "F216 A message was dropped because this version cannot decode it: {Error} If other members or clients run a newer version, upgrade this node.",
+            reason
+        );
+    }
+}
+
+/// <summary>
+/// Provides an actor with the settings, configuration, peers and codec for one epoch. When a new configuration is installed, each
+/// actor replaces its context by calling <see cref="WithConfiguration"/>. The replica actor does so first.
+/// </summary>
+internal sealed class NodeContext
+{
+    private readonly SharedNodeState _shared;
+    private readonly Codec _codec;
+    private readonly HashSet<(string Host, int Port)> _cellAddresses;
+    private readonly Lazy<IReadOnlyList<Peer>> _peers;
+    private readonly Lazy<IReadOnlyList<Peer>> _others;
+
+    /// <param name="settings">The settings of the node.</param>
+    /// <param name="record">
+    /// The most recent stored cluster configuration, or null to use the initial configuration from the settings.
+    /// </param>
+    /// <param name="boot">The random ID of this run of the node.</param>
+    /// <param name="log">The node's logger, which must be thread-safe.</param>
+    /// <param name="time">The clock of the node.</param>
+    public NodeContext(NodeSettings settings, ConfigurationRecord? record, ulong boot, ILoggingAdapter log, TimeProvider time)
+        : this(
+            settings,
+            record ?? new ConfigurationRecord(settings.Configuration),
+            boot,
+            new SharedNodeState(log, time) { DeclaredClusterId = settings.DeclaredClusterId }
+        ) { }
+
+    private NodeContext(NodeSettings settings, ConfigurationRecord record, ulong boot, SharedNodeState shared)
+    {
+        (Settings, Record, Boot, _shared) = (settings, record, boot, shared);
+        var configuration = record.Configuration;
+        _codec = new Codec(configuration.Members.Count, configuration.Shards, configuration.Epoch)
+        {
+            AllowsForeignBallots = configuration.Placement.HasOtherCells,
+        };
+        _cellAddresses = configuration
+            .Placement.Map.LiveCells.SelectMany(c => c.Members)
+            .Select(m => (m.Host, m.Port))
+            .ToHashSet();
+        _peers = new(() => shared.GetPeers(configuration));
+        _others = new(() => [.. Peers.Where((p, i) => i != Self && p != Peer.Vacant)]);
+    }
+
+    /// <summary>Gets the Firecloud version number without the commit hash.</summary>
+    public static string ProgramVersion { get; } =
+        typeof(NodeContext)
+            .Assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()
+            ?.InformationalVersion.Split('+')[0]
+        ?? "";
+
+    public NodeSettings Settings { get; }
+
+    /// <summary>Gets the installed cluster configuration record.</summary>
+    public ConfigurationRecord Record { get; }
+
+    public Configuration Configuration => Record.Configuration;
+
+    /// <summary>Gets the index of this node in the member list. The index does not change while the node runs.</summary>
+    public int Self => Settings.Self;
+
+    /// <summary>
+    /// Gets the random ID that is generated at every start, so that ballots and request IDs from an earlier run are never reused.
+    /// </summary>
+    public ulong Boot { get; }
+
+    public NodeCounters Counters => _shared.Counters;
+
+    /// <summary>Gets the sizes of the large values in the local store, which determine the cost of requests.</summary>
+    public LargeValueSizes LargeValues => _shared.LargeValues;
+
+    /// <summary>Gets the hooks of a node in a test cluster, or null for any other node.</summary>
+    public INodeTestHooks? TestHooks { get; init; }
+
+    /// <summary>Gets the reloader of the credentials, or null if the actors run without a node.</summary>
+    public SettingsReloader? Reloader { get; init; }
+
+    /// <summary>Gets the clock of the node, which also drives the timers of the actors.</summary>
+    public TimeProvider Time => _shared.Time;
+
+    /// <summary>Gets the actors of each member, by member index. The entry for this node holds local references.</summary>
+    public IReadOnlyList<Peer> Peers => _peers.Value;
+
+    /// <summary>Gets the actors of all other members, skipping unused positions in the member list.</summary>
+    public IReadOnlyList<Peer> Others => _others.Value;
+
+    /// <summary>Returns a context for the same node with a newly installed configuration.</summary>
+    public NodeContext WithConfiguration(ConfigurationRecord record) =>
+        new(Settings, record, Boot, _shared) { TestHooks = TestHooks, Reloader = Reloader };
+
+    /// <summary>
+    /// Returns true if the address belongs to another member of the cluster. This does not authenticate a sender, for which
+    /// <see cref="Caller.Identify"/> must be used.
+    /// </summary>
+    public bool IsMemberAddress(Address address) => Others.Any(p => p.Coordinator.Path.Address == address);
+
+    /// <summary>Returns true if the cluster map lists the address as a member of any cell. This authenticates nothing.</summary>
+    public bool IsCellAddress(Address address) =>
+        Configuration.Placement.HasOtherCells
+        && address.HasGlobalScope
+        && _cellAddresses.Contains((address.Host!, address.Port!.Value));
+
+    public string GetMemberAddress(int member) => Configuration.Members[member].ToString();
+
+    /// <summary>
+    /// Sets the function that resolves the actors of the members. The supervisor calls this method once, after creating the local
+    /// actors.
+    /// </summary>
+    /// <param name="resolver">
+    /// A function that returns the actors of each member of a configuration, by member index.
+    /// </param>
+    public void SetPeerResolver(Func<Configuration, IReadOnlyList<Peer>> resolver) => _shared.SetPeerResolver(resolver);
+
+    /// <summary>
+    /// Gets or sets the ID of the cluster that this node belongs to. The value is 0 until the node joins a cluster and does not
+    /// change afterwards.
+    /// </summary>
+    public ulong ClusterId
+    {
+        get => Volatile.Read(ref _shared.ClusterId);
+        set => Volatile.Write(ref _shared.ClusterId, value);
+    }
+
+    /// <inheritdoc cref="SharedNodeState.DeclaredClusterId"/>
+    public ulong DeclaredClusterId
+    {
+        get => Volatile.Read(ref _shared.DeclaredClusterId);
+        set => Volatile.Write(ref _shared.DeclaredClusterId, value);
+    }
+
+    /// <summary>Gets or sets a value indicating whether the node is still running its warm-up requests.</summary>
+    public bool IsWarmingUp
+    {
+        get => _shared.IsWarmingUp;
+        set => _shared.IsWarmingUp = value;
+    }
+
+    /// <summary>Gets or sets the receiver of the messages that are published at other members. Null discards them.</summary>
+    public MessageDelivery? Subscribers
+    {
+        get => _shared.Subscribers;
+        set => _shared.Subscribers = value;
+    }
+
+    /// <summary>Gets or sets the function that reports the local subscriptions to other members. Null reports none.</summary>
+    public Func<SubscriptionQuery, SubscriptionPage>? Subscriptions
+    {
+        get => _shared.Subscriptions;
+        set => _shared.Subscriptions = value;
+    }
+
+    /// <summary>Gets or sets the latest view of the other cells, which the coordinator maintains.</summary>
+    public CellView OtherCells
+    {
+        get => _shared.OtherCells ?? new(Configuration.Placement, new Dictionary<int, IReadOnlyList<Member>>());
+        set => _shared.OtherCells = value;
+    }
+
+    /// <inheritdoc cref="SharedNodeState.GetControlPlaneStatus"/>
+    public Func<ControlPlaneStatus?>? GetControlPlaneStatus
+    {
+        get => _shared.GetControlPlaneStatus;
+        set => _shared.GetControlPlaneStatus = value;
+    }
+
+    public Frame Encode(object message) => new(_codec.Encode(message, ClusterId));
+
+    /// <summary>
+    /// Encodes a message without copying the bytes. The frame must be sent before this thread encodes another message.
+    /// </summary>
+    public OutgoingFrame EncodeToSend(object message) => new(_codec.EncodeToSpan(message, ClusterId));
+
+    /// <summary>
+    /// Encodes a message without a cluster ID, so that any node can decode it regardless of the cluster that it belongs to.
+    /// </summary>
+    public Frame EncodeWithoutClusterId(object message) => new(_codec.Encode(message));
+
+    /// <summary>Returns true if the frame was encoded in a different epoch, in which case its content must be ignored.</summary>
+    public bool IsFromOtherEpoch(Frame frame) =>
+        Codec.PeekEpoch(frame.Bytes.Span) is not 0 and var epoch && epoch != Configuration.Epoch;
+
+    /// <summary>Decodes a frame. Returns false if the frame is malformed or comes from another cluster or epoch.</summary>
+    public bool TryDecode(Frame frame, out object message)
+    {
+        message = "";
+        var senderClusterId = Codec.PeekClusterId(frame.Bytes.Span);
+        if ((senderClusterId != 0 && ClusterId != 0 && senderClusterId != ClusterId) || IsFromOtherEpoch(frame))
+            return false;
+        try
+        {
+            message = _codec.Decode(frame.Bytes.Span);
+            return true;
+        }
+        catch (MalformedBytesException e)
+        {
+            _shared.LogUndecodableMessage(e.Message);
+            return false;
+        }
+    }
+}

@@ -1,0 +1,117 @@
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Actors.Runtime;
+
+/// <summary>
+/// Contains the diagnostic counters of a node since it started. Each counter has a single writer, so readers may see slightly
+/// outdated values.
+/// </summary>
+internal sealed class NodeCounters
+{
+    private long _badFrames;
+
+    /// <summary>Gets the number of frames that were dropped because they were malformed or unexpected.</summary>
+    public long BadFrames => Interlocked.Read(ref _badFrames);
+
+    /// <summary>Gets the number of passes of the slot cleaner that the control plane has started.</summary>
+    public long CleanupsScheduled { get; internal set; }
+
+    /// <summary>Gets the number of passes that the slot cleaner has started without the control plane.</summary>
+    public long CleanupFallbacks { get; internal set; }
+
+    /// <summary>Gets the number of request batches sent to other members' replicas, counted once per recipient.</summary>
+    public long ReplicaRequestsSent { get; internal set; }
+
+    /// <summary>
+    /// Gets the number of request batches from other members' coordinators that the local replica has processed.
+    /// </summary>
+    public long ReplicaRequestsHandled { get; internal set; }
+
+    /// <summary>Gets the number of response batches received from other members' replicas.</summary>
+    public long ReplicaResponsesReceived { get; internal set; }
+
+    /// <summary>
+    /// Gets the number of replica operations that were rejected because the replica had promised a higher ballot.
+    /// </summary>
+    public long BallotRejections { get; internal set; }
+
+    /// <summary>Gets the number of requests that the local gateway has accepted but not yet completed.</summary>
+    public long RequestsPending { get; internal set; }
+
+    /// <summary>Gets the number of records that the local replica copied during its most recent recovery.</summary>
+    public long RecordsRecovered { get; internal set; }
+
+    /// <summary>Gets the number of request batches sent to other members' coordinators.</summary>
+    public long RequestsForwarded { get; internal set; }
+
+    /// <summary>Gets the number of completed client requests that were counted on this node, with any outcome.</summary>
+    public long ClientRequests { get; internal set; }
+
+    /// <summary>Gets the number of requests that were submitted to the local gateway, including internal requests.</summary>
+    public long RequestsSubmitted { get; internal set; }
+
+    /// <summary>Gets the number of keys in the local replica, including tombstones.</summary>
+    public long Keys { get; internal set; }
+
+    /// <summary>Gets the number of keys of users that have a value in the local replica.</summary>
+    public long UserKeys { get; internal set; }
+
+    /// <summary>Gets the number of <see cref="UserKeys"/> that have an expiration time.</summary>
+    public long ExpiringUserKeys { get; internal set; }
+
+    /// <summary>Gets the number of shards that the local coordinator owns.</summary>
+    public long ShardsOwned { get; internal set; }
+
+    /// <summary>Gets the number of records that the local replica was missing in its most recent anti-entropy round.</summary>
+    public long RecordsBehind { get; internal set; }
+
+    /// <summary>Gets the number of records that the local replica has received through anti-entropy or read repair.</summary>
+    public long RecordsRepaired { get; internal set; }
+
+    /// <summary>
+    /// Gets the number of keys for which two members stored different values under the same version. Any value other than 0
+    /// indicates a bug.
+    /// </summary>
+    public long DivergentKeys { get; internal set; }
+
+    /// <summary>
+    /// Gets, for each member, the number of shards whose local copy differed from that member's in the last anti-entropy round.
+    /// </summary>
+    public IReadOnlyList<int> DifferingShards { get; internal set; } = [];
+
+    /// <summary>
+    /// Gets the statistics of client requests for each operation kind. The statistics are updated about once per second.
+    /// </summary>
+    public IReadOnlyList<OperationStatus> Operations { get; internal set; } = [];
+
+    /// <summary>Gets the counts of the transaction events in the shards that the local coordinator has owned.</summary>
+    public TransactionCounters Transactions { get; internal set; } = new();
+
+    /// <summary>Gets the number of messages that this node's clients have published.</summary>
+    public long MessagesPublished { get; internal set; }
+
+    /// <summary>Gets the number of published messages that were queued for this node's clients, once per subscription.</summary>
+    public long MessagesDelivered { get; internal set; }
+
+    /// <summary>
+    /// Gets the number of published messages that were discarded before a member acknowledged them, per member.
+    /// </summary>
+    public long MessagesDropped { get; internal set; }
+
+    /// <summary>Gets the number of subscriptions of this node's clients to channels and patterns.</summary>
+    public long Subscriptions { get; internal set; }
+
+    /// <summary>Gets the location and health of the store, or null if the store has not been opened yet.</summary>
+    public StoreStatus? Store { get; internal set; }
+
+    /// <summary>Gets the expiry times of the node's TLS files, or null if no listener uses TLS.</summary>
+    public TlsStatus? Tls { get; internal set; }
+
+    /// <summary>
+    /// Gets or sets the number of the last write batch that each member is known to have synced. Only tests read this property.
+    /// </summary>
+    internal IReadOnlyList<Firecloud.Protocol.Messages.StoreWatermark> StoreWatermarks { get; set; } = [];
+
+    internal void CountBadFrame() => Interlocked.Increment(ref _badFrames);
+}

@@ -1,0 +1,438 @@
+using System.CommandLine;
+using System.Globalization;
+using System.Text.Json.Nodes;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Host.Options;
+using Firecloud.Host.Shell;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Host.Commands.Backups;
+
+/// <summary>
+/// Defines the <c>backup</c>, <c>restore</c>, <c>export</c> and <c>import</c> commands, which copy all keys from or to a running
+/// cluster.
+/// </summary>
+internal static class BackupCommands
+{
+    public static IEnumerable<Command> CreateAll(Option<string[]> nodes, Option<bool> json) =>
+        [
+            CreateBackupCommand(nodes, json),
+            CreateRestoreCommand(nodes, json),
+            CreateExportCommand(nodes, json),
+            CreateImportCommand(nodes, json),
+        ];
+
+    private static Command CreateBackupCommand(Option<string[]> nodes, Option<bool> json)
+    {
+        var target = new Argument<string>("DIR|FILE")
+        {
+            Description =
+                "A directory, a new file, or - for standard output. A new path without an extension is created as a directory. In a directory, the file is named after the cluster ID and the time.",
+            // A required argument would also be required by the verify subcommand.
+            Arity = ArgumentArity.ZeroOrOne,
+        };
+        var keep = new Option<int?>("--keep")
+        {
+            Description = "Keep this many intact backups of the cluster in the directory, and delete the older ones.",
+            HelpName = "COUNT",
+        };
+        var command = CreateCommand("backup", "Back up all keys of a running cluster to a file.", nodes, json, target);
+        var partial = new Option<bool>("--partial")
+        {
+            Description = "If a cell is unavailable, save the shards of the other cells and mark the file as partial.",
+        };
+        command.Options.Add(keep);
+        command.Options.Add(partial);
+        command.Subcommands.Add(CreateVerifyCommand(json));
+        command.Validators.Add(result =>
+        {
+            var error = (result.GetValue(target), result.GetValue(keep)) switch
+            {
+                (null, _) => "Specify a directory, a file, or - for standard output.",
+                (_, < 1 and var count) => $"--keep {count} is out of range. Specify at least 1.",
+                (BackupStreams.Name, not null) => "--keep does not apply to standard output. Specify a directory.",
+                (BackupStreams.Name, _) when result.GetValue(json) => "Standard output carries the backup. Omit --json.",
+                (BackupStreams.Name, _) when !Console.IsOutputRedirected =>
+                    "A backup is binary. Redirect standard output to a file or a pipe.",
+                _ => null,
+            };
+            if (error is not null)
+                result.AddError(error);
+        });
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
+                {
+                    var name = parseResult.GetValue(target)!;
+                    var summary = await BackUpAsync(
+                        client,
+                        name,
+                        parseResult.GetValue(keep),
+                        parseResult.GetValue(partial),
+                        progress,
+                        cancellationToken
+                    );
+                    return () =>
+                        name == BackupStreams.Name
+                            ? ExitCodes.Success
+                            : PrintSummary(parseResult.GetValue(json), $"Saved {FormatSize(summary)} to {summary.File}", summary);
+                })
+        );
+        return command;
+    }
+
+    private static async Task<BackupSummary> BackUpAsync(
+        FirecloudClient client,
+        string target,
+        int? keep,
+        bool allowsPartial,
+        IProgress<BackupProgress>? progress,
+        CancellationToken cancellationToken
+    )
+    {
+        if (target != BackupStreams.Name)
+            BackupDirectory.Prepare(target, isRequired: keep is not null);
+        var summary = await (
+            target == BackupStreams.Name ? BackupStreams.WriteAsync(WriteAsync, cancellationToken) : WriteAsync(target)
+        );
+        if (summary.Header.IsPartial)
+        {
+            if (target == BackupStreams.Name)
+                Printer.PrintError(DescribeMissing(summary.Header));
+            return summary; // The full backups are still needed, and their alert must still fire.
+        }
+        if (keep is { } count)
+            BackupDirectory.Prune(summary, count, Printer.PrintError, cancellationToken);
+        // The time is stored last, so that a backup that is damaged or was not delivered does not silence the alert.
+        if (await FirecloudBackup.RecordAsync(client, summary) is { Kind: not ResultKind.Done } failure)
+            Printer.PrintError($"The backup is complete, but the metrics may not show it. {failure.Message}");
+        return summary;
+
+        Task<BackupSummary> WriteAsync(string path) =>
+            FirecloudBackup.WriteAsync(client, path, allowsPartial, progress, cancellationToken);
+    }
+
+    private static Command CreateVerifyCommand(Option<bool> json)
+    {
+        var file = new Argument<string>("FILE") { Description = "The backup file to verify, or - for standard input." };
+        var command = new Command("verify", "Check that a backup is complete and intact. No cluster is needed.") { file, json };
+        command.SetAction(
+            async (parseResult, cancellationToken) =>
+            {
+                var isJson = parseResult.GetValue(json);
+                BackupSummary summary;
+                try
+                {
+                    summary = await ProgressBar.RunAsync(isJson, progress =>
+                        BackupStreams.ReadAsync(
+                            parseResult.GetValue(file)!,
+                            path => Task.Run(() => FirecloudBackup.Verify(path, progress, cancellationToken)),
+                            cancellationToken
+                        )
+                    );
+                }
+                catch (Exception e) when (e is BackupFileException or IOException)
+                {
+                    return Printer.PrintFailure("refused", e.Message, isJson, ExitCodes.BadInput);
+                }
+                catch (OperationCanceledException)
+                {
+                    return Printer.PrintFailure("refused", "The command was canceled.", isJson, ExitCodes.Refused);
+                }
+                return PrintSummary(
+                    isJson,
+                    $"Verified {FormatSize(summary)} of cluster {summary.Header.ClusterId:x16}, saved at {FormatTime(summary.Header.Begun)}",
+                    summary
+                );
+            }
+        );
+        return command;
+    }
+
+    private static Command CreateRestoreCommand(Option<string[]> nodes, Option<bool> json)
+    {
+        var file = new Argument<string>("FILE") { Description = "The backup file to restore, or - for standard input." };
+        var force = new Option<bool>("--force")
+        {
+            Description =
+                "Restore even if the cluster is not empty. Keys that are in the backup are overwritten, and other keys are kept. "
+                + "With --cell, accept a backup of another cluster.",
+        };
+        var command = CreateCommand(
+            "restore",
+            "Restore a backup into an empty, running cluster. The file is verified before any key is written.",
+            nodes,
+            json,
+            file
+        );
+        var cell = new Option<int?>("--cell")
+        {
+            Description = "Restore only the shards of this cell, which must have lost its data, and let the cell resume.",
+            HelpName = "CELL",
+        };
+        var partial = new Option<bool>("--partial") { Description = "Accept a partial backup that lacks some of the shards." };
+        command.Options.Add(force);
+        command.Options.Add(cell);
+        command.Options.Add(partial);
+        var ignoreVersions = AddIgnoreVersions(command);
+        command.Validators.Add(result =>
+        {
+            if (result.GetResult(cell) is not null && result.GetValue(ignoreVersions))
+                result.AddError("A lost cell always advances its epoch. Omit --ignore-versions.");
+        });
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
+                {
+                    var summary = await BackupStreams.ReadAsync(
+                        parseResult.GetValue(file)!,
+                        path =>
+                            parseResult.GetValue(cell) is { } lost
+                                ? new CellRestore(client, lost)
+                                {
+                                    AllowsOtherCluster = parseResult.GetValue(force),
+                                    AllowsPartial = parseResult.GetValue(partial),
+                                }.RunAsync(path, progress, cancellationToken)
+                                : FirecloudBackup.RestoreAllAsync(
+                                    client,
+                                    path,
+                                    parseResult.GetValue(force),
+                                    parseResult.GetValue(ignoreVersions),
+                                    parseResult.GetValue(partial),
+                                    progress,
+                                    cancellationToken
+                                ),
+                        cancellationToken
+                    );
+                    return () =>
+                        PrintSummary(parseResult.GetValue(json), $"Restored {FormatSize(summary)} from {summary.File}", summary);
+                })
+        );
+        return command;
+    }
+
+    private static Command CreateExportCommand(Option<string[]> nodes, Option<bool> json)
+    {
+        var file = new Argument<string>("FILE") { Description = "The file to create, or - for standard output." };
+        var command = CreateCommand("export", "Export keys in the JSON Lines format.", nodes, json, file);
+        var prefix = new Option<string?>("--prefix") { Description = "Export only the keys that have this prefix." };
+        command.Options.Add(prefix);
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
+                {
+                    var name = parseResult.GetValue(file)!;
+                    var keys = await ExportAsync(client, name, parseResult.GetValue(prefix), progress, cancellationToken);
+                    // Print no summary when exporting to standard output, because the summary would be mixed with the exported
+                    // data.
+                    return () =>
+                        name == BackupStreams.Name
+                            ? ExitCodes.Success
+                            : Printer.PrintResult(
+                                parseResult.GetValue(json),
+                                ExitCodes.Success,
+                                $"Exported {Printer.FormatCount(keys, "key")} to {name}",
+                                ("keys", keys)
+                            );
+                })
+        );
+        return command;
+    }
+
+    private static async Task<long> ExportAsync(
+        FirecloudClient client,
+        string name,
+        string? prefix,
+        IProgress<BackupProgress>? progress,
+        CancellationToken cancellationToken
+    )
+    {
+        if (name == BackupStreams.Name)
+        {
+            try
+            {
+                return await WriteAsync(StandardOutput.Stream);
+            }
+            catch (IOException e)
+            {
+                throw new OutputFailedException(e.Message, e);
+            }
+        }
+        var path = Path.GetFullPath(name);
+        if (Path.Exists(path))
+            throw PartialFile.AlreadyExistsError(path);
+        // Write to a temporary file first, because a truncated export cannot be distinguished from a complete export.
+        using var file = new PartialFile(Path.GetDirectoryName(path)!);
+        var keys = await WriteAsync(file.Stream);
+        file.Complete(path);
+        return keys;
+
+        Task<long> WriteAsync(Stream output) =>
+            prefix is null
+                ? FirecloudLines.ExportAsync(client, output, progress, cancellationToken)
+                : FirecloudLines.ExportAsync(client, KeyRange.Prefix(prefix), output, progress, cancellationToken);
+    }
+
+    private static Command CreateImportCommand(Option<string[]> nodes, Option<bool> json)
+    {
+        var file = new Argument<string>("FILE")
+        {
+            Description = "A JSON Lines file created by the export command, or - for standard input.",
+        };
+        var command = CreateCommand(
+            "import",
+            "Import keys in the JSON Lines format. A file is validated before any key is written; standard input is not.",
+            nodes,
+            json,
+            file
+        );
+        var ignoreVersions = AddIgnoreVersions(command);
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
+                {
+                    var name = parseResult.GetValue(file)!;
+                    await using var input = name == BackupStreams.Name ? Console.OpenStandardInput() : OpenForReading(name);
+                    try
+                    {
+                        // A read from standard input ignores the cancellation token, so WaitAsync is used to stop waiting on
+                        // cancellation.
+                        var keys = await FirecloudLines
+                            .ImportAsync(client, input, parseResult.GetValue(ignoreVersions), progress, cancellationToken)
+                            .WaitAsync(cancellationToken);
+                        return () =>
+                            Printer.PrintResult(
+                                parseResult.GetValue(json),
+                                ExitCodes.Success,
+                                $"Imported {Printer.FormatCount(keys, "line")}",
+                                ("lines", keys)
+                            );
+                    }
+                    catch (ImportLineException e)
+                    {
+                        var (status, consequence, code) = input.CanSeek
+                            ? ("refused", "No keys were written.", ExitCodes.BadInput)
+                            : ("unknown", "All preceding lines were imported.", ExitCodes.Unknown);
+                        return () =>
+                            Printer.PrintFailure(status, $"{name}: {e.Message} {consequence}", parseResult.GetValue(json), code);
+                    }
+                })
+        );
+        return command;
+    }
+
+    private static Option<bool> AddIgnoreVersions(Command command)
+    {
+        var option = new Option<bool>("--ignore-versions")
+        {
+            Description =
+                "Do not advance the cluster epoch, which is the most significant part of every key version. New versions and fencing tokens may then be lower than those that the source cluster issued.",
+        };
+        command.Options.Add(option);
+        return option;
+    }
+
+    private static Command CreateCommand(
+        string name,
+        string description,
+        Option<string[]> nodes,
+        Option<bool> json,
+        Argument argument
+    )
+    {
+        var command = new Command(name, description);
+        command.Arguments.Add(argument);
+        command.Options.Add(nodes);
+        command.Options.Add(json);
+        SecretOptions.AddTo(command);
+        return command;
+    }
+
+    private static async Task<int> RunAsync(
+        ParseResult parseResult,
+        Option<string[]> nodes,
+        Option<bool> json,
+        bool modifiesCluster,
+        Func<FirecloudClient, IProgress<BackupProgress>?, Task<Func<int>>> run
+    )
+    {
+        int PrintFailure(string status, string message, int code) =>
+            Printer.PrintFailure(status, message, parseResult.GetValue(json), code);
+        Func<int> print;
+        var isConnected = false;
+        try
+        {
+            await using var client = await FirecloudClient.ConnectAsync(
+                parseResult.GetValue(nodes)!,
+                SecretOptions.ApplyTo(parseResult, new FirecloudClientOptions()),
+                CommandCancellation.Token
+            );
+            isConnected = true;
+            print = await ProgressBar.RunAsync(parseResult.GetValue(json), progress => run(client, progress));
+        }
+        catch (Exception e) when (e is BackupFileException || (e is ArgumentException && !modifiesCluster))
+        {
+            return PrintFailure("refused", e.Message, ExitCodes.BadInput);
+        }
+        catch (IOException e) when (e is not OutputFailedException)
+        {
+            return PrintFailure("refused", $"Failed to read or write the file: {e.Message}", ExitCodes.BadInput);
+        }
+        catch (FirecloudException e)
+        {
+            return e.IsOutcomeUnknown
+                ? PrintFailure("unknown", $"{e.Message} Some keys may have been written.", ExitCodes.Unknown)
+                : PrintFailure("refused", e.Message, ExitCodes.Refused);
+        }
+        catch (OperationCanceledException)
+        {
+            return modifiesCluster && isConnected
+                ? PrintFailure("unknown", "The command was canceled. Some keys may have been written.", ExitCodes.Unknown)
+                : PrintFailure("refused", "The command was canceled.", ExitCodes.Refused);
+        }
+        return print();
+    }
+
+    private static FileStream OpenForReading(string file)
+    {
+        try
+        {
+            return new FileStream(file, FileMode.Open, FileAccess.Read);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new BackupFileException($"Cannot open {file}: {e.Message}", e);
+        }
+    }
+
+    private static int PrintSummary(bool json, string text, BackupSummary summary) =>
+        Printer.PrintResult(
+            json,
+            ExitCodes.Success,
+            summary.Header.IsPartial ? $"{text}\n{DescribeMissing(summary.Header)}" : text,
+            ("file", summary.File),
+            ("cluster", summary.Header.ClusterId.ToString("x16", CultureInfo.InvariantCulture)),
+            ("begun", FormatTime(summary.Header.Begun)),
+            ("ended", FormatTime(summary.Ended)),
+            ("keys", summary.Records),
+            ("bytes", summary.Bytes),
+            ("missingShards", new JsonArray([.. summary.Header.MissingShards.Select(shard => (JsonNode)shard)]))
+        );
+
+    private static string DescribeMissing(BackupHeader header)
+    {
+        var runs = header
+            .MissingShards.Index()
+            .GroupBy(shard => shard.Item - shard.Index, shard => shard.Item)
+            .Select(run => run.First() == run.Last() ? $"{run.First()}" : $"{run.First()}-{run.Last()}");
+        return $"The backup is partial and lacks {header.MissingShards.Count} of {header.Shards} shards: "
+            + $"{string.Join(", ", runs)}.";
+    }
+
+    private static string FormatSize(BackupSummary summary) =>
+        $"{Printer.FormatCount(summary.Records, "key")} ({Printer.FormatCount(summary.Bytes, "byte")})";
+
+    private static string FormatTime(DateTimeOffset time) =>
+        time.UtcDateTime.ToString("yyyy-MM-dd'T'HH:mm:ss.fff'Z'", CultureInfo.InvariantCulture);
+}

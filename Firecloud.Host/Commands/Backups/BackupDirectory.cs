@@ -1,0 +1,82 @@
+using Firecloud.Client.Backup;
+using Firecloud.Storage;
+
+namespace Firecloud.Host.Commands.Backups;
+
+/// <summary>Creates the directory of scheduled backups, and deletes the backups that are no longer needed.</summary>
+internal static class BackupDirectory
+{
+    /// <summary>Creates the target of a backup as a directory, unless the target exists or names a file.</summary>
+    /// <param name="target">The path from the command line.</param>
+    /// <param name="isRequired">True if the target must be a directory, whatever its name.</param>
+    /// <exception cref="BackupFileException">The directory cannot be created.</exception>
+    public static void Prepare(string target, bool isRequired)
+    {
+        if (Directory.Exists(target) || (!isRequired && Path.HasExtension(target)))
+            return;
+        var path = Path.TrimEndingDirectorySeparator(Path.GetFullPath(target));
+        if (Path.Exists(path))
+            throw new BackupFileException($"{path} already exists and is not a directory. Move it, or specify another path.");
+        // A missing parent is often a volume that is not mounted, in which case the backup would go to the wrong disk.
+        if (Path.GetDirectoryName(path) is var parent && !Directory.Exists(parent))
+            throw new BackupFileException($"{path} cannot be written, because {parent} does not exist. Create or mount it.");
+        try
+        {
+            Directory.CreateDirectory(path);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new BackupFileException($"{path} cannot be created: {e.Message} Specify a writable directory.", e);
+        }
+    }
+
+    /// <summary>Returns the backup in a directory that contains exactly one. Any other path is returned unchanged.</summary>
+    public static string ResolveFile(string path) =>
+        Directory.Exists(path) && Directory.GetFiles(path, "*.backup", new EnumerationOptions()) is [var only] ? only : path;
+
+    /// <summary>Deletes the backups of a cluster that precede a number of intact ones.</summary>
+    /// <param name="newest">The backup that was just written.</param>
+    /// <param name="keep">The number of intact backups to keep, including <paramref name="newest"/>.</param>
+    /// <param name="warn">Receives a message for each file that cannot be read or deleted.</param>
+    /// <param name="cancellationToken">A token that cancels the verification.</param>
+    /// <exception cref="BackupFileException">The new backup is damaged. Nothing was deleted.</exception>
+    public static void Prune(BackupSummary newest, int keep, Action<string> warn, CancellationToken cancellationToken)
+    {
+        var (newFile, clusterId) = (new FileInfo(newest.File), newest.Header.ClusterId);
+        FirecloudBackup.Verify(newest.File, progress: null, cancellationToken);
+        // The new name must be durable before the first deletion is.
+        StoreDirectory.SyncDirectory(newFile.DirectoryName!);
+        // Later names are ignored, so that concurrent runs cannot delete each other's backups and leave none.
+        var older = newFile
+            .Directory!.GetFiles()
+            .Where(file => BackupNames.IsGenerated(file.Name, clusterId) && file.LinkTarget is null)
+            .Where(file => string.CompareOrdinal(file.Name, newFile.Name) < 0)
+            .Select(file => file.FullName)
+            .OrderDescending(StringComparer.Ordinal);
+        var kept = 1;
+        foreach (var file in older)
+        {
+            try
+            {
+                using (var reader = new BackupReader(file))
+                {
+                    if (reader.Header.ClusterId != clusterId || reader.Header.IsPartial)
+                        continue;
+                }
+                if (kept < keep)
+                {
+                    FirecloudBackup.Verify(file, progress: null, cancellationToken);
+                    kept++;
+                }
+                else
+                {
+                    File.Delete(file);
+                }
+            }
+            catch (Exception e) when (e is BackupFileException or IOException or UnauthorizedAccessException)
+            {
+                warn($"--keep skipped a file. {e.Message}");
+            }
+        }
+    }
+}

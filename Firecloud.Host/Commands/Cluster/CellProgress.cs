@@ -1,0 +1,39 @@
+using Firecloud.Host.Doctor;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Host.Commands.Cluster;
+
+/// <summary>Follows the addition or the removal of a cell through consecutive overviews of the cluster.</summary>
+/// <param name="cellId">The number of the cell.</param>
+/// <param name="isRemoval">True if the cell is being removed, and false if it is being added.</param>
+/// <param name="committed">The record of cell 0 that started the change.</param>
+internal sealed class CellProgress(int cellId, bool isRemoval, ConfigurationRecord committed)
+{
+    private bool _wasListed;
+
+    /// <summary>Returns the state of the change. The detail of a pending change includes the reasons for any delay.</summary>
+    public ChangeProgress Evaluate(CellOverview cluster)
+    {
+        // Only cell 0 changes the list of cells, so the map of another cell cannot prove that the change has ended.
+        var reference = cluster.Reference;
+        if (reference.ScaleOut?.Cell != 0 || committed.IsNewerThan(reference.Epoch, reference.Revision))
+            return Pending("Waiting for cell 0 to report the change.");
+        var cell = cluster.FindCell(cellId)?.Status;
+        if (isRemoval)
+        {
+            return cell is null
+                ? new ChangeProgress(ChangeState.Completed)
+                : Pending($"Cell {cellId} serves {cell.Shards} shards and exports {cell.Exporting}.");
+        }
+        if (cell is null && !_wasListed)
+            return Pending($"Waiting for cell {cellId} to appear in the cluster map.");
+        _wasListed = true;
+        return cell is not { IsActive: true }
+                ? new ChangeProgress(ChangeState.Abandoned, $"Cell {cellId} was added, but another command is removing it.")
+            : cluster.IsBalanced ? new ChangeProgress(ChangeState.Completed)
+            : Pending($"Cell {cellId} serves {cell.Shards} of {reference.Shards} shards.");
+
+        ChangeProgress Pending(string state) =>
+            new(ChangeState.Pending, string.Join(' ', [state, .. cluster.DescribeActivity()]));
+    }
+}

@@ -1,0 +1,160 @@
+using System.CommandLine;
+using System.Text.Json.Nodes;
+using Firecloud.Client;
+using Firecloud.Host.Doctor;
+using Firecloud.Host.Options;
+using Firecloud.Host.Shell;
+using Spectre.Console;
+
+namespace Firecloud.Host.Commands.Cluster;
+
+/// <summary>Defines the <c>status</c> command, which prints the state of each node and its view of the other members.</summary>
+internal static class StatusCommand
+{
+    private static readonly Option<bool> Watch = new("--watch")
+    {
+        Description = "Refresh the status every second until interrupted with Ctrl+C.",
+    };
+
+    public static Command Create(Option<string[]> nodes, Option<bool> json, Option<int> timeout)
+    {
+        var command = new Command("status", "Print the status of all members. Exits with code 1 if any member is unhealthy.");
+        command.Options.Add(nodes);
+        command.Options.Add(json);
+        command.Options.Add(timeout);
+        command.Options.Add(Watch);
+        SecretOptions.AddTo(command);
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+            {
+                var requestTimeout = TimeSpan.FromMilliseconds(parseResult.GetValue(timeout));
+                var options = SecretOptions.ApplyTo(
+                    parseResult,
+                    new FirecloudClientOptions { ConnectTimeout = requestTimeout, OperationTimeout = requestTimeout }
+                );
+                return parseResult.GetValue(Watch)
+                    ? WatchAsync(
+                        parseResult,
+                        parseResult.GetValue(nodes)!,
+                        parseResult.GetValue(json),
+                        requestTimeout,
+                        options,
+                        cancellationToken
+                    )
+                    : RunAsync(
+                        parseResult,
+                        parseResult.GetValue(nodes)!,
+                        parseResult.GetValue(json),
+                        requestTimeout,
+                        options,
+                        cancellationToken
+                    );
+            }
+        );
+        return command;
+    }
+
+    private static async Task<int> RunAsync(
+        ParseResult parseResult,
+        string[] nodes,
+        bool json,
+        TimeSpan requestTimeout,
+        FirecloudClientOptions options,
+        CancellationToken cancellationToken
+    )
+    {
+        try
+        {
+            await using var client = await FirecloudClient.ConnectAsync(nodes, options, cancellationToken);
+            var survey = await SurveyAsync(parseResult, client, nodes, requestTimeout, cancellationToken);
+            var faults = ClusterChecks.FindFaults(survey.Nodes, survey.Cells);
+            if (json)
+                Console.WriteLine(ToJson(survey, faults).ToJsonString(new() { WriteIndented = true }));
+            else
+                StatusTable.Print(survey, faults);
+            return faults.Count == 0 ? ExitCodes.Success : ExitCodes.NegativeResult;
+        }
+        catch (FirecloudException e)
+        {
+            return Printer.PrintFailure("refused", e.Message, json, ExitCodes.Refused);
+        }
+    }
+
+    private static async Task<int> WatchAsync(
+        ParseResult parseResult,
+        string[] nodes,
+        bool json,
+        TimeSpan requestTimeout,
+        FirecloudClientOptions options,
+        CancellationToken cancellationToken
+    )
+    {
+        await using var client = FirecloudClient.Create(nodes, options);
+        IReadOnlyList<string> seeds = nodes;
+        try
+        {
+            while (true)
+            {
+                var survey = await SurveyAsync(parseResult, client, seeds, requestTimeout, cancellationToken);
+                // Also query the discovered members in the next poll, so that polling continues if the nodes on the command line
+                // go down.
+                if (survey.Members.Count > 0)
+                    seeds = [.. survey.Members.Select(m => m.Address), .. nodes];
+                var faults = ClusterChecks.FindFaults(survey.Nodes, survey.Cells);
+                if (json)
+                {
+                    Console.WriteLine(ToJson(survey, faults).ToJsonString());
+                }
+                else
+                {
+                    // Clear does nothing if the output is not a terminal.
+                    AnsiConsole.Clear();
+                    StatusTable.Print(survey, faults);
+                }
+                await Task.Delay(1000, cancellationToken);
+            }
+        }
+        catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
+        {
+            return ExitCodes.Success;
+        }
+    }
+
+    /// <summary>Collects the status of all members.</summary>
+    /// <param name="parseResult">The parsed command line.</param>
+    /// <param name="client">The client that sends the status requests.</param>
+    /// <param name="nodes">
+    /// The addresses of the nodes to query first. The other members are discovered from their responses.
+    /// </param>
+    /// <param name="requestTimeout">The value of --timeout, which can shorten the wait for an unresponsive node.</param>
+    /// <param name="cancellationToken">A token that cancels the status requests.</param>
+    public static async Task<ClusterSurvey> SurveyAsync(
+        ParseResult parseResult,
+        FirecloudClient client,
+        IReadOnlyList<string> nodes,
+        TimeSpan requestTimeout,
+        CancellationToken cancellationToken
+    )
+    {
+        var survey = await ClusterSurvey.RunAsync(
+            client,
+            nodes,
+            requestTimeout < ClusterSurvey.DefaultTimeout ? requestTimeout : ClusterSurvey.DefaultTimeout,
+            null,
+            cancellationToken
+        );
+        return ConnectionDefaults.For(parseResult.CommandResult).UsesConfiguredNodes ? survey.WithoutFormerMembers() : survey;
+    }
+
+    private static JsonArray ToJson(ClusterSurvey survey, IReadOnlyList<Finding> faults) =>
+        new([.. survey.Nodes.Select(n => ToJson(n, faults))]);
+
+    private static JsonNode ToJson(NodeProbeResult node, IReadOnlyList<Finding> faults)
+    {
+        var json = node.Status is null
+            ? new JsonObject { ["address"] = node.Node, ["state"] = "unresponsive" }
+            : JsonNode.Parse(node.Status.ToJson())!;
+        json["problems"] = new JsonArray([.. faults.Where(f => f.Address == node.Node).Select(f => (JsonNode)f.Problem)]);
+        return json;
+    }
+}

@@ -1,0 +1,236 @@
+using System.CommandLine;
+using System.CommandLine.Parsing;
+using System.Globalization;
+using Firecloud.Client;
+using Firecloud.Host.Options;
+using Firecloud.Host.Shell;
+
+namespace Firecloud.Host.Commands.Data;
+
+/// <summary>Defines the commands on a single key, such as <c>get</c>, <c>put</c> and <c>cas</c>.</summary>
+internal static class KeyCommands
+{
+    private static readonly Option<Expiry> TimeToLiveOption = new("--ttl")
+    {
+        Description = "The time after which the key expires. By default, the key never expires.",
+        HelpName = "SECONDS",
+        Arity = ArgumentArity.ExactlyOne,
+        CustomParser = ParseTimeToLive,
+    };
+
+    public static IEnumerable<Command> CreateAll() =>
+        [
+            CreateGetCommand(),
+            CreatePutCommand(),
+            CreateDeleteCommand(),
+            CreateCompareAndSetCommand(),
+            CreateIncrementCommand(),
+            CreateTimeToLiveCommand(),
+        ];
+
+    private static Command CreateGetCommand()
+    {
+        var key = KeyValueArguments.CreateKeyArgument();
+        var raw = new Option<bool>("--raw")
+        {
+            Description = "Print only the raw bytes of the value, without a trailing newline.",
+        };
+        var command = CreateKeyCommand("get", "Get the value of a key. Exits with code 1 if the key does not exist.", key);
+        command.Options.Add(raw);
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                ClientCommands.RunAsync(parseResult, async (client, _) =>
+                    Printer.PrintEntry(
+                        await client.GetAsync(KeyValueArguments.GetKey(parseResult, key), cancellationToken),
+                        parseResult.GetValue(ClientCommands.JsonOption),
+                        parseResult.GetValue(raw)
+                    )
+                )
+        );
+        return command;
+    }
+
+    private static Command CreatePutCommand()
+    {
+        var (key, value) = (KeyValueArguments.CreateKeyArgument(), KeyValueArguments.CreateValueArgument());
+        var printPrevious = new Option<bool>("--old") { Description = "Print the previous value." };
+        var command = CreateKeyCommand("put", "Set the value of a key.", key, value);
+        KeyValueArguments.AddValueOptions(command, value);
+        command.Options.Add(TimeToLiveOption);
+        command.Options.Add(printPrevious);
+        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
+                {
+                    var (name, newValue) = (
+                        KeyValueArguments.GetKey(parseResult, key),
+                        (await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken))!.Value
+                    );
+                    var expiry = parseResult.GetValue(TimeToLiveOption);
+                    return parseResult.GetValue(printPrevious)
+                        ? Printer.PrintPutResult(
+                            await client.GetAndPutAsync(name, newValue, expiry, cancellationToken),
+                            parseResult.GetValue(ClientCommands.JsonOption)
+                        )
+                        : Printer.PrintVersion(
+                            await client.PutAsync(name, newValue, expiry, cancellationToken),
+                            parseResult.GetValue(ClientCommands.JsonOption)
+                        );
+                }));
+        return command;
+    }
+
+    private static Command CreateDeleteCommand()
+    {
+        var key = KeyValueArguments.CreateKeyArgument();
+        var printPrevious = new Option<bool>("--old")
+        {
+            Description = "Print the previous value. Exits with code 1 if the key did not exist.",
+        };
+        var command = CreateKeyCommand("delete", "Delete a key.", key);
+        command.Options.Add(printPrevious);
+        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
+                {
+                    var (name, json) = (
+                        KeyValueArguments.GetKey(parseResult, key),
+                        parseResult.GetValue(ClientCommands.JsonOption)
+                    );
+                    if (parseResult.GetValue(printPrevious))
+                        return Printer.PrintDeleteResult(await client.GetAndDeleteAsync(name, cancellationToken), json);
+                    await client.DeleteAsync(name, cancellationToken);
+                    return Printer.PrintDone(json);
+                }));
+        return command;
+    }
+
+    private static Command CreateCompareAndSetCommand()
+    {
+        var (key, value) = (KeyValueArguments.CreateKeyArgument(), KeyValueArguments.CreateValueArgument());
+        var expected = new Option<string?>("--expected") { Description = "Require the key to have this value." };
+        var version = new Option<string?>("--version-is")
+        {
+            Description =
+                "Require the key to have this version, as printed by 'get --json'. Use 'none' for a key that does not exist.",
+        };
+        var absent = new Option<bool>("--absent") { Description = "Require that the key does not exist." };
+        var delete = new Option<bool>("--delete") { Description = "Delete the key instead of setting a value." };
+        var command = CreateKeyCommand(
+            "cas",
+            "Set a key only if it has the expected value or version (compare-and-set). Exits with code 1 if the comparison fails.",
+            key,
+            value
+        );
+        foreach (var option in new Option[] { expected, version, absent, delete, TimeToLiveOption })
+            command.Options.Add(option);
+        KeyValueArguments.AddValueOptions(command, value, delete);
+        command.Validators.Add(result =>
+        {
+            var conditions = new[]
+            {
+                result.GetValue(expected) is not null,
+                result.GetValue(version) is not null,
+                result.GetValue(absent),
+            };
+            if (conditions.Count(c => c) != 1)
+                result.AddError("Specify exactly one of --expected VALUE, --version-is VERSION and --absent.");
+            if (result.GetValue(delete) && result.GetResult(TimeToLiveOption) is not null)
+                result.AddError("--delete stores no value, so it cannot be combined with --ttl.");
+            if (result.GetValue(version) is { } text && !EntryVersion.TryParse(text, out _))
+                result.AddError($"'{text}' is not a valid version. Use the version that 'firecloud get --json' prints.");
+        });
+        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
+                {
+                    var (name, newValue) = (
+                        KeyValueArguments.GetKey(parseResult, key),
+                        await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken)
+                    );
+                    var expectedVersion = EntryVersion.Parse(parseResult.GetValue(version) ?? $"{EntryVersion.None}");
+                    var expiry = parseResult.GetValue(TimeToLiveOption);
+                    var swapResult = await (
+                        (parseResult.GetValue(expected), newValue) switch
+                        {
+                            ({ } text, { } set) => client.CompareAndSetAsync(name, text, set, expiry, cancellationToken),
+                            ({ } text, null) => client.CompareAndDeleteAsync(name, text, cancellationToken),
+                            (null, { } set) => client.CompareAndSetAsync(name, expectedVersion, set, expiry, cancellationToken),
+                            (null, null) => client.CompareAndDeleteAsync(name, expectedVersion, cancellationToken),
+                        }
+                    );
+                    return Printer.PrintCompareAndSetResult(swapResult, parseResult.GetValue(ClientCommands.JsonOption));
+                }));
+        return command;
+    }
+
+    private static Command CreateIncrementCommand()
+    {
+        var key = KeyValueArguments.CreateKeyArgument();
+        var delta = new Argument<long>("DELTA")
+        {
+            Description = "The amount to add. Can be negative.",
+            DefaultValueFactory = _ => 1,
+        };
+        var command = CreateKeyCommand(
+            "incr",
+            "Increment the integer value of a key. A key that does not exist is treated as 0.",
+            key,
+            delta
+        );
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                ClientCommands.RunAsync(parseResult, async (client, _) =>
+                    Printer.PrintNumber(
+                        await client.IncrementAsync(
+                            KeyValueArguments.GetKey(parseResult, key),
+                            parseResult.GetValue(delta),
+                            cancellationToken: cancellationToken
+                        ),
+                        parseResult.GetValue(ClientCommands.JsonOption)
+                    )
+                )
+        );
+        return command;
+    }
+
+    private static Command CreateTimeToLiveCommand()
+    {
+        var key = KeyValueArguments.CreateKeyArgument();
+        var command = CreateKeyCommand(
+            "ttl",
+            "Print the remaining time to live of a key in seconds, or 'never' if the key does not expire. Exits with code 1 if the key does not exist.",
+            key
+        );
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                ClientCommands.RunAsync(parseResult, async (client, _) =>
+                    Printer.PrintTimeToLive(
+                        await client.GetAsync(KeyValueArguments.GetKey(parseResult, key), cancellationToken),
+                        parseResult.GetValue(ClientCommands.JsonOption),
+                        client.Time
+                    )
+                )
+        );
+        return command;
+    }
+
+    private static Command CreateKeyCommand(string name, string description, Argument<string> key, params Argument[] arguments)
+    {
+        var command = ClientCommands.AddConnectionOptions(new Command(name, description));
+        foreach (var argument in (Argument[])[key, .. arguments])
+            command.Arguments.Add(argument);
+        KeyValueArguments.AddKeyOptions(command, key);
+        command.Options.Add(ClientCommands.JsonOption);
+        return command;
+    }
+
+    private static Expiry ParseTimeToLive(ArgumentResult result)
+    {
+        const int MaxSeconds = 1_000_000_000;
+        var text = result.Tokens[0].Value;
+        if (
+            decimal.TryParse(text, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out var seconds)
+            && seconds is >= 0.001m and <= MaxSeconds
+        )
+            return Expiry.After(TimeSpan.FromMilliseconds((long)(seconds * 1000)));
+        result.AddError(
+            $"--ttl {text} is not valid. Specify a number of seconds from 0.001 to {MaxSeconds} without a unit, such as --ttl 30."
+        );
+        return default;
+    }
+}

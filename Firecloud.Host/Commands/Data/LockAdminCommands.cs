@@ -1,0 +1,97 @@
+using System.CommandLine;
+using System.Text;
+using Firecloud.Client;
+using Firecloud.Client.Calls;
+using Firecloud.Host.Options;
+using Firecloud.Host.Shell;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Host.Commands.Data;
+
+/// <summary>Defines the <c>locks</c>, <c>holder</c> and <c>unlock</c> commands, which inspect and break locks.</summary>
+internal static class LockAdminCommands
+{
+    public static IEnumerable<Command> CreateAll(Option<bool> json) =>
+        [
+            CreateListCommand(json),
+            Create(
+                "holder",
+                "Print the holder of a lock. Exits with code 1 if the lock is not held.",
+                json,
+                async (client, key, isJson, cancellationToken) =>
+                    Printer.PrintEntry(await client.GetAsync(key, cancellationToken), isJson, raw: false)
+            ),
+            Create(
+                "unlock",
+                "Break a lock and print its previous holder. Another client can acquire the lock before that holder has stopped its "
+                    + "work. Exits with code 1 if the lock was not held.",
+                json,
+                async (client, key, isJson, cancellationToken) =>
+                    Printer.PrintDeleteResult(await client.GetAndDeleteAsync(key, cancellationToken), isJson)
+            ),
+        ];
+
+    private static Command CreateListCommand(Option<bool> json)
+    {
+        var prefix = new Argument<string>("PREFIX")
+        {
+            Description = "List only the locks whose names have this prefix.",
+            DefaultValueFactory = _ => "",
+        };
+        var command = ClientCommands.AddConnectionOptions(
+            new Command("locks", "List the held locks and their holders, one per line. Requires admin rights.")
+        );
+        command.Arguments.Add(prefix);
+        command.Options.Add(json);
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                ClientCommands.RunAsync(parseResult, (client, _) =>
+                    ListAsync(client, parseResult.GetValue(prefix)!, parseResult.GetValue(json), cancellationToken)
+                )
+        );
+        return command;
+    }
+
+    private static async Task<int> ListAsync(FirecloudClient client, string prefix, bool json, CancellationToken stop)
+    {
+        var timeoutMs = (int)client.OperationTimeout.TotalMilliseconds;
+        var interval = LockNames.GetInterval(Encoding.UTF8.GetBytes(prefix));
+        while (interval is not null)
+        {
+            var request = new RangeRequest(interval, int.MaxValue, timeoutMs) { WithValues = true, ReadsReservedKeys = true };
+            var page = await client.Ranges.ReadAsync(request, stop);
+            if (page.Refusal is { } refusal)
+                throw ResultConverter.GetException(refusal, stop)!;
+            foreach (var entry in page.Entries)
+                Printer.PrintRow(
+                    json,
+                    null,
+                    [.. LockNames.TrimPrefix(entry.Key.Span)],
+                    ResultConverter.ToEntry(entry.ToResult())
+                );
+            interval = page.Remaining;
+        }
+        return ExitCodes.Success;
+    }
+
+    private static Command Create(
+        string commandName,
+        string description,
+        Option<bool> json,
+        Func<FirecloudClient, StoreKey, bool, CancellationToken, Task<int>> run
+    )
+    {
+        var name = new Argument<string>("NAME") { Description = "The name of the lock." };
+        var command = ClientCommands.AddConnectionOptions(new Command(commandName, description));
+        command.Arguments.Add(name);
+        command.Options.Add(json);
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                ClientCommands.RunAsync(parseResult, (client, _) =>
+                    run(client, StoreKey.ForLock(parseResult.GetValue(name)!), parseResult.GetValue(json), cancellationToken)
+                )
+        );
+        return command;
+    }
+}

@@ -1,0 +1,84 @@
+using System.CommandLine;
+using Akka.Configuration;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Host.Logs;
+using Firecloud.Host.Options;
+using Firecloud.Host.Settings;
+using Firecloud.Host.Shell;
+using Firecloud.Host.Startup;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+
+namespace Firecloud.Host.Commands.Node;
+
+/// <summary>Defines the <c>serve</c> command, which runs a node until the process receives a termination signal.</summary>
+internal static class ServeCommand
+{
+    public const string Name = "serve";
+
+    public static Command Create()
+    {
+        var command = new Command(Name, "Run a node. This is the default command.");
+        NodeOptions.AddTo(command);
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                NodeOptions.TryRead(parseResult, out var layers) && TryBuildConfig(layers) is { } config
+                    ? RunAsync(config, NodeSettings.From(config), NodeOptions.GetReloadSource(parseResult))
+                    : Task.FromResult(ExitCodes.BadInput)
+        );
+        return command;
+    }
+
+    /// <summary>Builds and validates the configuration that a node starts with.</summary>
+    /// <exception cref="ConfigurationException">A setting is invalid.</exception>
+    public static Config BuildConfig(IReadOnlyList<SettingsLayer> layers) =>
+        FirecloudNode.SystemConfig(NodeLog.AddTo(SettingsLayer.Merge(layers)));
+
+    private static Config? TryBuildConfig(IReadOnlyList<SettingsLayer> layers)
+    {
+        try
+        {
+            return BuildConfig(layers);
+        }
+        catch (ConfigurationException e)
+        {
+            Printer.PrintError(e.Message);
+            return null;
+        }
+    }
+
+    private static async Task<int> RunAsync(Config config, NodeSettings settings, ConfigSource? source)
+    {
+        var name = settings.Join is null ? $"Node {settings.Self}" : $"The spare {settings.Address}";
+        if (MinimumMemoryCheck.Validate(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } error)
+        {
+            Printer.PrintError($"{name} failed to start: {error}");
+            return ExitCodes.CannotStart;
+        }
+        var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
+        LineLoggerProvider.AddTo(builder.Logging, settings.LogFormat);
+        builder.Services.AddSingleton<IHostLifetime, SignalLifetime>().AddSingleton(config).AddSingleton(settings);
+        if (source is not null)
+            builder.Services.AddSingleton(source);
+        builder.Services.AddSingleton<NodeService>().AddHostedService(services => services.GetRequiredService<NodeService>());
+        builder.Services.AddHostedService<SystemdNotificationService>();
+        var host = builder.Build();
+        NodeLog.Factory = host.Services.GetRequiredService<ILoggerFactory>();
+        try
+        {
+            await host.RunAsync(); // RunAsync also disposes the host.
+            return Environment.ExitCode;
+        }
+        catch (OperationCanceledException)
+        {
+            return ExitCodes.Success; // A termination signal arrived during startup.
+        }
+        catch (Exception e)
+        {
+            Printer.PrintError($"{name} failed to start: {StartupErrors.GetRootCause(e).Message}");
+            return ExitCodes.CannotStart;
+        }
+    }
+}

@@ -1,0 +1,111 @@
+using System.CommandLine;
+using System.CommandLine.Parsing;
+using Firecloud.Client;
+using Firecloud.Host.Shell;
+using Firecloud.Transport.Addresses;
+
+namespace Firecloud.Host.Options;
+
+/// <summary>Provides the options and the connection of the commands that act as a client of a cluster.</summary>
+internal static class ClientCommands
+{
+    public static readonly Option<string[]> NodesOption = new("--node")
+    {
+        Description =
+            "The address (host:port) of a node, as listed in firecloud.members. Can be repeated. Defaults to FIRECLOUD_NODES, to the members in the node's configuration, or to a local cluster.",
+        // The help requests the default value without a command.
+        DefaultValueFactory = result =>
+            result.Parent?.Parent is CommandResult command
+                ? ConnectionDefaults.For(command).Nodes
+                : ConnectionDefaults.LocalNodes,
+        Validators = { result => ValidateNodes(result, result.GetValueOrDefault<string[]>()) },
+    };
+
+    public static readonly Option<bool> JsonOption = new("--json") { Description = "Print JSON instead of text." };
+
+    public static readonly Option<int> TimeoutOption = new("--timeout")
+    {
+        Description = "The operation timeout in milliseconds (10 to 600000).",
+        DefaultValueFactory = _ => 5000,
+        Validators = { ValidateTimeout },
+    };
+
+    /// <summary>Adds the connection options (node addresses, timeout and secret) to a command.</summary>
+    public static Command AddConnectionOptions(Command command)
+    {
+        command.Options.Add(NodesOption);
+        command.Options.Add(TimeoutOption);
+        SecretOptions.AddTo(command);
+        return command;
+    }
+
+    /// <summary>Connects to the cluster with the connection options from the command line, and runs a command.</summary>
+    /// <returns>The exit code of the command, or the exit code for the error that occurred.</returns>
+    public static async Task<int> RunAsync(ParseResult parseResult, Func<FirecloudClient, TimeSpan, Task<int>> run)
+    {
+        try
+        {
+            var timeout = TimeSpan.FromMilliseconds(parseResult.GetValue(TimeoutOption));
+            var options = SecretOptions.ApplyTo(
+                parseResult,
+                new FirecloudClientOptions { OperationTimeout = timeout, ConnectTimeout = timeout }
+            );
+            await using var client = await FirecloudClient.ConnectAsync(
+                parseResult.GetValue(NodesOption)!,
+                options,
+                CommandCancellation.Token
+            );
+            return await run(client, timeout);
+        }
+        catch (BadInputException e)
+        {
+            return Printer.PrintFailure("refused", e.Message, parseResult.GetValue(JsonOption), ExitCodes.BadInput);
+        }
+        catch (FirecloudException e)
+        {
+            return Printer.PrintFailure(e, parseResult.GetValue(JsonOption));
+        }
+    }
+
+    /// <summary>Runs a command on a range of keys. The client rejects an invalid range before it changes anything.</summary>
+    /// <inheritdoc cref="RunAsync" path="/returns"/>
+    public static Task<int> RunOnRangeAsync(ParseResult parseResult, Func<FirecloudClient, Task<int>> run) =>
+        RunAsync(parseResult, async (client, _) =>
+        {
+            try
+            {
+                return await run(client);
+            }
+            catch (ArgumentException e)
+            {
+                throw new BadInputException(e.Message);
+            }
+        });
+
+    /// <summary>
+    /// Validates a list of node addresses. Reports a parse error for an empty list and for each entry that is not a valid
+    /// host:port address.
+    /// </summary>
+    public static void ValidateNodes(OptionResult result, string[] nodes)
+    {
+        if (nodes.Length == 0)
+            result.AddError("No node address was specified. Use --node host:port or set FIRECLOUD_NODES.");
+        foreach (var node in nodes)
+        {
+            if (HostPort.ParseOrGetError(node, out _, out _) is { } error)
+                result.AddError(error);
+        }
+    }
+
+    private static void ValidateTimeout(OptionResult result)
+    {
+        // Skip values that are not integers, because the parser already reports them.
+        if (
+            result.Tokens.Count == 0
+            || !int.TryParse(result.Tokens[0].Value, out var timeoutMs)
+            || timeoutMs is >= 10 and <= 600_000
+        )
+            return;
+        result.AddError($"--timeout {timeoutMs} is out of range. Specify 10 to 600000 milliseconds.");
+    }
+}

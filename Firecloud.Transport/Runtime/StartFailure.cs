@@ -1,0 +1,18 @@
+using Akka.Configuration;
+using Akka.Remote;
+
+namespace Firecloud.Transport.Runtime;
+
+/// <summary>Interprets the exceptions of an actor system that fails to start.</summary>
+internal static class StartFailure
+{
+    /// <summary>Returns the innermost exception that states a remedy, or else the innermost exception.</summary>
+    /// <remarks><see cref="AggregateException.GetBaseException"/> stops at the first wrapper of another type.</remarks>
+    public static Exception GetCause(Exception error)
+    {
+        var cause = error.InnerException is { } inner ? GetCause(inner) : error;
+        return HasRemedy(error) && !HasRemedy(cause) ? error : cause;
+
+        static bool HasRemedy(Exception e) => e is ConfigurationException or RemoteTransportException;
+    }
+}

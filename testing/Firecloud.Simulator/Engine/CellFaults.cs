@@ -1,0 +1,140 @@
+// Injects the faults that are aimed at a move. Faults at random times rarely hit the few milliseconds in which a step of a move
+// is vulnerable, so these faults start with a command or a message of the move.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Simulator.Options;
+
+namespace Firecloud.Simulator.Engine;
+
+internal sealed class CellFaults(Simulation simulation, CellOptions options)
+{
+    private const int MaxLateEpochMs = 400;
+
+    private readonly SimRandom _random = simulation.Random;
+
+    // The time until which each node ignores the configurations that other nodes send to it.
+    private readonly long[] _missesUntilMs = new long[options.NodeCount];
+    private SimNode? _absentee; // The member that misses the departure of a shard.
+    private SimNode? _puller; // The node whose pulls are delayed.
+    private long _pullsHeldUntilMs;
+
+    public bool MissesConfigurations(SimNode node) => _missesUntilMs[node.Id] > simulation.NowMs;
+
+    /// <summary>Returns true if an endpoint must not detect that it is isolated, so that it remains a shard owner.</summary>
+    public bool IsIsolatedUnawares(ISimEndpoint endpoint) => endpoint == _puller && simulation.NowMs < _pullsHeldUntilMs;
+
+    public void OnMoveRequested()
+    {
+        if (simulation.IsHealed)
+            return;
+        foreach (var node in simulation.Nodes)
+        {
+            if (node != _absentee && _random.Chance(options.LateEpochRate))
+                MissConfigurations(node, 1 + _random.Next(MaxLateEpochMs));
+        }
+        if (!options.MissesDeparture || _absentee is not null)
+            return;
+        _absentee = simulation.Group.Nodes[1 + _random.Next(options.Votes[0].Length - 1)];
+        _missesUntilMs[_absentee.Id] = long.MaxValue;
+    }
+
+    /// <summary>
+    /// Lets the absent member learn of a shard that has returned, in the role that the shard has at some point.
+    /// </summary>
+    public void OnInstalled(Placement placement)
+    {
+        if (_absentee is null || placement.Cell != 0 || _missesUntilMs[_absentee.Id] != long.MaxValue)
+            return;
+        var shard = simulation.Keys[0].Shard(placement.Map.Shards.Count);
+        if (placement.GetArrivalEpoch(shard) > _absentee.Configuration.Epoch && _random.OneIn(2))
+            MissConfigurations(_absentee, 0);
+    }
+
+    /// <summary>Returns the time by which a packet is delayed in addition to its normal delay, in milliseconds.</summary>
+    public long NextExtraDelayMs(Packet packet)
+    {
+        if (packet.Message is CellRangeRequest)
+            return NextRangeDelayMs();
+        if (packet.Message is ReplyBatch { Replies: [{ Status: ReplyStatus.Done } reply, ..] })
+        {
+            var isToWrite = simulation.Workload.Operations.Any(o =>
+                !o.HasReturned && !o.Operation.IsRead && o.Ids.Contains(reply.Id)
+            );
+            return isToWrite && _random.Chance(options.LateReplyRate) ? _random.Next(3000) : 0;
+        }
+        if (packet.Message is not RequestBatch { Requests: [{ Operation.Kind: OperationKind.Pull }, ..] })
+            return 0;
+        if (_puller is null && _random.Chance(options.LatePullRate))
+            HoldPulls(simulation.Nodes[packet.From]);
+        return packet.From == _puller?.Id ? Math.Max(0, _pullsHeldUntilMs - simulation.NowMs) : 0;
+    }
+
+    /// <summary>Returns the time by which the next step of a range read is delayed, in milliseconds.</summary>
+    public int NextRangeDelayMs() => !simulation.IsHealed && _random.Chance(options.LateRangeRate) ? _random.Next(200) : 0;
+
+    /// <summary>Cuts a cell off from the other cells, and restores all other links.</summary>
+    public void Partition(SimGroup cell)
+    {
+        var includesClients = _random.OneIn(2);
+        foreach (var from in simulation.Endpoints)
+        {
+            foreach (var to in simulation.Endpoints)
+            {
+                var isAffected = includesClients || (from is SimNode && to is SimNode);
+                simulation.Network.Cut(from.Id, to.Id, isAffected && (from.Group == cell) != (to.Group == cell));
+            }
+        }
+        simulation.Network.ReleaseBuffered();
+        simulation.ScheduleViewUpdates();
+    }
+
+    public void Heal()
+    {
+        Array.Clear(_missesUntilMs);
+        _pullsHeldUntilMs = 0;
+    }
+
+    /// <summary>Chooses the nodes that become healthy. One member of some cells stays disconnected.</summary>
+    public Predicate<int> ChooseHealthyNodes()
+    {
+        var disconnected = new List<int>();
+        foreach (var group in simulation.Groups)
+        {
+            var node = _random.Pick(group.Nodes);
+            // A membership change can wait for any member.
+            if (options.Spares == 0 && _random.OneIn(3) && group.IsQuorum(other => other != node))
+                disconnected.Add(node.Id);
+        }
+        return node => !disconnected.Contains(node);
+    }
+
+    private void MissConfigurations(SimNode node, int durationMs)
+    {
+        _missesUntilMs[node.Id] = simulation.NowMs + durationMs;
+        ScheduleHeartbeat(node, durationMs + 1);
+    }
+
+    // Isolates an owner within its cell, so that another member takes over and the move can finish before the pull arrives.
+    private void HoldPulls(SimNode puller)
+    {
+        var durationMs = _random.Next(100, 850);
+        (_puller, _pullsHeldUntilMs) = (puller, simulation.NowMs + durationMs);
+        Isolate(isCut: true);
+        simulation.Schedule(durationMs + 50, new SimEvent(EventKind.CellStep, 0, 0, () => Isolate(isCut: false), -1));
+
+        void Isolate(bool isCut)
+        {
+            if (simulation.IsHealed)
+                return;
+            foreach (var other in puller.Group.Nodes)
+            {
+                simulation.Network.Cut(puller.Id, other.Id, isCut);
+                simulation.Network.Cut(other.Id, puller.Id, isCut);
+                ScheduleHeartbeat(other, 1);
+            }
+        }
+    }
+
+    private void ScheduleHeartbeat(SimNode node, int delayMs) =>
+        simulation.Schedule(delayMs, new SimEvent(EventKind.UpdateView, node.Id, node.Id, null, -1));
+}

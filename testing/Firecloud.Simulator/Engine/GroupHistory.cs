@@ -1,0 +1,95 @@
+// Converts the commands of simulated connections into transactions for the serializability checker.
+//
+// The checker knows neither WATCH nor messages, so auxiliary keys express them. A WATCH creates such a key, every write of the
+// watched key deletes it, and a successful EXEC must find it. A command that writes a key and publishes a message replaces the
+// value that the previous message for that key has left in another auxiliary key.
+using Firecloud.TestSupport.Checker;
+
+namespace Firecloud.Simulator.Engine;
+
+internal static class GroupHistory
+{
+    private const string Unchanged = "unchanged";
+
+    /// <summary>Returns the operations that may have taken effect. Only those of done commands have results.</summary>
+    public static IEnumerable<ClientOperation> GetOperations(GroupWorkload workload) =>
+        workload
+            .Commands.Where(command => command.MayHaveEffect)
+            .SelectMany(
+                command => command.GetOperations(),
+                (command, step) =>
+                    command.IsDone ? step : new(-1, step.Endpoint, step.Key, step.Operation) { CalledAt = step.CalledAt }
+            );
+
+    /// <summary>Adds the commands to the history of the run's other operations and transactions.</summary>
+    public static List<HistoryTransaction> AddCommands(Simulation simulation, IEnumerable<HistoryTransaction> others)
+    {
+        var workload = simulation.Transactions!.Groups!;
+        var commands = workload.Commands.FindAll(command => command.MayHaveEffect);
+        var watches = commands.Select(command => command.Watch).OfType<SimCommand>().ToList();
+        var operations = commands.ToDictionary(c => c, c => c.GetOperations().Select(SimHistory.ToHistory).ToList());
+        // Messages keep their order only while no lock is lost.
+        if (simulation.Options.FaultFreeLatencyLimitMs > 0)
+            AddMessages(workload.Published, operations);
+        foreach (var command in commands)
+        {
+            if (watches.Contains(command))
+                operations[command].Add(Create(GetFlagKey(command), OperationKind.Put, Unchanged));
+            if (command.Watch is { } watch)
+                operations[command].Insert(0, Create(GetFlagKey(watch), OperationKind.Get, null, returned: Unchanged));
+        }
+        var history = commands.Select(command =>
+            new HistoryTransaction(
+                operations[command],
+                command.IsDone ? Outcome.Done : Outcome.Unknown,
+                command.CalledAt,
+                command.ReturnedAt ?? Operation.Never
+            ).SentOn(command.Connection, command.CalledAt)
+        );
+        return [.. others.Concat(history).Select(transaction => ClearFlags(transaction, watches))];
+    }
+
+    private static void AddMessages(List<SimCommand> published, Dictionary<SimCommand, List<Operation>> operations)
+    {
+        var lastByKey = new Dictionary<string, string>();
+        foreach (var command in published)
+        {
+            if (operations[command].Find(StoresValue) is not { Key: var key })
+                continue;
+            var (message, previous) = ($"{command.CalledAt}", lastByKey.GetValueOrDefault(key));
+            operations[command].Add(Create($"messages-{key}", OperationKind.PutReturningOld, message, previous));
+            lastByKey[key] = message;
+        }
+    }
+
+    // An EXEC also reads the watched value, which covers deletions.
+    private static HistoryTransaction ClearFlags(HistoryTransaction transaction, List<SimCommand> watches)
+    {
+        var changed = watches.FindAll(watch =>
+            transaction.Operations.Any(operation => StoresValue(operation) && operation.Key == watch.Steps[0].Key.ToString())
+        );
+        var deletions = changed.Select(watch => Create(GetFlagKey(watch), OperationKind.Delete, null));
+        return changed.Count == 0 ? transaction : transaction with { Operations = [.. transaction.Operations, .. deletions] };
+    }
+
+    private static bool StoresValue(Operation operation) =>
+        operation
+            is { Kind: OperationKind.Put or OperationKind.PutReturningOld or OperationKind.Increment }
+                or { Kind: OperationKind.Append or OperationKind.SetRange }
+                or { Kind: OperationKind.CompareAndSet, Value: not null, Response.Applied: true };
+
+    private static string GetFlagKey(SimCommand watch) => $"watch-{watch.CalledAt}";
+
+    private static Operation Create(string key, OperationKind kind, string? value, string? returned = null) =>
+        new(-1, key, kind)
+        {
+            Value = value,
+            Return = 0,
+            Response = new Response
+            {
+                Outcome = Outcome.Done,
+                Value = returned,
+                ValueKnown = kind is OperationKind.Get or OperationKind.PutReturningOld,
+            },
+        };
+}

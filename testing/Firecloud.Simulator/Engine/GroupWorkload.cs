@@ -1,0 +1,169 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Simulator.Options;
+
+namespace Firecloud.Simulator.Engine;
+
+/// <summary>The events that <see cref="TransactionCoverage"/> counts in runs with command groups.</summary>
+internal enum GroupEvent
+{
+    DoneCommands,
+    RefusedCommands,
+    UnknownCommands,
+    DirectCommands,
+    AbortedCommands,
+    DeferredCommands,
+    CanceledPipelines,
+    SharedGroups,
+    SlotCommits,
+    OneKeyCommits,
+    OneKeyConflicts,
+    UnknownOneKeyCommits,
+    RightGuesses,
+    WrongGuesses,
+    Hints,
+    Upgrades,
+    PassedWatches,
+    FailedWatches,
+    WatchedDeletions,
+    Messages,
+    Fences,
+    FailedFences,
+}
+
+/// <summary>Sends random batches of commands over simulated Redis connections, and checks that they make progress.</summary>
+internal sealed class GroupWorkload(Simulation simulation)
+{
+    private const int MaxConnections = 3;
+    private const int MaxFinalTries = 5;
+
+    private readonly SimRandom _random = simulation.Random;
+    private readonly CommandGenerator _generator = new(simulation);
+    private readonly SimConnection?[] _connections = new SimConnection?[MaxConnections];
+    private readonly List<SimGroupHost> _hosts = [];
+    private int _lastConnectionId;
+    private int _scheduledFinalCount;
+
+    /// <summary>Gets the commands that connections have received, in that order.</summary>
+    public List<SimCommand> Commands { get; } = [];
+
+    /// <summary>Gets the commands whose messages have been delivered, in that order.</summary>
+    public List<SimCommand> Published { get; } = [];
+
+    /// <summary>Gets the number of occurrences of each <see cref="GroupEvent"/>.</summary>
+    public int[] Counts { get; } = new int[(int)GroupEvent.FailedFences + 1];
+
+    public bool IsFinished => _scheduledFinalCount == 0 && !Array.Exists(_connections, c => c is { IsPending: true });
+
+    /// <summary>Gets the description of a command that kept failing after the cluster had healed, or null.</summary>
+    public string? FinalFailure { get; private set; }
+
+    /// <summary>Gets a value indicating whether the cause of <see cref="FinalFailure"/> was a fence.</summary>
+    public bool IsBlockedByFence { get; private set; }
+
+    public void Count(GroupEvent kind, bool hasOccurred = true) => Counts[(int)kind] += hasOccurred ? 1 : 0;
+
+    public void Publish(SimCommand command)
+    {
+        command.DeliveryCount++;
+        Published.Add(command);
+        Count(GroupEvent.Messages);
+    }
+
+    /// <summary>Sends a batch with the probability <see cref="SimOptions.PipelineRate"/>.</summary>
+    public void MaybeStart()
+    {
+        if (!_random.Chance(simulation.Options.PipelineRate))
+            return;
+        ref var slot = ref _connections[_random.Next(MaxConnections)];
+        if (slot is not { IsOpen: true })
+        {
+            // Only the connections of one node share a group.
+            var node = _hosts.Count > 0 && _random.OneIn(2) ? _hosts[^1].Node : _random.Pick(simulation.Nodes);
+            slot = node.IsUp ? Connect(node, mayWrite: !_random.OneIn(10)) : null;
+        }
+        if (slot is not { } connection)
+            return;
+        if (!_random.Chance(simulation.Options.WatchRate))
+        {
+            SendBatch(connection, watch: null);
+            return;
+        }
+        // The client sends its EXEC some time after the WATCH.
+        connection.Enqueue(
+            () => [_generator.CreateWatch()],
+            watch => Schedule(_random.Next(4 * simulation.Options.MeanCallIntervalMs), () =>
+                {
+                    if (connection.IsOpen && watch[0].IsDone)
+                        SendBatch(connection, watch[0]);
+                })
+        );
+    }
+
+    /// <summary>Schedules batches that must succeed: one for each pending fence, and one on a new connection.</summary>
+    public void ScheduleFinalBatches()
+    {
+        ScheduleFinalBatch(null, MaxFinalTries);
+        foreach (var connection in _connections)
+        {
+            if (connection?.WriteToFence is not null)
+                ScheduleFinalBatch(connection, MaxFinalTries);
+        }
+    }
+
+    public SimConnection Connect(SimNode node, bool mayWrite)
+    {
+        var host = _hosts.Find(other => other.Node == node && other.IsAlive);
+        if (host is null)
+            _hosts.Add(host = new SimGroupHost(simulation, node, simulation.Options.GroupTimeoutMs));
+        return new SimConnection(simulation, host, ++_lastConnectionId, mayWrite);
+    }
+
+    // A read after an unknown write shows whether the write takes effect too late.
+    private void SendBatch(SimConnection connection, SimCommand? watch) =>
+        connection.Enqueue(
+            () => _generator.CreateBatch(connection, watch),
+            commands =>
+            {
+                if (commands.Find(command => command.Result is { Kind: ResultKind.Unknown }) is { Keys: [var use, ..] })
+                    connection.Enqueue(() => [_generator.CreatePlain(use.Key, Operation.Get)], _ => { });
+            }
+        );
+
+    private void ScheduleFinalBatch(SimConnection? existing, int triesLeft)
+    {
+        _scheduledFinalCount++;
+        Schedule(1 + _random.Next(200 << (MaxFinalTries - triesLeft)), () =>
+        {
+            _scheduledFinalCount--;
+            var healthy = Array.FindAll(simulation.Nodes, node => simulation.Workload.Healthy[node.Id]);
+            if (existing is { IsHealthy: false } || healthy.Length == 0)
+                return;
+            var connection = existing ?? Connect(_random.Pick(healthy), mayWrite: true);
+            connection.Enqueue(CreateFinalBatch, commands =>
+            {
+                if (commands.Find(command => !command.IsDone) is not { } failed)
+                    return;
+                if (triesLeft > 0)
+                    ScheduleFinalBatch(connection, triesLeft - 1);
+                else
+                    (FinalFailure, IsBlockedByFence) = (
+                        $"The {failed} did not succeed, although a quorum is healthy.",
+                        connection.WriteToFence is not null && failed.Result is { Kind: ResultKind.Refused }
+                    );
+            });
+        });
+    }
+
+    // The write must not hide the last value from the checker.
+    private List<SimCommand> CreateFinalBatch() =>
+        [
+            _generator.CreatePlain(
+                _random.Pick(simulation.Keys),
+                Operation.Put(simulation.Workload.NewValue(), returnsOld: true)
+            ),
+            _generator.CreatePlain(_random.Pick(simulation.Keys), Operation.Get),
+        ];
+
+    private void Schedule(long delayMs, Action step) =>
+        simulation.Schedule(delayMs, new SimEvent(EventKind.TransactionStep, 0, 0, step, -1));
+}

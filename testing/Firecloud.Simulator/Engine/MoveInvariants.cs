@@ -1,0 +1,97 @@
+// Checks the invariants that span several cells. StateInvariants does not apply to such runs, because a cell that erases a shard
+// gives up chosen versions on purpose.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Simulator.Engine;
+
+internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
+{
+    private const string VersionsBelongToOneCell = nameof(VersionsBelongToOneCell);
+    private const string RemovedCellsHaveNoData = nameof(RemovedCellsHaveNoData);
+
+    // The locations of each shard in the order of its moves, and the highest epoch in which any cell has written to it.
+    private readonly List<ShardLocation>[] _locations =
+    [
+        .. first.Shards.Select(location => new List<ShardLocation> { location }),
+    ];
+    private readonly Dictionary<(Key, RecordVersion), byte[]> _values = [];
+    private readonly uint[] _writtenEpochs = new uint[first.Shards.Count];
+
+    /// <summary>Gets the number of times that a shard has been sealed.</summary>
+    public int MoveCount { get; private set; }
+
+    /// <summary>Gets the name of the first invariant that was violated, or null if all invariants hold.</summary>
+    public string? FirstViolated { get; private set; }
+
+    /// <summary>Gets a description of the first violation, or null if all invariants hold.</summary>
+    public string? Violation { get; private set; }
+
+    /// <summary>Checks that a cell assigns versions only in the epochs from the shard's arrival to its next seal.</summary>
+    public void OnMessageSent(int from, object message)
+    {
+        if (message is not ReplicaRequest request)
+            return;
+        for (var i = 0; i < request.Items.Count; i++)
+        {
+            var item = request.Items[i];
+            if (item.Operation != ReplicaOperation.Accept || item.Key == ConfigurationRecord.Key)
+                continue;
+            if ((simulation.Ranges is not null || simulation.Options.HasWatcher) && item.Record!.Value is { } value)
+                _values[(item.Key, item.Record.Modified)] = value;
+            var (epoch, locations) = (item.Ballot.Epoch, _locations[item.Shard]);
+            _writtenEpochs[item.Shard] = Math.Max(_writtenEpochs[item.Shard], epoch);
+            var cell = locations.FindLast(location => location.Epoch <= epoch)!.Cell;
+            if (simulation.Nodes[from].Group != simulation.Groups[cell])
+                Report(VersionsBelongToOneCell, $"node {from} wrote {item.Key} in epoch {epoch}, which belongs to cell {cell}");
+        }
+    }
+
+    /// <summary>Returns the value that was written with a version, or null. The run needs range reads or a watcher.</summary>
+    public byte[]? FindWrittenValue(Key key, RecordVersion version) => _values.GetValueOrDefault((key, version));
+
+    /// <summary>Checks the merge of all committed maps.</summary>
+    public void OnMapChanged(ClusterMap map)
+    {
+        for (var shard = 0; shard < _locations.Length; shard++)
+        {
+            var location = map.Shards[shard];
+            _locations[shard].RemoveAll(forgotten => forgotten.Epoch > location.Epoch);
+            if (location.Epoch == _locations[shard][^1].Epoch)
+                continue;
+            _locations[shard].Add(location);
+            MoveCount++;
+            if (_writtenEpochs[shard] >= location.Epoch)
+                Report(VersionsBelongToOneCell, $"shard {shard} was sealed in epoch {location.Epoch}, but has later versions");
+        }
+        if (map.Cells.FirstOrDefault(cell => cell.State == CellState.Removed && map.HasData(cell.Id)) is { } removed)
+            Report(RemovedCellsHaveNoData, $"cell {removed.Id} was removed, but has a shard");
+    }
+
+    /// <summary>Describes an operation that returned a lower version of a key than an earlier one, or returns null.</summary>
+    public string? FindDecreasedVersion()
+    {
+        var done = simulation.Workload.Operations.Where(o => o.HasReturned && !o.Result.Version.IsNone).ToArray();
+        // After an accepted loss, a read can return an older record, but a write must still receive a higher version.
+        var ordered = Array.FindAll(done, o => o.Operation.Kind == OperationKind.Put || simulation.Cells!.Losses.IsBeforeLoss(o));
+        foreach (var earlier in done)
+        {
+            foreach (var later in ordered)
+            {
+                if (
+                    earlier.ReturnedAt < later.CalledAt
+                    && earlier.Key == later.Key
+                    && later.Result.Version < earlier.Result.Version
+                )
+                    return $"{later} returned version {later.Result.Version}, but {earlier} had returned {earlier.Result.Version}.";
+            }
+        }
+        return null;
+    }
+
+    private void Report(string invariant, string details)
+    {
+        FirstViolated ??= invariant;
+        Violation ??= $"Invariant {invariant} was first violated at {simulation.NowMs} ms: {details}.";
+    }
+}

@@ -1,0 +1,169 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Simulator.Engine;
+
+/// <summary>One operation of a <see cref="SimCommand"/>.</summary>
+/// <param name="Key">The key, or null if a script derives the key from the last value that it has read.</param>
+/// <param name="Operation">The operation.</param>
+internal readonly record struct CommandStep(Key? Key, Operation Operation);
+
+/// <summary>A simulated command, script, WATCH or EXEC, which records the results of its latest evaluation.</summary>
+/// <param name="simulation">The simulation run.</param>
+/// <param name="steps">The operations. A WATCH has a single Peek.</param>
+internal sealed class SimCommand(Simulation simulation, CommandStep[] steps) : GroupCommand
+{
+    private static readonly OperationResult WatchedKeyChanged = new(ResultKind.Done) { Outcome = Outcome.NotMatched };
+    private static readonly OperationResult LimitExceeded = OperationResult.Refused(RefusalCode.BadRequest, "A limit was hit.");
+
+    private readonly List<(Key Key, Operation Operation, OperationResult Result)> _results = [];
+    private bool _hasGuessed;
+
+    public IReadOnlyList<CommandStep> Steps => steps;
+
+    /// <summary>Gets the WATCH whose key must not have changed, or null.</summary>
+    public SimCommand? Watch { get; init; }
+
+    /// <summary>Gets the number of operations after which the command aborts, or 0 if it does not.</summary>
+    public int AbortsAfter { get; init; }
+
+    /// <summary>Gets a value indicating whether a complete evaluation publishes a message.</summary>
+    public bool HasMessage { get; init; }
+
+    /// <summary>Gets a value indicating whether a script reads hints even before the workspace wants them.</summary>
+    public bool PrefersHints { get; init; }
+
+    /// <summary>Gets a value indicating whether the evaluation takes a long time.</summary>
+    public bool IsSlow { get; init; }
+
+    /// <summary>Gets or sets a value indicating whether the command is deferred unless its last result has no value.</summary>
+    public bool NeedsReservation { get; set; }
+
+    /// <summary>Gets or sets the number of times that the command's message has been delivered.</summary>
+    public int DeliveryCount { get; set; }
+
+    public int Connection { get; private set; }
+
+    public long CalledAt { get; private set; }
+
+    /// <summary>Gets the time at which the client received <see cref="GroupCommand.Result"/>, or null.</summary>
+    public long? ReturnedAt { get; private set; }
+
+    public bool IsWatch => steps[0].Operation.Kind == OperationKind.Peek;
+
+    /// <summary>Gets a value indicating whether the client knows that the command has taken effect.</summary>
+    public bool IsDone => ReturnedAt is not null && Result is { Kind: ResultKind.Done } && _results.Count > 0;
+
+    /// <summary>Gets a value indicating whether the command has taken effect or may have.</summary>
+    public bool MayHaveEffect => _results.Count > 0 && Result is not { Kind: ResultKind.Refused };
+
+    private GroupWorkload Workload => simulation.Transactions!.Groups!;
+
+    /// <summary>Records that a connection has received the command.</summary>
+    public void OnCalled(int connection)
+    {
+        (Connection, CalledAt) = (connection, simulation.Workload.NextTimestamp());
+        simulation.Log?.Add($"{simulation.NowMs, 7} {this} starts");
+    }
+
+    /// <summary>Records the result of the only operation, which is sent directly to the key's owner.</summary>
+    public void SetDirectResult(in OperationResult result)
+    {
+        _results.Clear();
+        _results.Add((steps[0].Key!.Value, IsWatch ? Operation.Get : steps[0].Operation, result));
+    }
+
+    /// <summary>Records that the client has received a result.</summary>
+    public void Return(in OperationResult result)
+    {
+        (Result, ReturnedAt) = (result, simulation.Workload.NextTimestamp());
+        simulation.Log?.Add($"{simulation.NowMs, 7} {this}");
+        var isApplied = result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
+        if (isApplied && _results.Count == 0)
+            throw new InvariantViolationException($"The {this} succeeded without a complete evaluation.");
+        if (DeliveryCount != (isApplied && HasMessage ? 1 : 0))
+            throw new InvariantViolationException($"The message of the {this} was delivered {DeliveryCount} times.");
+        Workload.Count(GroupEvent.RightGuesses, isApplied && _hasGuessed);
+        Workload.Count(GroupEvent.PassedWatches, isApplied && Watch is not null);
+        Workload.Count(GroupEvent.AbortedCommands, result.Message == LimitExceeded.Message);
+        Workload.Count(
+            result.Kind switch
+            {
+                ResultKind.Done => GroupEvent.DoneCommands,
+                ResultKind.Refused => GroupEvent.RefusedCommands,
+                _ => GroupEvent.UnknownCommands,
+            }
+        );
+    }
+
+    /// <summary>Evaluates the command, and returns the phases for which the evaluation waits.</summary>
+    public IEnumerable<Phase> Evaluate(Workspace workspace, int timeoutMs)
+    {
+        Workload.Count(GroupEvent.WrongGuesses, _hasGuessed);
+        _results.Clear();
+        _hasGuessed = false;
+        if (Watch is not null && HasWatchedKeyChanged(workspace))
+        {
+            Abort = WatchedKeyChanged;
+            yield break;
+        }
+        var value = default(byte[]);
+        foreach (var (index, (fixedKey, operation)) in steps.Index())
+        {
+            var key = fixedKey ?? simulation.Keys[(index + (value?.Sum(digit => digit) ?? 0)) % simulation.Keys.Length];
+            _hasGuessed |= !workspace.Contains(key);
+            if ((workspace.WantsHints || PrefersHints) && !workspace.Contains(key))
+            {
+                var peek = new Phase([(key, TransactionStep.CreatePeek(TransactionStep.NeverWaits))], timeoutMs);
+                yield return peek;
+                workspace.Guess(key, peek.Results[0]);
+                Workload.Count(GroupEvent.Hints);
+            }
+            var result = workspace.Run(key, operation);
+            _results.Add((key, operation, result));
+            var isDeclaredRead = MayUseAnyKey && Keys.Exists(use => use.Key == key && !use.MayWrite);
+            Workload.Count(GroupEvent.Upgrades, isDeclaredRead && !operation.IsRead);
+            value = result.ValueKnown ? result.Value : value;
+            if ((Abort = index + 1 == AbortsAfter ? LimitExceeded : workspace.Violation) is not null)
+                break;
+        }
+        if (IsSlow)
+            yield return SimPhaseRunner.Stall;
+        (Publishes, IsDeferred) = (HasMessage, Abort is null && NeedsReservation && value is not null);
+        if (Abort is not null || IsDeferred)
+            _results.Clear();
+        simulation.Log?.Add($"{simulation.NowMs, 7} {this} is evaluated: {FormatResults()}");
+    }
+
+    /// <summary>Returns the operations of the latest evaluation, with the results that it saw.</summary>
+    public IEnumerable<ClientOperation> GetOperations() =>
+        _results.Select(step => new ClientOperation(-1, Connection, step.Key, step.Operation)
+        {
+            CalledAt = CalledAt,
+            ReturnedAt = ReturnedAt ?? CalledAt,
+            Result = step.Result,
+        });
+
+    public override string ToString() =>
+        $"command {CalledAt} of connection {Connection} ("
+        + string.Join("; ", steps.Select(step => $"{step.Key?.ToString() ?? "?"} {PacketFormatter.Format(step.Operation)}"))
+        + $") -> {Result?.Kind} {Result?.Reason} {Result?.Message}";
+
+    private bool HasWatchedKeyChanged(Workspace workspace)
+    {
+        var (key, watched) = (Watch!.Steps[0].Key!.Value, Watch.Result!.Value);
+        if (!workspace.HasChangedSince(key, watched))
+        {
+            _results.Add((key, Operation.Get, watched with { Version = RecordVersion.None }));
+            return false;
+        }
+        Workload.Count(GroupEvent.FailedWatches);
+        Workload.Count(GroupEvent.WatchedDeletions, watched.Value is null && workspace.Run(key, Operation.Get).Value is null);
+        return true;
+    }
+
+    private string FormatResults() =>
+        Abort is not null ? "aborted"
+        : IsDeferred ? "deferred"
+        : string.Join("; ", _results.Select(step => $"{step.Key} {PacketFormatter.FormatValue(step.Result.Value)}"));
+}

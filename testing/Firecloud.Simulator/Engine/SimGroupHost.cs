@@ -1,0 +1,111 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Simulator.Options;
+
+namespace Firecloud.Simulator.Engine;
+
+/// <summary>Hosts the command groups of one incarnation of a node, like the server's GroupExecutor.</summary>
+/// <param name="simulation">The simulation run.</param>
+/// <param name="node">The node.</param>
+/// <param name="timeoutMs">The request timeout until the cluster has healed, in milliseconds.</param>
+internal sealed class SimGroupHost(Simulation simulation, SimNode node, int timeoutMs)
+{
+    private readonly int _incarnation = node.Incarnation;
+    private readonly TransactionContext _context = simulation.Transactions!.GetContext(node);
+
+    // The server has one queue for each user. A queue has a fixed timeout, so the healed cluster needs new ones.
+    private readonly Dictionary<(bool MayLock, int TimeoutMs), GroupQueue> _queues = [];
+
+    public SimNode Node => node;
+
+    public bool IsAlive => node.Incarnation == _incarnation;
+
+    public int TimeoutMs => simulation.IsHealed ? SimOptions.HealedTimeoutMs : timeoutMs;
+
+    private GroupWorkload Workload => simulation.Transactions!.Groups!;
+
+    private double FaultRate => simulation.IsHealed ? 0 : simulation.Options.TransactionStopRate;
+
+    public long CreatePriority() => _context.CreatePriority(node.WallMs);
+
+    public void Submit(Pipeline pipeline)
+    {
+        if (!_queues.TryGetValue((pipeline.MayLock, TimeoutMs), out var queue))
+            _queues[(pipeline.MayLock, TimeoutMs)] = queue = new GroupQueue(_context, TimeoutMs);
+        if (queue.Add(pipeline) is { } group)
+            Start(queue, group);
+    }
+
+    /// <summary>Runs an action in a later event, unless the node crashes first.</summary>
+    public void Continue(Action action) => Run([new Phase([], 0)], action);
+
+    /// <summary>Runs phases and then an action. The host stops only with its node, because a group blocks its queue.</summary>
+    public void Run(IEnumerable<Phase> phases, Action finished) =>
+        simulation.Transactions!.Start(
+            new SimPhaseRunner(simulation, node, phases.GetEnumerator(), FaultRate)
+            {
+                Finished = finished,
+                MayStop = false,
+                // A simulated loss yields no UnknownWrite, so it suits only the writes that need no fence by the connection.
+                MayLoseReply = request => request.Operation.Step is not null || TransactionKeys.IsSlot(request.Key.Span),
+            }
+        );
+
+    private void Start(GroupQueue queue, CommandGroup group)
+    {
+        Workload.Count(GroupEvent.SharedGroups, group.Pipelines.Count > 1);
+        Run(RunGroup(group), () => queue.Remove(group).ForEach(next => Continue(() => Start(queue, next))));
+    }
+
+    private IEnumerable<Phase> RunGroup(CommandGroup group)
+    {
+        foreach (var phase in group.Run(Finish))
+        {
+            if (phase == Phase.Evaluation)
+            {
+                var (pipeline, command) = group.Current;
+                command.IsDeferred = pipeline.Commands.Count == 0; // The connection has ended.
+                foreach (var wait in command.IsDeferred ? [] : ((SimCommand)command).Evaluate(group.Workspace, TimeoutMs))
+                    yield return wait;
+            }
+            else if (phase == Phase.Publication)
+            {
+                foreach (var command in group.Publishers)
+                    Workload.Publish((SimCommand)command);
+            }
+            else
+            {
+                yield return simulation.Transactions!.TrackSlot(phase);
+                Count(phase);
+            }
+        }
+    }
+
+    private void Count(Phase phase)
+    {
+        if (phase.Requests is not [var (key, operation)])
+            return;
+        var result = phase.Results[0];
+        var isApplied = result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
+        Workload.Count(
+            GroupEvent.SlotCommits,
+            isApplied && TransactionKeys.IsSlot(key.Span) && CommitRecord.IsCommit(operation.Value)
+        );
+        if (operation.Kind != OperationKind.Update)
+            return;
+        Workload.Count(GroupEvent.OneKeyCommits, isApplied);
+        Workload.Count(GroupEvent.OneKeyConflicts, result is { Kind: ResultKind.Done, Outcome: Outcome.NotMatched });
+        Workload.Count(GroupEvent.UnknownOneKeyCommits, result.Kind == ResultKind.Unknown);
+    }
+
+    private void Finish(IEnumerator<Phase> phases)
+    {
+        simulation.Transactions!.Start(new SimPhaseRunner(simulation, node, Resume(), FaultRate));
+
+        IEnumerator<Phase> Resume()
+        {
+            do yield return phases.Current;
+            while (phases.MoveNext());
+        }
+    }
+}

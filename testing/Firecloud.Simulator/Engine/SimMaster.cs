@@ -1,0 +1,150 @@
+// Hosts the Reconfigurator and the MapExchange of one simulated node, as MembershipChangeRunner does in production.
+using Firecloud.Protocol.Cells;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Simulator.Engine;
+
+internal sealed class SimMaster
+{
+    private readonly Simulation _simulation;
+    private readonly SimNode _node;
+    private readonly Reconfigurator _reconfigurator;
+    private readonly MapExchange? _maps; // Null if the run has a single replica group.
+
+    // A packet names no actor, so the nonce distinguishes the pages of a re-replication from those of the range reader.
+    private readonly HashSet<ulong> _pageNonces = [];
+
+    public SimMaster(Simulation simulation, SimNode node)
+    {
+        (_simulation, _node) = (simulation, node);
+        if (simulation.Options.Cells is not { } cells)
+        {
+            _reconfigurator = new Reconfigurator(node.Slot, node.InstalledConfiguration, simulation.Random, simulation.Rules);
+            return;
+        }
+        _reconfigurator = new Reconfigurator(node.Slot, node.InstalledConfiguration, simulation.Random, simulation.Rules)
+        {
+            PollIntervalMs = cells.PollIntervalMs,
+            MinMoveDurationMs = cells.MinMoveDurationMs,
+        };
+        _maps = new MapExchange(_reconfigurator, boot: (ulong)node.Incarnation << 40, simulation.Rules);
+    }
+
+    /// <summary>Gets a value indicating whether the node must tick. In a cell, only the preferred member does so.</summary>
+    public bool IsBusy =>
+        _maps is null
+            ? _simulation.Options.AllowsReconfiguration && _node.InstalledConfiguration.IsChangeInProgress
+            : _reconfigurator.IsPreferredMember && (_node.InstalledConfiguration.HasUnfinishedWork || _maps.IsBusy || IsOutdated);
+
+    // A real node always ticks. The simulator lets an idle node tick only if its periodic work could find something new.
+    private bool IsOutdated =>
+        !_simulation.Cells!.DoMapsAgree
+        || _reconfigurator.PendingUpdate is not null
+        || _node.Group.Newest.IsNewerThan(_node.InstalledConfiguration);
+
+    public void OnConfigurationInstalled(ConfigurationRecord record)
+    {
+        _reconfigurator.OnConfigurationInstalled(record);
+        OnViewChanged();
+    }
+
+    public void OnViewChanged()
+    {
+        if (_maps is not null)
+            OnTick();
+    }
+
+    public void OnSessionChanged(SimNode peer) => _maps!.OnReachabilityChanged(peer.Configuration.Placement.Cell);
+
+    public void OnTick()
+    {
+        _reconfigurator.OnTick(_node.ClockMs, _node.View - _node.Suspected);
+        Flush();
+    }
+
+    /// <summary>Submits an operator's change of the configuration record.</summary>
+    public void Propose(Func<ConfigurationRecord, ConfigurationRecord?> change)
+    {
+        _reconfigurator.ProposeChange(change, _ => { });
+        Flush();
+    }
+
+    /// <summary>Handles the messages that are accepted in any epoch.</summary>
+    /// <returns>False if the message is of another kind.</returns>
+    public bool TryHandle(int from, object message)
+    {
+        switch (message)
+        {
+            case ConfigurationRequest:
+                Send(from, SimCellLinks.CreateHeartbeatResponse(_node));
+                return true;
+            case MapUpdate update:
+                _maps!.OnUpdate(update, response => Send(from, response));
+                break;
+            case RangePage page when _pageNonces.Contains(page.Nonce):
+                _reconfigurator.OnPage(page);
+                break;
+            case RequestCompleted completed:
+                completed.Request.Complete(completed.Result);
+                break;
+            default:
+                return false;
+        }
+        Flush();
+        return true;
+    }
+
+    // Sends the pending requests, and broadcasts a newly chosen configuration to all nodes of the group.
+    private void Flush()
+    {
+        if (_maps is not null && _reconfigurator.IsPreferredMember)
+            FlushMaps(_maps);
+        foreach (var (member, query) in _reconfigurator.PageRequests)
+        {
+            _pageNonces.Add(query.Nonce);
+            _node.SendTo(member, query, _node.Coordinator!.Epoch);
+        }
+        _reconfigurator.ReReplication?.PageRequests.Clear();
+        if (_reconfigurator.Requests.Count > 0)
+        {
+            PendingRequest[] requests = [.. _maps is null ? _reconfigurator.Requests : _reconfigurator.Requests.Select(Wrap)];
+            _reconfigurator.Requests.Clear();
+            _node.SubmitAll(requests);
+        }
+        if ((_maps is null ? _reconfigurator.PendingUpdate : _reconfigurator.TakeBroadcast()) is not { } update)
+            return;
+        _node.InstallConfiguration(update);
+        foreach (var other in _node.Group.Nodes)
+        {
+            if (other != _node)
+                Send(other.Id, new ConfigurationUpdate(update));
+        }
+    }
+
+    private void FlushMaps(MapExchange maps)
+    {
+        maps.OnTick(_node.ClockMs);
+        foreach (var (member, update) in maps.Outbox)
+            Send(SimGroup.NodeOf(member), update);
+        maps.Outbox.Clear();
+        _node.EnsureTickingIfBusy();
+    }
+
+    private PendingRequest Wrap(PendingRequest request) =>
+        new MailboxRequest(_node, request) { MinFloor = request.MinFloor, IsInternal = true };
+
+    private void Send(int to, object message) => _simulation.Network.Send(_node.Id, to, message, _node.Coordinator!.Epoch);
+
+    private sealed record RequestCompleted(PendingRequest Request, OperationResult Result);
+
+    // Returns the result through the node's mailbox, so that the next step does not have to wait for a tick.
+    private sealed class MailboxRequest(SimNode node, PendingRequest request)
+        : PendingRequest(request.Key, request.Operation, request.TimeoutMs)
+    {
+        public override void Complete(in OperationResult result) =>
+            node.Simulation.Network.Send(node.Id, node.Id, new RequestCompleted(request, result), 0);
+    }
+}

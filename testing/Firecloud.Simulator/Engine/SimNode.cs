@@ -1,0 +1,490 @@
+// A simulated node, which consists of a replica and a coordinator. This class imitates the mailbox, flushing and timers of
+// CoordinatorActor. All protocol logic is the production code.
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Replicas;
+
+namespace Firecloud.Simulator.Engine;
+
+internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : ISimEndpoint
+{
+    private static readonly object[] Addresses = [.. Enumerable.Range(0, Simulation.MaxEndpoints).Select(i => (object)i)];
+    private static readonly string[] Hosts = [.. Addresses.Select(a => $"host {a}")];
+
+    private SimReplica _replica = null!;
+    private ConfigurationRecord? _joinConfiguration;
+
+    public int Id => id;
+    public Simulation Simulation => simulation;
+    public IRecordStore Store { get; private set; } = null!;
+    public SimReplica Replica => _replica;
+    public SimGroup Group => group;
+    public SimMaster Master { get; private set; } = null!;
+    public SimCellLinks? Links { get; private set; }
+
+    /// <summary>Gets the host of the node's range reader, or null if the run has no range reads.</summary>
+    public SimRangeHost? Ranges { get; private set; }
+
+    /// <summary>Gets the node's coordinator, or null while the node is down.</summary>
+    public Coordinator? Coordinator { get; private set; }
+
+    /// <summary>Gets the configuration that the node's coordinator has installed.</summary>
+    public ConfigurationRecord InstalledConfiguration { get; private set; } = group.Newest;
+
+    public Configuration Configuration => InstalledConfiguration.Configuration;
+
+    /// <summary>Gets the node's index in the member list of its configuration, or -1 if the node is not a member.</summary>
+    public int Slot { get; private set; }
+
+    public Gateway? Gateway => Coordinator?.Gateway;
+    public bool IsUp => Coordinator is not null;
+
+    /// <summary>
+    /// Gets a value indicating whether the node's state is complete. A node that has lost its state must not vote until it has
+    /// recovered.
+    /// </summary>
+    public bool HasCompleteState { get; private set; } = SimGroup.SlotOf(group.First.Configuration, id) >= 0;
+
+    /// <summary>
+    /// Gets or sets a value indicating whether the node recovers from the other members after it loses its state.
+    /// </summary>
+    public bool RecoversLostState { get; set; } = simulation.Options.RecoversLostState;
+
+    public MemberSet View { get; private set; }
+    public MemberSet Suspected { get; private set; }
+
+    /// <summary>
+    /// Gets the number of times that the node has crashed. Events that were scheduled for an earlier incarnation are discarded.
+    /// </summary>
+    public int Incarnation { get; private set; }
+
+    public long PausedUntilMs => Scheduler.PausedUntilMs;
+
+    /// <inheritdoc cref="SimNodeScheduler.DeferredUntilMs"/>
+    public long DeferredUntilMs => Scheduler.DeferredUntilMs;
+
+    private SimNodeScheduler Scheduler => field ??= new SimNodeScheduler(simulation, this);
+
+    /// <summary>Gets or sets the free-space status of the node's disk.</summary>
+    public DiskSpaceStatus DiskSpace { get; set; } = DiskSpaceStatus.NoDisk;
+
+    /// <summary>Gets the members whose disks this node considers full.</summary>
+    public MemberSet FullDiskMembers { get; private set; }
+
+    /// <summary>
+    /// Gets the node's monotonic clock, in milliseconds. Each node's clock has a different offset, to expose code that compares
+    /// the monotonic clocks of different nodes.
+    /// </summary>
+    public long ClockMs => simulation.NowMs + id * 100_000L;
+
+    /// <summary>
+    /// Gets or sets the error of the node's wall clock, in milliseconds. Runs with clock skew choose a new error at every start.
+    /// </summary>
+    public long ClockErrorMs { get; set; }
+
+    public long WallMs => simulation.WallMs + ClockErrorMs;
+
+    public void Start()
+    {
+        if (simulation.Options is { ExpirationRate: > 0, MaxClockSkewMs: > 0 and var skew })
+            ClockErrorMs = simulation.Random.Next(-skew, skew + 1);
+        InstalledConfiguration = new[] { Store?.Configuration, _joinConfiguration, group.First }.MaxBy(r =>
+            (r?.Configuration.Epoch ?? 0, r?.Revision ?? 0)
+        )!;
+        Slot = SimGroup.SlotOf(Configuration, id);
+        if (Slot < 0 || group.IsRemoved)
+            return; // The node is not a member, because it has not been added yet or has been removed.
+        // Report the stored configuration to the simulator again, because the node may have crashed between syncing the
+        // configuration to disk and reporting it.
+        group.OnInstalled(InstalledConfiguration);
+        // A store whose recovery was interrupted counts as lost.
+        if (Store is null || !HasCompleteState)
+            CreateEmptyStore();
+        // Discard a store that belongs to an earlier membership of this node, because that state must not be used for voting.
+        if (
+            HasCompleteState
+            && !simulation.Rules.Reconfiguration.IsStoreOf(Store!.Identity.JoinedInEpoch, Configuration.Members[Slot])
+        )
+        {
+            HasCompleteState = false;
+            CreateEmptyStore();
+        }
+        Coordinator = new Coordinator(
+            Configuration,
+            Slot,
+            simulation.Random.NextUInt64(),
+            simulation.Limits,
+            simulation.Random,
+            simulation.Rules
+        )
+        {
+            IsReady = true,
+            WallMs = WallMs,
+        };
+        Coordinator.OnTick(ClockMs);
+        Master = new SimMaster(simulation, this);
+        Links = simulation.Cells is null ? null : new SimCellLinks(simulation, this, Coordinator.Gateway, ClockMs);
+        Ranges = simulation.Options.RangeReadRate > 0 ? new SimRangeHost(simulation, this) : null;
+        Scheduler.OnNodeStarted();
+        StartReplica();
+    }
+
+    /// <summary>
+    /// Sets the configuration with which the node starts when it joins the cluster. The call is ignored unless the configuration
+    /// is newer than the one already set.
+    /// </summary>
+    public void SetJoinConfiguration(ConfigurationRecord record)
+    {
+        if (record.IsNewerThan(_joinConfiguration))
+            _joinConfiguration = record;
+    }
+
+    /// <summary>
+    /// Returns true if the node is a member of the configuration and its store is complete. A store left over from before the
+    /// node last joined the cluster does not count.
+    /// </summary>
+    public bool HasCompleteStateFor(Configuration configuration) =>
+        HasCompleteState
+        && SimGroup.SlotOf(configuration, id) is >= 0 and var slot
+        && Store.Identity.JoinedInEpoch == configuration.Members[slot].JoinedInEpoch;
+
+    /// <summary>Pauses the node's process for the given number of milliseconds.</summary>
+    public void Pause(long durationMs) => Scheduler.Pause(durationMs);
+
+    /// <summary>Ends a process pause immediately.</summary>
+    public void Resume() => Scheduler.Resume();
+
+    /// <summary>
+    /// Simulates store corruption. The replica restarts with an empty store while the coordinator keeps running.
+    /// </summary>
+    public void LoseStore()
+    {
+        HasCompleteState = false;
+        CreateEmptyStore();
+        StartReplica();
+    }
+
+    public void EnsureTickingIfBusy() => Scheduler.EnsureTickingIfBusy();
+
+    private void StartReplica()
+    {
+        _replica = new SimReplica(simulation, this, Configuration);
+        _replica.SetView(ClockMs);
+        Scheduler.EnsureTickingIfBusy();
+    }
+
+    /// <summary>Passes a chosen configuration to the node's replica, which installs it before the coordinator does.</summary>
+    public void InstallConfiguration(ConfigurationRecord record) => _replica.InstallConfiguration(record);
+
+    /// <summary>
+    /// Gets or sets a value indicating whether the coordinator ignores new configurations. Scripts set this to make a coordinator
+    /// keep its ballot after an epoch change.
+    /// </summary>
+    public bool KeepsCoordinator { get; set; }
+
+    // Runs after the replica has installed and synced a configuration. A node that is no longer a member shuts down.
+    private void OnConfigurationInstalled(ConfigurationRecord record)
+    {
+        group.OnInstalled(record);
+        if (!IsUp || KeepsCoordinator || !record.IsNewerThan(InstalledConfiguration))
+            return;
+        if (SimGroup.SlotOf(record.Configuration, id) != Slot || !_replica.IsMember)
+        {
+            simulation.Remove(this);
+            return;
+        }
+        var isNewEpoch = record.Configuration.Epoch != Configuration.Epoch;
+        InstalledConfiguration = record;
+        if (Links is not null)
+            Scheduler.BeforeInput();
+        Coordinator!.Adopt(record.Configuration);
+        Links?.OnHomePlacement(record.Configuration.Placement);
+        Master.OnConfigurationInstalled(record);
+        Ranges?.OnConfigurationInstalled();
+        if (isNewEpoch)
+            simulation.ScheduleHeartbeats(group);
+        if (Links is not null)
+            Scheduler.AfterInput();
+    }
+
+    public void Crash()
+    {
+        Coordinator = null;
+        Incarnation++;
+        if ((Store as SimStore)?.Crash() == true)
+            simulation.CheckDurability();
+    }
+
+    /// <summary>
+    /// Crashes the node and erases its store. After a restart, the node coordinates requests but does not vote until it has
+    /// recovered.
+    /// </summary>
+    public void LoseState()
+    {
+        Crash();
+        HasCompleteState = false;
+        CreateEmptyStore();
+    }
+
+    /// <summary>Erases the store of a stopped node whose whole cell has lost state.</summary>
+    public void ReplaceStore(bool isInitialMember)
+    {
+        (HasCompleteState, InstalledConfiguration, _joinConfiguration) = (isInitialMember, group.First, null);
+        CreateEmptyStore();
+    }
+
+    /// <summary>Marks the recovery protocol as completed, so that the replica votes again.</summary>
+    public void OnRecoveryCompleted()
+    {
+        HasCompleteState = true;
+        simulation.CheckDurability();
+        _replica.SetView(ClockMs);
+        simulation.ScheduleViewUpdates();
+    }
+
+    /// <summary>Marks the store as complete after a script has filled it directly from the other nodes.</summary>
+    public void MarkStateComplete()
+    {
+        SyncImmediately();
+        HasCompleteState = true;
+        Store.Identity = CreateCompleteIdentity();
+        _replica.SetView(ClockMs);
+    }
+
+    public void Deliver(int from, object message, uint epoch)
+    {
+        if (message is ReplicaConfigurationInstalled installed)
+        {
+            OnConfigurationInstalled(installed.Record);
+            return;
+        }
+        if (Master.TryHandle(from, message) || Ranges?.TryHandle(from, message) == true)
+            return;
+        if (message is RangePage)
+            return; // The page was requested before the node restarted.
+        if (Links?.IsFromOtherCell(from, message) == true)
+        {
+            Scheduler.BeforeInput();
+            Links.Handle(from, message);
+            Scheduler.AfterInput();
+            return;
+        }
+        var localEpoch = Packet.IsForReplica(message) ? _replica.Epoch : Coordinator!.Epoch;
+        if (
+            !simulation.Rules.Reconfiguration.IsSameEpoch(epoch, localEpoch)
+            && !simulation.Rules.Reconfiguration.CanCrossEpochs(message)
+            && message is not SimHub.GetCompleted
+        )
+        {
+            HandleEpochMismatch(from, epoch, localEpoch);
+            return;
+        }
+        switch (message)
+        {
+            case ConfigurationUpdate update:
+                if (simulation.Cells?.Faults.MissesConfigurations(this) != true)
+                    InstallConfiguration(update.Record);
+                return;
+            case ConfigurationUpdateRequest query:
+                if (InstalledConfiguration.IsNewerThan(query.Epoch, query.Revision))
+                    simulation.Network.Send(id, from, new ConfigurationUpdate(InstalledConfiguration), localEpoch);
+                return;
+        }
+        if (Packet.IsForReplica(message) && !_replica.IsMember)
+            return; // The replica is no longer a member, and the node will shut down shortly.
+        if (_replica.TryHandle(message))
+        {
+            Scheduler.EnsureTickingIfBusy();
+            return;
+        }
+        Scheduler.BeforeInput();
+        switch (message)
+        {
+            case ReplicaResponse response:
+                Coordinator!.Proposer.OnResponse(response);
+                break;
+            case RequestBatch batch:
+                Coordinator!.OnRequests(batch, new ReplyTarget(Addresses[from]), RequesterOf(from));
+                break;
+            case ReplyBatch batch:
+                Coordinator!.OnReplies(batch);
+                break;
+            case RefreshRequest refresh:
+                Coordinator!.OnRefresh(refresh);
+                break;
+            case AnnouncementBatch batch:
+                Coordinator!.OnAnnouncements(batch);
+                break;
+            case PromisedBallots promises:
+                Coordinator!.OnPromises(promises.ByShard);
+                break;
+            default:
+                throw new InvalidOperationException(
+                    $"A simulated node cannot handle a message of type {message.GetType().Name}."
+                );
+        }
+        Scheduler.AfterInput();
+    }
+
+    // Discards a message from a different epoch. If the sender is behind, this node sends it the current configuration. If the
+    // sender is ahead, this node requests the sender's configuration.
+    private void HandleEpochMismatch(int from, uint epoch, uint localEpoch)
+    {
+        if (from == id || from >= simulation.NodeCount)
+            return;
+        if (epoch < localEpoch)
+            simulation.Network.Send(id, from, new ConfigurationUpdate(InstalledConfiguration), localEpoch);
+        else
+            simulation.Network.Send(
+                id,
+                from,
+                new ConfigurationUpdateRequest(Configuration.Epoch, InstalledConfiguration.Revision),
+                localEpoch
+            );
+    }
+
+    /// <summary>Sends a message to the member with the given index in this node's configuration.</summary>
+    public void SendTo(int member, object message, uint epoch)
+    {
+        if (SimGroup.NodeAt(Configuration, member) is >= 0 and var node)
+            simulation.Network.Send(id, node, message, epoch);
+    }
+
+    // Identifies the sender of a request and decides whether it is trusted. Members are always trusted. Clients are trusted only
+    // in scripted simulations, which must bypass the rate limit on shard ownership changes.
+    private Requester RequesterOf(int endpoint) =>
+        new(
+            Addresses[endpoint],
+            Hosts[endpoint],
+            endpoint < simulation.NodeCount || simulation.Network.ScriptedPackets is not null
+        )
+        {
+            Principal = endpoint < simulation.NodeCount ? null : Hosts[endpoint],
+            IsOfOtherCell = endpoint < simulation.NodeCount && simulation.Nodes[endpoint].Group != group,
+        };
+
+    public void Submit(PendingRequest call)
+    {
+        Scheduler.BeforeInput();
+        Coordinator!.Submit(call);
+        Scheduler.AfterInput();
+    }
+
+    /// <summary>Submits several requests as one input.</summary>
+    public void SubmitAll(PendingRequest[] calls)
+    {
+        Scheduler.BeforeInput();
+        foreach (var call in calls)
+            Coordinator!.Submit(call);
+        Scheduler.AfterInput();
+    }
+
+    public void Cancel(SimCall call)
+    {
+        Scheduler.BeforeInput();
+        Coordinator!.Gateway.Cancel(call);
+        Scheduler.AfterInput();
+    }
+
+    public void SetView(MemberSet view, MemberSet suspected = default)
+    {
+        (View, Suspected) = (view, suspected);
+        Scheduler.BeforeInput();
+        Coordinator!.SetReachable(view, suspected);
+        _replica.SetView(ClockMs);
+        Scheduler.AfterInput();
+        Ranges?.OnViewChanged();
+        Master.OnViewChanged();
+    }
+
+    public void SetFullDiskMembers(MemberSet members)
+    {
+        FullDiskMembers = members;
+        Coordinator!.SetDiskFullMembers(members);
+        _replica.SetView(ClockMs);
+    }
+
+    public void Tick()
+    {
+        Scheduler.ReplayIdleTicks();
+        Coordinator!.WallMs = WallMs;
+        Coordinator.OnTick(ClockMs);
+        Links?.OnTick(ClockMs);
+        _replica.OnTick(ClockMs);
+        Ranges?.OnTick();
+        if (simulation.Options.AllowsReconfiguration)
+            Master.OnTick();
+        if (Scheduler.TryStartAnnouncement())
+        {
+            if (Coordinator.TakeAnnouncements() is { } update)
+            {
+                for (var other = 0; other < Configuration.Members.Count; other++)
+                {
+                    if (other != Slot)
+                        SendTo(other, update, Coordinator.Epoch);
+                }
+                foreach (
+                    var gateway in Coordinator
+                        .GetRecentGateways()
+                        .Select(g => g.GetAddress<int>())
+                        .Where(g => g >= simulation.NodeCount || simulation.Nodes[g].Group != group)
+                )
+                {
+                    simulation.Network.Send(id, gateway, update, Coordinator.Epoch);
+                }
+            }
+        }
+        Scheduler.AfterTick();
+    }
+
+    public void Flush()
+    {
+        Scheduler.OnFlushStarted();
+        var output = Coordinator!.Flush();
+        foreach (var (members, request) in output.ToReplicas)
+        {
+            foreach (var member in members & MemberSet.FirstN(Configuration.Members.Count))
+                SendTo(member, request, Coordinator.Epoch);
+        }
+        foreach (var (member, batch) in output.ToCoordinator)
+            SendTo(member, batch, Coordinator.Epoch);
+        foreach (var (gateway, batch) in output.ToGateway)
+            simulation.Network.Send(id, gateway.GetAddress<int>(), batch, Coordinator.Epoch);
+        Links?.Flush(ClockMs);
+    }
+
+    /// <summary>
+    /// Notifies the replica that a disk sync has completed. The call is ignored if the replica has been replaced since the sync
+    /// started.
+    /// </summary>
+    public void OnSyncCompleted(object replica, int written)
+    {
+        if (replica == _replica)
+            _replica.OnSyncCompleted(written);
+    }
+
+    public void SyncImmediately()
+    {
+        if (Store is SimStore disk)
+            disk.MarkSynced(disk.WrittenCount);
+    }
+
+    private void CreateEmptyStore()
+    {
+        Store =
+            simulation.Options.MaxSyncTimeMs > 0
+                ? new SimStore(simulation.Options.Shards, Votes.MaxMembers, simulation.Rules)
+                : SimStore.CreateInMemory(simulation.Options.Shards, Votes.MaxMembers, simulation.Rules);
+        if (HasCompleteState)
+            Store.Identity = CreateCompleteIdentity();
+    }
+
+    private StoreIdentity CreateCompleteIdentity() =>
+        new(1) { ClusterId = SimReplica.ClusterId, JoinedInEpoch = Configuration.Members[Slot].JoinedInEpoch };
+
+    /// <summary>Gets a value indicating whether the node has background work, even without client requests.</summary>
+    public bool IsBusy => _replica.IsBusy || Ranges is { IsBusy: true } || Master.IsBusy;
+}

@@ -1,0 +1,105 @@
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Simulator.Engine;
+
+/// <summary>
+/// Hosts the state machine of a transaction, a group or the slot cleaner at one endpoint. The host can stall before any request,
+/// stop forever, or lose the reply to a write. It also stops when its node crashes.
+/// </summary>
+/// <param name="simulation">The simulation run.</param>
+/// <param name="endpoint">The endpoint whose gateway sends the requests.</param>
+/// <param name="phases">The state machine.</param>
+/// <param name="stopRate">The probability that the host stops before a request, or 0 for a host without faults.</param>
+internal sealed class SimPhaseRunner(Simulation simulation, ISimEndpoint endpoint, IEnumerator<Phase> phases, double stopRate)
+{
+    // The frequencies of the other faults, relative to that of a stop.
+    private const int StallsPerStop = 5;
+    private const int UnknownCommitsPerStop = 8;
+
+    /// <summary>The phase in which the host only waits for a random time.</summary>
+    public static readonly Phase Stall = new([], 0);
+
+    private readonly int _incarnation = endpoint.Incarnation;
+    private bool _isFinished;
+
+    /// <summary>Gets the action that runs after the last phase.</summary>
+    public Action? Finished { get; init; }
+
+    /// <summary>Gets a value indicating whether the host can stop although its node is running.</summary>
+    public bool MayStop { get; init; } = true;
+
+    /// <summary>Gets the function that selects the writes whose replies the host can lose.</summary>
+    public Predicate<PendingRequest> MayLoseReply { get; init; } = _ => true;
+
+    /// <summary>Gets a value indicating whether the host has stopped before the last phase ended.</summary>
+    public bool HasStopped { get; private set; }
+
+    /// <summary>Gets a value indicating whether the state machine has not finished although its host is healthy.</summary>
+    public bool IsPending => !_isFinished && IsAlive && simulation.Workload.Healthy[endpoint.Id];
+
+    private bool IsAlive => !HasStopped && endpoint.Incarnation == _incarnation;
+
+    /// <summary>Starts the next phase.</summary>
+    public void Advance()
+    {
+        _isFinished = !phases.MoveNext();
+        if (_isFinished)
+        {
+            Finished?.Invoke();
+            return;
+        }
+        if (phases.Current == Stall)
+        {
+            Schedule(NextStallMs(), Advance);
+            return;
+        }
+        // A stall delays either one request, which the others then overtake, or the rest of the phase.
+        var delayMs = 0;
+        phases.Current.Start(Submit, Flow.Local, () => Schedule(0, Advance));
+
+        void Submit(PendingRequest request)
+        {
+            var random = simulation.Random;
+            HasStopped |= MayStop && random.Chance(stopRate);
+            if (random.Chance(StallsPerStop * stopRate))
+                delayMs = NextStallMs();
+            // A request with an unknown outcome can take effect before or after its sender continues.
+            var isCommitOrFence = request.Operation.Kind == OperationKind.CompareVersionAndSet;
+            var lossRate = isCommitOrFence ? UnknownCommitsPerStop * stopRate : stopRate;
+            if (!request.Operation.IsRead && MayLoseReply(request) && random.Chance(lossRate))
+            {
+                var original = request;
+                Schedule(NextStallMs(), () => original.Complete(OperationResult.Unknown("The simulator lost the reply.")));
+                request = new AbandonedRequest(request.Key, request.Operation, phases.Current.TimeoutMs);
+                delayMs = random.OneIn(2) ? NextStallMs() : 0;
+            }
+            if (delayMs > 0)
+                Schedule(delayMs, () => endpoint.Submit(request));
+            else if (IsAlive)
+                endpoint.Submit(request);
+            if (delayMs > 0 && random.OneIn(2))
+                delayMs = 0;
+        }
+    }
+
+    private int NextStallMs() => 1 + simulation.Random.Next(3 * simulation.Options.LockTimeoutMs + 100);
+
+    private void Schedule(long delayMs, Action step) =>
+        simulation.Schedule(delayMs, new SimEvent(EventKind.TransactionStep, endpoint.Id, endpoint.Id, () => Run(step), -1));
+
+    private void Run(Action step)
+    {
+        if (endpoint is SimNode node && node.PausedUntilMs > simulation.NowMs)
+            Schedule(node.PausedUntilMs - simulation.NowMs, step);
+        else if (IsAlive)
+            step();
+    }
+
+    private sealed class AbandonedRequest(Key key, Operation operation, int timeoutMs) : PendingRequest(key, operation, timeoutMs)
+    {
+        public override void Complete(in OperationResult result) { }
+    }
+}

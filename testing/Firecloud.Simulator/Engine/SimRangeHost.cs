@@ -1,0 +1,118 @@
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Ranges;
+
+namespace Firecloud.Simulator.Engine;
+
+/// <summary>Hosts the range readers of one simulated node, as RangeActor does in production.</summary>
+internal sealed class SimRangeHost(Simulation simulation, SimNode node)
+{
+    private const int MaxKeyBytes = 16;
+
+    private readonly RangeReader _reader = new(
+        node.Configuration,
+        node.Slot,
+        MaxKeyBytes,
+        simulation.Options.Gateway.QuorumGraceMs,
+        simulation.Random,
+        simulation.Rules
+    );
+
+    private int _reads;
+
+    public bool IsBusy => !_reader.IsIdle || Cells is { IsIdle: false };
+
+    private CrossCellReader? Cells =>
+        field ??= node.Links is { } links
+            ? new(_reader, () => links.View, simulation.Options.Gateway.QuorumGraceMs, simulation.Random, simulation.Rules)
+            : null;
+
+    /// <summary>
+    /// Starts a read. The request and the response pass through the codec but are not delayed, because a short call leaves the
+    /// linearizability checker fewer ways to explain a wrong result.
+    /// </summary>
+    public void OnRequest(RangeRequest request, SimRangeScan scan)
+    {
+        request = (RangeRequest)simulation.Network.PassThroughCodec(request);
+        _reader.OnRequest(request, RangeScope.Unrestricted, new ReplyTarget(scan), new Flow($"reader {_reads++}"), node.ClockMs);
+        Flush();
+    }
+
+    /// <summary>Handles a message from any epoch, because the reader itself must reject the pages of other epochs.</summary>
+    /// <returns>False if the message is not addressed to the range reader.</returns>
+    public bool TryHandle(int from, object message)
+    {
+        if (message is RangePage && simulation.Cells?.Faults.NextRangeDelayMs() is > 0 and var delayMs)
+            simulation.DeliverAfter(delayMs, new Packet(from, node.Id, message, node.Configuration.Epoch), node.Incarnation);
+        else if (message is RangePage page)
+            _reader.OnPage(page, node.ClockMs, node.WallMs);
+        else if (message is GetCompleted completed)
+            _reader.OnGetCompleted(completed.Get, completed.Result, node.ClockMs);
+        else if (message is CellRangeRequest request)
+            _reader.OnCellRequest(request, new ReplyTarget(from), new Flow(request.Principal), node.ClockMs);
+        else if (message is CellRangeResponse response)
+            Cells!.OnResponse(response, node.ClockMs);
+        else
+            return false;
+        Flush();
+        return true;
+    }
+
+    public void OnViewChanged()
+    {
+        _reader.SetView(node.View & node.Configuration.Votes.AllMembers, node.Suspected, node.ClockMs);
+        Flush();
+    }
+
+    public void OnConfigurationInstalled()
+    {
+        _reader.SetConfiguration(node.Configuration, node.ClockMs);
+        Flush();
+    }
+
+    public void OnTick()
+    {
+        _reader.OnTick(node.ClockMs, node.WallMs);
+        Cells?.OnTick(node.ClockMs);
+        Flush();
+    }
+
+    private void Flush()
+    {
+        if (Cells is { } cells)
+            FlushCells(cells);
+        foreach (var (member, request) in _reader.PageRequests)
+            node.SendTo(member, request, node.Configuration.Epoch);
+        _reader.PageRequests.Clear();
+        foreach (var get in _reader.Gets)
+            node.Submit(new PendingGet(this, get) { IsInternal = true });
+        _reader.Gets.Clear();
+        foreach (var (replyTo, response) in _reader.Responses)
+            replyTo.GetAddress<SimRangeScan>().OnResponse(this, (RangeResponse)simulation.Network.PassThroughCodec(response));
+        _reader.Responses.Clear();
+        node.EnsureTickingIfBusy();
+    }
+
+    private void FlushCells(CrossCellReader cells)
+    {
+        cells.Poll(node.ClockMs);
+        foreach (var (member, request) in cells.Requests)
+            simulation.Network.Send(node.Id, SimGroup.NodeOf(member), request, node.Configuration.Epoch);
+        cells.Requests.Clear();
+        foreach (var (replyTo, response) in _reader.CellResponses)
+            simulation.Network.Send(node.Id, replyTo.GetAddress<int>(), response, node.Configuration.Epoch);
+        _reader.CellResponses.Clear();
+    }
+
+    private void SendToSelf(GetCompleted completed) =>
+        simulation.Network.Send(node.Id, node.Id, completed, node.Configuration.Epoch);
+
+    private sealed class PendingGet(SimRangeHost host, RangeGet get) : PendingRequest(get.Key, get.Read.KeyRead, get.TimeoutMs)
+    {
+        public override void Complete(in OperationResult result) => host.SendToSelf(new GetCompleted(get, result));
+    }
+
+    private sealed record GetCompleted(RangeGet Get, OperationResult Result);
+}

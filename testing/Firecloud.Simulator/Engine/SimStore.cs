@@ -1,0 +1,184 @@
+// A simulated durable store that loses all unsynced writes in a crash.
+//
+// The store keeps a journal of all writes and the length of its synced prefix. After a crash, it rebuilds a MemoryRecordStore
+// from that prefix. The journal is never truncated otherwise, because simulation runs are short.
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
+using Firecloud.Storage;
+
+namespace Firecloud.Simulator.Engine;
+
+internal sealed class SimStore(int shards, int members, Rules rules) : IRecordStore
+{
+    private readonly record struct Entry(int Shard, Key Key, RecordMetadata Before, StoredRecord After)
+    {
+        public Ballot Promised { get; init; }
+
+        public CrashVector? CrashVector { get; init; }
+
+        public RecordVersion PurgeWatermark { get; init; }
+
+        public bool RemovesKey { get; init; }
+
+        public bool OmitsIndexRow { get; init; }
+
+        public ConfigurationRecord? Configuration { get; init; }
+    }
+
+    private readonly List<Entry> _journal = [];
+    private readonly HashSet<Key> _unindexed = []; // The keys whose index rows a mutant has omitted.
+    private MemoryRecordStore _store = CreateInMemory(shards, members, rules);
+    private int _syncedCount;
+
+    /// <summary>
+    /// Creates an in-memory store. The store asserts that no record has a higher ballot than its shard's promised ballot, unless
+    /// a mutant disables that rule.
+    /// </summary>
+    public static MemoryRecordStore CreateInMemory(int shards, int members, Rules rules) =>
+        new(shards, members) { AllowsBallotAbovePromise = rules.Ballots is CopyWithoutPromise };
+
+    public StoreIdentity Identity { get; set; } = new(1);
+
+    public CrashVector CrashVector
+    {
+        get => _store.CrashVector;
+        set => Write(new Entry { CrashVector = value });
+    }
+
+    public ConfigurationRecord? Configuration
+    {
+        get => _store.Configuration;
+        set => Write(new Entry { Configuration = value });
+    }
+
+    public long Count => _store.Count;
+
+    public KeyTotals Totals => _store.Totals;
+
+    public bool IsDirty => _syncedCount < _journal.Count;
+
+    /// <summary>Gets the number of journal entries written so far. A sync that starts now makes all of them durable.</summary>
+    public int WrittenCount => _journal.Count;
+
+    public StoredRecord Get(int shard, Key key) => _store.Get(shard, key);
+
+    public RecordMetadata GetMetadata(int shard, Key key) => _store.GetMetadata(shard, key);
+
+    public void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after) =>
+        Write(new Entry(shard, key, before, after) { OmitsIndexRow = OmitsIndexRow(after) });
+
+    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount) =>
+        _store.GetRange(interval, isReverse, int.MaxValue).Where(row => !_unindexed.Contains(row.Key)).Take(maxCount);
+
+    public Ballot GetPromised(int shard) => _store.GetPromised(shard);
+
+    public void SetPromised(int shard, Ballot ballot) => Write(new Entry { Shard = shard, Promised = ballot });
+
+    public RecordVersion GetPurgeWatermark(int shard) => _store.GetPurgeWatermark(shard);
+
+    public void RaisePurgeWatermark(int shard, RecordVersion version)
+    {
+        if (version > GetPurgeWatermark(shard))
+            Write(new Entry { Shard = shard, PurgeWatermark = version });
+    }
+
+    public void DiscardRecord(int shard, Key key) =>
+        Write(
+            new Entry
+            {
+                Shard = shard,
+                Key = key,
+                RemovesKey = true,
+            }
+        );
+
+    public IReadOnlyList<Key> GetKeys(int shard) => _store.GetKeys(shard);
+
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf) => _store.GetKeys(shard, leaf);
+
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount) =>
+        _store.GetKeys(shard, leaf, after, maxCount);
+
+    public ulong GetLeafHash(int shard, int leaf) => _store.GetLeafHash(shard, leaf);
+
+    public IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> GetTombstones(int maxCount) =>
+        _store.GetTombstones(maxCount);
+
+    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount, (long At, Key Key)? after = null) =>
+        _store.GetExpiredKeys(untilMs, maxCount, after);
+
+    public bool IsSynced(int shard, Key key)
+    {
+        for (var i = _syncedCount; i < _journal.Count; i++)
+        {
+            var entry = _journal[i];
+            if (entry.CrashVector is not null || (entry.Shard == shard && (entry.Key == key || !entry.PurgeWatermark.IsNone)))
+                return false;
+        }
+        return true;
+    }
+
+    public bool IsPromiseSynced(int shard)
+    {
+        for (var i = _syncedCount; i < _journal.Count; i++)
+        {
+            var entry = _journal[i];
+            if (entry.CrashVector is not null || (entry.Shard == shard && !entry.Promised.IsNone))
+                return false;
+        }
+        return true;
+    }
+
+    /// <summary>Marks the first <paramref name="written"/> journal entries as durable.</summary>
+    public void MarkSynced(int written) => _syncedCount = Math.Max(_syncedCount, written);
+
+    /// <summary>Simulates a power failure by discarding all unsynced writes.</summary>
+    /// <returns>True if any write was lost.</returns>
+    public bool Crash()
+    {
+        if (!IsDirty)
+            return false;
+        _journal.RemoveRange(_syncedCount, _journal.Count - _syncedCount);
+        _store = CreateInMemory(shards, members, rules);
+        _unindexed.Clear();
+        foreach (var entry in _journal)
+            Apply(entry);
+        return true;
+    }
+
+    private bool OmitsIndexRow(in StoredRecord stored) =>
+        rules.Ranges is CopyWithoutIndexRow && (stored.IsUnaccepted || Identity.IsRecovering);
+
+    private void Write(in Entry entry)
+    {
+        _journal.Add(entry);
+        Apply(entry);
+    }
+
+    private void Apply(in Entry entry)
+    {
+        if (entry.CrashVector is not null)
+            _store.CrashVector = entry.CrashVector;
+        else if (entry.Configuration is not null)
+            _store.Configuration = entry.Configuration;
+        else if (!entry.PurgeWatermark.IsNone)
+            _store.RaisePurgeWatermark(entry.Shard, entry.PurgeWatermark);
+        else if (entry.RemovesKey)
+            _store.DiscardRecord(entry.Shard, entry.Key);
+        else if (entry.Key.Length == 0)
+            _store.SetPromised(entry.Shard, entry.Promised);
+        else
+            ApplyReplace(entry);
+    }
+
+    // A store writes an index row only when it inserts a key, so an omitted row stays missing until the record is removed.
+    private void ApplyReplace(in Entry entry)
+    {
+        if (entry.Before.Version.IsNone && entry.OmitsIndexRow)
+            _unindexed.Add(entry.Key);
+        else if (entry.Before.Version.IsNone)
+            _unindexed.Remove(entry.Key);
+        _store.Replace(entry.Shard, entry.Key, entry.Before, entry.After);
+    }
+}

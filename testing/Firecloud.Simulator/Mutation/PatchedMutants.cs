@@ -1,0 +1,466 @@
+using Firecloud.Protocol.Safety;
+using Firecloud.Simulator.Options;
+
+namespace Firecloud.Simulator.Mutation;
+
+/// <summary>The mutants that change the protocol's source code, because the correct code has no decision to override.</summary>
+internal static class PatchedMutants
+{
+    private const string BeforeCheck = "[||]var lists = GetBackupLists();";
+
+    public static IReadOnlyList<Mutant> SingleCell { get; } =
+    [
+        Create(
+            "CountDuplicateResponses",
+            "A duplicated response counts as the vote of another member.",
+            Swarms.StaleOwners,
+            new Patch(
+                "[|response.From|]; var crashVector = _crashVectors",
+                "Mutation.IsNew(response) ? response.From : response.From == 0 ? 1 : 0"
+            )
+        ),
+        Create(
+            "UseStaleIncarnationRecords",
+            "A read uses the record of a member that has since lost its state.",
+            Swarms.StaleOwners,
+            new Patch("[|Tally.GetCountedMembers(votes, rules)|]) { var order", "Tally.Responded"),
+            new Patch("[|Tally.GetCountedMembers(votes, rules)|]) watermark =", "Tally.Responded")
+        ),
+        Create(
+            "UnacceptedRecordAbovePromise",
+            "A replica copies a record without promising its ballot.",
+            Swarms.StaleOwners,
+            new Patch("[|store.RaisePromised(shard, record.Version.Ballot);|]", ""),
+            new Patch("[|store.RaisePromised(Shard, version.Ballot);|]", "")
+        ) with
+        {
+            CreateRules = () => new Rules { Ballots = new MutantRules.UnacceptedRecordAbovePromise() },
+        },
+        Create(
+            "BallotWithoutBootId",
+            "A node uses the same ballots after a restart.",
+            Swarms.StaleOwners,
+            new Patch("nextRound, context.Self, [|context.Boot|]", "1UL")
+        ),
+        Create(
+            "RespondBeforeSync",
+            "A replica acknowledges a write before the sync.",
+            Swarms.Crashing,
+            new Patch("_afterSync.MoveTo([|_output.AfterSync|])", "_output.Immediate")
+        ),
+        Create(
+            "ReadUnsyncedRecord",
+            "A replica returns a record that is not synced.",
+            Swarms.ReadingUnsynced,
+            new Patch("[|store.IsSynced(item.Shard, item.Key)|]", "true")
+        ),
+        Create(
+            "ConfirmUnsyncedPromise",
+            "A replica confirms a promise that is not synced.",
+            Swarms.ReadingUnsynced,
+            new Patch("[|item.Ballot == store.GetPromised(item.Shard) && store.IsPromiseSynced(item.Shard)|]", "true")
+        ),
+        Create(
+            "GetWithoutConfirm",
+            "An owner serves a get without confirming its ballot.",
+            Swarms.StaleOwners,
+            new Patch("[||]var deferred = new DeferredReply(", "confirmed = true;")
+        ),
+        Create(
+            "GetJoinsEarlierConfirm",
+            "A get relies on a Confirm that was sent before the get arrived.",
+            Swarms.StaleOwners,
+            new Patch("[|_unsentConfirm = null;|] return call;", "")
+        ),
+        Create(
+            "PrepareWithoutWriteBack",
+            "An owner treats the newest version of a Prepare as chosen.",
+            Swarms.StaleOwners,
+            new Patch("isDecided = [|call.IsAcceptedByQuorum(votes, newest.Version, rules)|]", "true")
+        ),
+        Create(
+            "ReadWithoutQuorumAgreement",
+            "A quorum read returns a version that only a minority has accepted.",
+            Swarms.StaleOwners,
+            new Patch("[|call.IsAcceptedByQuorum(Configuration.Votes, newest.Version, Rules)|]", "true")
+        ),
+        Create(
+            "StartAfterGatewayEviction",
+            "A waiting attempt of an evicted gateway starts.",
+            OverloadSwarms.Eviction,
+            new Patch("[|request.Gateway.Flow.IsClosed|] ||", "false")
+        ),
+        Create(
+            "RetryDoesNotRecordFailedCondition",
+            "A retry reports a failed condition without storing it.",
+            Swarms.StaleOwners,
+            new Patch("!decision.Writes && [|pendingOperation.IsFirstAttempt|]", "true")
+        ) with
+        {
+            CreateRules = () => new Rules { AtMostOnce = new MutantRules.RetryDoesNotRecordFailedCondition() },
+        },
+        Create(
+            "SkipIncarnationRegistration",
+            "A replica does not store a recovering member's new incarnation.",
+            Swarms.Recovering,
+            new Patch("[|store.CrashVector = crashVector;|]", "")
+        ),
+        Create(
+            "RecoverStalePurgeWatermark",
+            "A recovering replica ignores the purge watermark of a chunk.",
+            Swarms.Deleting,
+            new Patch("[|store.RaisePurgeWatermark(Shard, chunk.PurgeWatermark);|]", "")
+        ),
+        Create(
+            "RewriteRejectedRecord",
+            "An owner writes a rejected record over a newer one.",
+            Swarms.Deleting,
+            new Patch("([|_keys.Contains(call.State) && call.State.Latest!.Version == call.Record.Version|]) Rewrite", "true")
+        ),
+        Create(
+            "ExpireWithoutTombstone",
+            "An owner reports an expiration without writing a tombstone.",
+            Swarms.Expiring,
+            new Patch("return latest; [||]Accept(state, latest.CreateExpiryTombstone", "return latest.AsExpired;")
+        ),
+        Create(
+            "CountAdoptedLeaseFromTakeover",
+            "An owner measures an adopted lease from its takeover.",
+            Swarms.Leasing,
+            new Patch("[|!isDecided|] && record.LeaseMs > 0", "false")
+        ),
+        Create(
+            "ResumeTokenSkipsUnsettledEntries",
+            "A resume token covers entries that were not reported.",
+            WatchSwarms.Resuming,
+            new Patch("feed.LogId, [|feed.FirstUnsettledPosition|]", "feed.Next")
+        ),
+        Create(
+            "WatchReportsUnchosenWrite",
+            "A watch reports a version that only one member has accepted.",
+            WatchSwarms.Watching,
+            new Patch(
+                "RecordState(key, [|result|], isAbandoned)",
+                "result.Chosen < pending.NewestVersion ? result with { Version = pending.NewestVersion } : result"
+            )
+        ),
+        Create(
+            "ReuseListingFromBeforeWatch",
+            "A watcher does not read its keys again after a gap.",
+            WatchSwarms.Watching,
+            new Patch(
+                "[|response is { IsNewChannel: true, Missed: null }|];",
+                "response is { IsNewChannel: true, Missed: null } && Mutation.IsNew(typeof(WatchReader))"
+            )
+        ),
+        Create(
+            "CountMemberWithMissingEntries",
+            "A change log with missing entries still counts towards the quorum.",
+            WatchSwarms.Overflowing,
+            new Patch("[|!HasWatchers|] || CoversWatch(response, nowMs);", "!HasWatchers || Votes.IsQuorum(WatchQuorumMembers)")
+        ),
+        Create(
+            "IgnoreLateFirstWrite",
+            "A version for which polling has stopped counts as reported.",
+            WatchSwarms.Stalling,
+            new Patch("[|published.Chosen|] >= change.Version", "RecordVersion.Max(published.Chosen, published.Abandoned)")
+        ),
+        Create(
+            "RangeBeyondShortestPage",
+            "A range read merges pages beyond the end of the shortest page.",
+            RangeSwarms.DivergentPages,
+            new Patch("|| [|Precedes(end, other)|]", "!Precedes(end, other)")
+        ),
+    ];
+
+    public static IReadOnlyList<Mutant> Transactions { get; } =
+    [
+        Create(
+            "EarlyCheck",
+            "A transaction checks each key before it acquires the next one.",
+            TransactionSwarms.StalledClients,
+            new Patch("[|!HasFailed && unread.Length > 0|]", "false"),
+            new Patch(
+                BeforeCheck,
+                """
+foreach (var one in all.Chunk(1))
+{
+    if (!HasFailed && !one[0].IsAcquired)
+    {
+        var locks = _parts.Exists(part => part.Lock is not null);
+        var read = CreateRead(one, locks ? priority : TransactionStep.AlwaysWaits, holdsLock);
+        yield return read;
+        OnRead(one, read);
+    }
+    if (HasFailed)
+        yield break;
+    var early = CreateCheck(one, []);
+    yield return early;
+    OnChecked(one, early);
+}
+all = [];
+"""
+            )
+        ),
+        Create(
+            "UncheckedLocks",
+            "A transaction does not check the keys that it has locked.",
+            TransactionSwarms.StalledClients,
+            new Patch(BeforeCheck, "all = Array.FindAll(all, key => !key.MayBeLocked);")
+        ),
+        Create(
+            "UncheckedReads",
+            "A transaction that writes does not check the keys that it only reads.",
+            TransactionSwarms.StalledClients,
+            new Patch(BeforeCheck, "all = Array.FindAll(all, key => key.MayBeLocked || _isReadOnly);")
+        ),
+        Create(
+            "UncheckedReadOnly",
+            "A read-only transaction checks no keys.",
+            TransactionSwarms.StalledClients,
+            new Patch(BeforeCheck, "all = _isReadOnly ? [] : all;")
+        ),
+        Create(
+            "LateReadVersion",
+            "A Peek receives its read version ten writes late.",
+            TransactionSwarms.Purging,
+            new Patch(
+                "WithReadVersion(request, record, [|owner.NextVersion()|]",
+                "owner.NextVersion() switch { var next => new RecordVersion(next.Ballot, next.Sequence + 10) }"
+            )
+        ),
+        Create(
+            "LockTwice",
+            "An owner executes the retry of a Lock again.",
+            TransactionSwarms.StalledClients,
+            new Patch(
+                "[||]if (!pendingOperation.IsFirstAttempt && state.FindInFlight",
+                "if (request.Operation.Kind == OperationKind.Lock) return false;"
+            )
+        ),
+        Create(
+            "PurgeLocked",
+            "A key without a value does not store its lock.",
+            TransactionSwarms.StalledClients,
+            new Patch("Unchanged, [|requested|])", "latest.Value is null ? null : requested")
+        ),
+        Create(
+            "ExpireLocked",
+            "A locked value expires.",
+            TransactionSwarms.Expiring,
+            new Patch("([|latest.Lock|] is { } held) context.LockWaits.Overdue", "null")
+        ),
+        Create(
+            "UnfencedResolve",
+            "An owner removes an overdue lock without changing its commit slot.",
+            TransactionSwarms.StalledClients,
+            new Patch("new SlotFence(held.Id, [|held.SlotVersion|]", "RecordVersion.Unmatchable")
+        ),
+        Create(
+            "UnfencedAbort",
+            "A transaction aborts an unknown commit without changing its slot.",
+            TransactionSwarms.SlotReuse,
+            new Patch("new SlotFence(part.Lock!.Id, [|part.Lock.SlotVersion|]", "RecordVersion.Unmatchable")
+        ),
+        Create(
+            "EarlySlotReuse",
+            "A slot is reused before the writes of its commit are applied.",
+            TransactionSwarms.DisjointKeys,
+            new Patch(
+                "[||]var finish = new Phase(requests,",
+                "if (parts.Exists(part => part.Outcome == ResultKind.Done)) transaction.ReturnSlots();"
+            )
+        ),
+        Create(
+            "EarlySlotDeletion",
+            "A slot is deleted before the writes of its commit are applied.",
+            TransactionSwarms.SlotReuse,
+            new Patch("[|CommitRecord.Decode(read.Results[0].Value)|] is { Leader: null }", "null")
+        ),
+    ];
+
+    public static IReadOnlyList<Mutant> Groups { get; } =
+    [
+        Create(
+            "CheckOnlyAddedKeys",
+            "A transaction checks only the keys that it acquired last.",
+            GroupSwarms.Scripts,
+            new Patch(BeforeCheck, "all = unread;")
+        ),
+        Create(
+            "ReturnUncommittedReads",
+            "A command returns what it read from a group with an unknown outcome.",
+            GroupSwarms.Fences,
+            new Patch("=> [|GetResultWithoutWrites(command)|]", "OperationResult.Applied")
+        ),
+        Create(
+            "ContinueAfterUnknown",
+            "A connection does not fence an unknown commit.",
+            GroupSwarms.Fences,
+            new Patch("WriteToFence = [|own.UnknownWrite|]", "null")
+        ),
+        Create(
+            "FenceOtherRequest",
+            "A fence has another request ID than its write.",
+            GroupSwarms.Fences,
+            new Patch("([|write.Id|], write.Attempt + 1", "write.Id with { Client = ~write.Id.Client }")
+        ),
+    ];
+
+    public static IReadOnlyList<Mutant> SeveralCells { get; } =
+    [
+        Create(
+            "GlobalBackupList",
+            "One shard lists the running backups of all shards.",
+            OutageSwarms.Outage,
+            new Patch("ForBackupList([|key.Shard(getMap()!.Shards.Count)|])", "0")
+        ),
+        Create(
+            "CommitWithoutLeader",
+            "An owner commits a prepared part although its leader has not committed.",
+            OutageSwarms.Stalls,
+            new Patch("[|leader.Commit is not null|]", "true")
+        ),
+        Create(
+            "OneSlotPerGroup",
+            "The commands of all cells share one commit slot.",
+            OutageSwarms.Outage,
+            new Patch("readonly ClusterMap? _map = [|context.MultiCellMap|]", "null")
+        ),
+        Create(
+            "PullFromSingleReplica",
+            "A pull reads one replica instead of a quorum.",
+            MoveSwarms.RandomFaults,
+            new Patch(
+                "[||]var order = _responses[i]",
+                "if (ReadOperation is { Request.Operation.Kind: OperationKind.Pull } && i != Tally.Responded.Max()) continue;"
+            )
+        ),
+        Create(
+            "PullWithoutWriteBack",
+            "An owner treats a pulled record as chosen.",
+            MoveSwarms.Retries,
+            new Patch("isDecided: [|!pulled.Exists|]", "true")
+        ),
+        Create(
+            "RetryWithFreshIdentity",
+            "A request gets a new ID when it is retried in another cell.",
+            MoveSwarms.Retries,
+            new Patch(
+                "[||]if (Router.Select(pending) is var route &&",
+                """
+if (Router.Select(pending) != pending.Route && _pending.Remove(pending.Id))
+{
+    (pending.MembersWithoutQuorum, pending.Hops, pending.Mode) = ([], 0, RequestMode.Any);
+    Start(pending);
+    return;
+}
+"""
+            )
+        ),
+        Create(
+            "ReleaseBeforeCopy",
+            "A cell releases a shard before the copy is complete.",
+            MoveSwarms.Retries,
+            new Patch("isOldEnough && [|_reReplication!.IsDone|]", "true")
+        ),
+        Create(
+            "RemoveWithoutConfirmation",
+            "A cell is removed before the other cells have confirmed its drain.",
+            MoveSwarms.Drains,
+            new Patch("[|HasConfirmed(other, cell)|]", "true")
+        ),
+        Create(
+            "ServeLostShards",
+            "A cell that has lost state resumes without an operator.",
+            MoveSwarms.Losses,
+            new Patch("mayAdvance = [|!own.HasLostState|]", "true")
+        ),
+        Create(
+            "FingerprintOmitsArrival",
+            "A fingerprint omits the epoch in which a shard arrived.",
+            MoveSwarms.Watches,
+            new Patch("WriteVarint([|map.Shards[shard].Epoch|])", "0u"),
+            new Patch("[|map.Shards[shard].Epoch|] ==", "0u")
+        ),
+        Create(
+            "IgnoreFingerprintChange",
+            "A watch reports no gap when a shard moves.",
+            MoveSwarms.Watches,
+            new Patch("HasUnreportedGap |= [|HasMoved|]", "false"),
+            new Patch("hasGap || [|!isKnown|]", "false")
+        ),
+        Create(
+            "ResumeAcrossMove",
+            "A watch resumes from a token although a shard has moved.",
+            MoveSwarms.Watches,
+            new Patch("[|AreEqual(_expected, resumed)|]", "true")
+        ),
+    ];
+
+    public static IReadOnlyList<Mutant> UnitTested { get; } =
+    [
+        Create(
+            "ConstantAttemptTimeout",
+            "Every attempt times out if responses are slow.",
+            TransactionSwarms.AllFaults,
+            new Patch("AttemptTimeoutMs << [|doublings|]", "0")
+        ) with
+        {
+            UnitTest = "Gateway_doubles_the_attempt_timeout_after_an_attempt_times_out",
+        },
+        Create(
+            "RefuseUrgentRequest",
+            "A full gateway refuses the request that resolves a lock.",
+            TransactionSwarms.AllFaults,
+            new Patch("([|request.IsUrgent|] ||", "false")
+        ) with
+        {
+            UnitTest = "Full_gateway_admits_an_urgent_request",
+        },
+        Create(
+            "KeepUnseenLock",
+            "An incomplete Lock of an earlier owner stays on a replica forever.",
+            TransactionSwarms.AllFaults,
+            new Patch("[|latest.DueAt == 0|] &&", "false")
+        ) with
+        {
+            UnitTest = "Owner_supersedes_a_reported_lock_that_it_has_never_seen",
+        },
+        Create(
+            "NoRetransmitAfterStateLoss",
+            "A call waits forever after its responders have lost their state.",
+            TransactionSwarms.AllFaults,
+            new Patch("responded = [|call.IsDone|] ?", "true")
+        ) with
+        {
+            UnitTest = "Owner_retransmits_a_call_to_members_whose_responses_no_longer_count",
+        },
+        Create(
+            "WatchWithoutLookBack",
+            "A new watch ignores the existing entries of a change log.",
+            WatchSwarms.Watching,
+            new Patch("_changes.Next - [|limits.LookBack|]", "0")
+        ) with
+        {
+            UnitTest = "ChangeLog_returns_recently_accepted_writes_to_a_new_watch",
+        },
+        Create(
+            "ContinueResponseInNextEpoch",
+            "A cell's response to a range read spans two epochs.",
+            MoveSwarms.Ranges,
+            new Patch("|| [|hasLeftEpoch|]", "false")
+        ) with
+        {
+            UnitTest = "Read_misses_no_keys_when_the_import_ends_during_a_response",
+        },
+    ];
+
+    private static Mutant Create(string name, string description, Swarm swarm, params Patch[] patches) =>
+        new(name, () => Rules.Protocol)
+        {
+            Description = description,
+            PreferredSwarm = swarm,
+            Patches = patches,
+        };
+}

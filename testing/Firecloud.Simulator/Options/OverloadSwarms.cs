@@ -1,0 +1,33 @@
+namespace Firecloud.Simulator.Options;
+
+/// <summary>Defines the swarms (simulation profiles) in which requests wait for a window that holds only a few of them.</summary>
+internal static class OverloadSwarms
+{
+    /// <summary>Gets the swarm that adds a small window to a randomly chosen swarm, so that every kind of fault occurs.</summary>
+    public static Swarm AllFaults { get; } =
+        new("overload", (options, r) =>
+            WithSmallWindow(r.Pick([.. Swarms.WithoutRangeReads]).Focus(options.WithExpiry(r.NextUInt64()), r), r)
+        );
+
+    /// <summary>Gets the swarm in which clients compete for one node's window while their gateways are evicted.</summary>
+    public static Swarm Eviction { get; } =
+        new("overload-eviction", (options, r) =>
+            WithSmallWindow(Swarms.StaleOwners.Focus(options, r), r) with
+            {
+                Votes = [1, 1, 1],
+                MaxGateways = 2,
+                MeanCallIntervalMs = 5,
+                MeanTimeoutMs = r.Pick(0, 60, 300),
+            }
+        );
+
+    // A request is charged about 500 bytes. A run that limits the latency keeps its window, because waiting adds latency.
+    public static SimOptions WithSmallWindow(SimOptions options, SimRandom r) =>
+        options.FaultFreeLatencyLimitMs > 0
+            ? options
+            : options with
+            {
+                Clients = 2,
+                Gateway = options.Gateway with { WindowBytes = r.Pick(1, 1, 600, 1100), ReserveBytes = r.Pick(0, 600) },
+            };
+}

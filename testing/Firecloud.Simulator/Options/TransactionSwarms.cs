@@ -1,0 +1,178 @@
+namespace Firecloud.Simulator.Options;
+
+/// <summary>Defines the swarms (simulation profiles) with transactions. A run uses them only if it names them.</summary>
+internal static class TransactionSwarms
+{
+    /// <summary>
+    /// Gets the swarm that adds a few transactions to a short run of another swarm, so that every fault occurs.
+    /// </summary>
+    public static Swarm AllFaults { get; } = new("transactions", (options, r) =>
+        {
+            var swarm = r.Next(8) switch
+            {
+                0 => Swarms.Recovering,
+                1 => Swarms.MembershipChanges,
+                _ => r.Pick([.. Swarms.WithoutRangeReads]),
+            };
+            var focused = WithTransactions(swarm.Focus(options.WithExpiry(r.NextUInt64()), r), r);
+            return focused with
+            {
+                Votes = r.OneIn(4) ? [2, 1, 1, 1] : [1, 1, 1],
+                Operations = 3 + r.Next(4),
+                MeanCallIntervalMs = Math.Min(focused.MeanCallIntervalMs, 60),
+                MaxExtraDelayMs = Math.Min(focused.MaxExtraDelayMs, 300),
+                Faults = (focused.Faults & ~Faults.Stall) | Faults.Heal,
+                HasWatcher = false,
+                VerifiesEveryEndpoint = false,
+            };
+        }) { VariesVotes = false };
+
+    /// <summary>Gets the swarm that adds transactions to a long run of another swarm, which may have a watcher.</summary>
+    public static Swarm LongHistories { get; } = new("transactions-long", (options, r) =>
+        {
+            var focused = WithTransactions(r.Pick([.. Swarms.WithoutRangeReads]).Focus(options.WithExpiry(r.NextUInt64()), r), r);
+            return focused with
+            {
+                Operations = 30 + r.Next(30),
+                MeanCallIntervalMs = Math.Max(focused.MeanCallIntervalMs, 100),
+                MaxExtraDelayMs = Math.Min(focused.MaxExtraDelayMs, 3000),
+            };
+        });
+
+    /// <summary>
+    /// Gets the swarm in which clients often stall or stop, so that owners resolve locks and slots are deleted.
+    /// </summary>
+    public static Swarm StalledClients { get; } =
+        new("transaction-stalls", (options, r) =>
+            WithTransactions(Swarms.StaleOwners.Focus(options, r), r) with
+            {
+                Votes = [1, 1, 1],
+                Operations = 12,
+                Weights = [3, 2, 0, 2, 0, 1, 0, 1],
+                MeanCallIntervalMs = r.Pick(20, 60),
+                EndpointAffinity = r.Pick(0.5, 0.9),
+                MaxDelayMs = r.Pick(2, 10),
+                MaxExtraDelayMs = 300,
+                MeanFaultIntervalMs = r.Pick(0, 0, 200),
+                AntiEntropyIntervalMs = r.Pick(0, 40),
+                ExpirationRate = r.Pick(0, 0.4),
+                MaxTimeToLiveMs = 100,
+                MaxClockSkewMs = 0,
+                TransactionStopRate = r.Pick(0.02, 0.04),
+                SlotCleanupRate = r.Pick(0, 1),
+                LockTimeoutMs = 40,
+                VerifiesEveryEndpoint = false,
+            }
+        )
+        {
+            VariesVotes = false,
+        };
+
+    /// <summary>Gets the fault-free swarm, in which transactions contend for two keys and no lock may time out.</summary>
+    public static Swarm Healthy { get; } =
+        new("transactions-healthy", (options, r) =>
+            WithTransactions(Swarms.Healthy.Focus(options, r), r) with
+            {
+                Keys = 2,
+                Operations = 12,
+            }
+        );
+
+    /// <summary>Gets the swarm in which one client reuses its commit slots while the slot cleaner deletes them.</summary>
+    public static Swarm SlotReuse { get; } =
+        CreateRaces("transaction-slots", (options, r) =>
+            options with
+            {
+                Weights = [3, 2, 0, 0, 0, 0, 0, 2],
+                MeanCallIntervalMs = r.Pick(60, 150),
+                EndpointAffinity = 1,
+                CommitCleanupRate = r.Pick(0, 0.7, 0.7),
+            }
+        );
+
+    /// <summary>Gets the swarm in which a client's next transaction commits while the previous one still has locks.</summary>
+    public static Swarm DisjointKeys { get; } =
+        CreateRaces("transaction-disjoint", (options, _) =>
+            options with
+            {
+                Keys = 6,
+                Operations = 14,
+                Weights = [3, 2, 0, 0, 0, 0, 0, 2],
+                MeanCallIntervalMs = 150,
+                EndpointAffinity = 1,
+                TransactionStopRate = 0.03,
+            }
+        );
+
+    /// <summary>Gets the swarm in which keys are deleted and purged between the steps of a transaction.</summary>
+    public static Swarm Purging { get; } =
+        CreateRaces("transaction-purges", (options, _) =>
+            options with
+            {
+                Weights = [0, 1, 0, 1, 0, 0, 0, 0],
+                Operations = 24,
+                TransactionRate = 0.2,
+                Proposer = options.Proposer with { TombstonePurgeDelayMs = 0 },
+            }
+        );
+
+    /// <summary>Gets the swarm in which values expire while they are locked, and replicas report the locks.</summary>
+    public static Swarm Expiring { get; } =
+        CreateRaces("transaction-expiration", (options, _) =>
+            options with
+            {
+                Operations = 5,
+                MeanCallIntervalMs = 1500, // A replica reports a lock only about a second after it has become overdue.
+                TickIntervalMs = 50,
+                AntiEntropyIntervalMs = 400,
+                ExpirationRate = 0.6,
+                MaxTimeToLiveMs = 200,
+            }
+        );
+
+    public static IReadOnlyList<Swarm> All { get; } =
+    [AllFaults, LongHistories, StalledClients, Healthy, SlotReuse, DisjointKeys, Purging, Expiring];
+
+    // Only the hosts are faulty, so that most transactions get far enough to reach a rare race.
+    private static Swarm CreateRaces(string name, Func<SimOptions, SimRandom, SimOptions> focus) => new(name, (_, r) => focus(
+                new SimOptions
+                {
+                    Votes = [1, 1, 1],
+                    Keys = 2,
+                    Clients = 1,
+                    MaxDelayMs = 2,
+                    AnnounceIntervalMs = 50,
+                    TransactionRate = 0.8,
+                    TransactionStopRate = 0.06,
+                    LockTimeoutMs = 40,
+                },
+                r
+            )) { VariesVotes = false };
+
+    private static SimOptions WithTransactions(SimOptions options, SimRandom r)
+    {
+        options = options with
+        {
+            Keys = r.Pick(2, 2, 3),
+            Shards = r.Pick(1, 2, 4),
+            TransactionRate = r.Pick(0.5, 0.8),
+            RangeReadRate = r.Pick(0, 0, 0, 0.3),
+            AnnounceIntervalMs = 50, // An idle node has no tick before its next announcement, and so no lock would time out.
+            // The gateway must admit all requests of one phase.
+            Gateway = options.Gateway with
+            {
+                MaxPending = options.Gateway.MaxPending + 2,
+            },
+        };
+        // A request can wait for a lock, so it takes longer than in a run without transactions.
+        if (options.FaultFreeLatencyLimitMs > 0)
+            return options with { FaultFreeLatencyLimitMs = options.LockTimeoutMs, MaxClockSkewMs = 0 };
+        options = options with
+        {
+            TransactionStopRate = r.Pick(0, 0.005, 0.02),
+            SlotCleanupRate = r.Pick(0, 0.3),
+            LockTimeoutMs = r.Pick(40, 100, 250),
+        };
+        return r.OneIn(6) ? OverloadSwarms.WithSmallWindow(options, r) : options;
+    }
+}
