@@ -1,7 +1,7 @@
-using Firecloud.Host.Startup;
+using Firecloud.Host.Shell;
 using Microsoft.Extensions.Hosting;
 
-namespace Firecloud.Host.Shell;
+namespace Firecloud.Host.Startup;
 
 /// <summary>Reloads the credentials on SIGHUP, and stops the node's host on the other termination signals.</summary>
 internal sealed class SignalLifetime : IHostLifetime, IDisposable
