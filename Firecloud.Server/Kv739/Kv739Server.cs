@@ -3,7 +3,7 @@
 // A client may send the same PUT to several nodes. The client address and the request ID identify the request. The first node to
 // receive the request stores a claim, which is an internal key that records a version below all later writes to the key.
 // Every node then submits the PUT with the same request ID and the version from the claim. The store therefore treats the copies
-// as retries of one write and applies the PUT at most once. See "deduplication watermark" in docs/internals/protocol.md.
+// as retries of one write and applies the PUT at most once. See "Deduplication watermark rule" in docs/internals/protocol.md.
 //
 // Each claim costs one additional write and expires after ten minutes. A duplicate that arrives after that is treated as a new
 // request.
