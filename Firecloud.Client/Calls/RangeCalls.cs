@@ -25,7 +25,7 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
     private const int PreferenceMs = 5000;
     private const long Never = long.MaxValue;
 
-    // The time without a report after which a missing quorum is forgotten. A waiting call reports it far more often.
+    // A quorum outage is considered over if OnNoQuorum is not called for this time. Waiting reads call it far more often.
     private const int NoQuorumExpiryMs = 1000;
 
     private readonly List<ReplyChannel> _idleChannels = [];
@@ -163,7 +163,7 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
 
     private Attempt Send(string node, RangeRequest request, ulong clusterId, long timeoutMs)
     {
-        // The node stops before the client does, so that the keys that the node has found by then still arrive in time.
+        // The node gets a shorter timeout than the client, so that a partial result arrives before the client times out.
         var bytes = Codec.AnyCluster.Encode(request with { TimeoutMs = (int)Math.Max(1, timeoutMs * 3 / 4) }, clusterId);
         var channel = RentChannel(node);
         return new Attempt(channel, channel.SendAsync(new Frame(bytes)), NowMs + timeoutMs);

@@ -66,8 +66,8 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         Install(Placement);
     }
 
-    /// <summary>Returns a snapshot of the map and of the responsive members.</summary>
-    /// <param name="cell">The cell that takes the place of the home cell in the snapshot, or null to keep the home cell.</param>
+    /// <summary>Returns a snapshot of the cluster map and of the responsive members of the other cells.</summary>
+    /// <param name="cell">The cell that the snapshot treats as local, or null for the gateway's own cell.</param>
     public CellView CreateView(int? cell = null)
     {
         var placement = cell is { } other && other != Placement.Cell ? Placement with { Cell = other } : Placement;

@@ -19,7 +19,10 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
                 status == ReplyStatus.DiskFull ? context.Reachability.VotesWithDiskSpace : context.Reachability.Votes,
         };
 
-    /// <summary>Creates the reply for a get or a Peek. The read version must be assigned in the step that reads.</summary>
+    /// <summary>
+    /// Creates the reply for a get or for a transaction's read without a lock (Peek). A Peek receives a new version that marks
+    /// the time of the read, so no write may run between reading the record and calling this method.
+    /// </summary>
     public Reply ForRead(Request request, Record record) =>
         request.Operation.IsGet
             ? FromCurrentRecord(request, record, Outcome.Applied)

@@ -8,7 +8,10 @@ namespace Firecloud.Protocol.Replicas;
 /// </summary>
 internal sealed class RangePageQueue
 {
-    /// <summary>The number of requests that are kept for each reader. It exceeds the number of a reader's rounds.</summary>
+    /// <summary>
+    /// The maximum number of queued requests per reader, beyond which the oldest is dropped. The limit exceeds the number of
+    /// requests that a reader has in flight.
+    /// </summary>
     public const int MaxPerReader = 4;
 
     private readonly List<RangePageRequest> _requests = [];

@@ -13,7 +13,8 @@ internal static class RangePageServer
     /// </summary>
     public const int MaxEntries = 1024;
 
-    // A page in leaf order is smaller, because each record costs a seek in the index and a random read.
+    // Pages that are ordered by Merkle tree leaf instead of by key are smaller, because each record costs an index seek and a
+    // random read.
     private const int MaxLeafOrderEntries = 64;
 
     // The maximum size of the values that are read for a range page that does not include them.

@@ -58,7 +58,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
 
     public string? User { get; private set; }
 
-    /// <summary>Gets the flow to which the client's work is charged.</summary>
+    /// <summary>Gets the identity under which fair queues schedule the client's work.</summary>
     public Flow Flow { get; private set; } = new(principal);
 
     /// <summary>

@@ -21,7 +21,10 @@ internal sealed record ClientBudget(
     private readonly Lock _lock = new();
     private readonly Dictionary<string, TimeSpan> _debts = [];
 
-    /// <summary>Leaves unpaid processor time to the next connections of a user, so that reconnecting gains nothing.</summary>
+    /// <summary>
+    /// Records processor time that a connection has used but has not been throttled for. The user's next connections are
+    /// throttled instead, so that a client cannot avoid throttling by reconnecting.
+    /// </summary>
     public void AddDebt(string user, TimeSpan debt)
     {
         lock (_lock)

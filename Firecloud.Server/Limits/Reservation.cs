@@ -64,7 +64,10 @@ internal sealed class Reservation(ClientAccount account, FairSemaphore pool)
         }
     }
 
-    /// <summary>Returns the amount to the pool after a second, unless <see cref="EndWaitForClient"/> is called first.</summary>
+    /// <summary>
+    /// Starts a timer that releases the reserved memory after a second, so that a stalled client cannot block other clients. <see
+    /// cref="EndWaitForClient"/> cancels the timer.
+    /// </summary>
     public void BeginWaitForClient()
     {
         if (IsActive)

@@ -15,7 +15,7 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
     // A body is held in the receive buffer, as the value, and as the node's copy of the value.
     private const int BodyCopies = 3;
 
-    // The approximate time for converting one byte of a hash, set or sorted set with small elements to JSON.
+    // The approximate cost of converting a hash, set or sorted set of small elements to JSON, in 100 ns ticks per byte.
     private const int TicksPerStructuredByte = 1;
 
     private bool _hasReservedMaximum;

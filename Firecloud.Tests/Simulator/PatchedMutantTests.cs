@@ -55,7 +55,7 @@ public sealed class PatchedMutantTests
     }
 
     [Fact, Trait("Category", "Soak")]
-    public void Invariants_detect_a_response_before_the_sync() =>
+    public void Invariants_detect_a_replica_that_responds_before_syncing_to_disk() =>
         PatchedProtocol.Invoke(
             StateInvariantsTests.AssertViolated,
             nameof(StateInvariant.ChosenVersionsAreDurable),

@@ -46,7 +46,9 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
         }
     }
 
-    /// <summary>Writes the next response as the given step, and ends the step.</summary>
+    /// <summary>
+    /// Writes the next queued response, and disposes <paramref name="step"/>, which charges the processor time to the client.
+    /// </summary>
     public async Task WriteNextAsync(WorkStep step)
     {
         var isElement = _elements.Count > 0;

@@ -46,7 +46,7 @@ internal sealed record Attack(string Name, Probe[] Probes, Func<Attacker, Task> 
         new("passwords", SameNode, GuessPasswordsAsync) { GuessesPasswords = true },
     ];
 
-    /// <summary>Gets a value indicating whether the attack sets <see cref="Attacker.RuledOutPasswords"/>.</summary>
+    /// <summary>Gets a value indicating whether the attack guesses passwords and counts the wrong guesses.</summary>
     public bool GuessesPasswords { get; private init; }
 
     /// <summary>Gets the commands that write the keys that the attacks read.</summary>

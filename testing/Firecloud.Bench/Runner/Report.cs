@@ -66,7 +66,7 @@ internal sealed class Report(IReadOnlyList<Row> rows, IReadOnlyDictionary<Metric
     /// <summary>Returns the median of a quantity as text, which is empty if there is no valid result.</summary>
     public string FormatMedian(Series series) => Summarize(series) is { } spread ? Spread.Format(spread.Median) : "";
 
-    // Names only the respect in which the reference differs from the measured quantity.
+    // Labels the baseline of a comparison with the first property that differs: the contender, the metric or the quantity.
     private static string DescribeReference(Metric measured, Series reference) =>
         reference.Metric.Contender != measured.Contender ? reference.Metric.Contender.Title
         : reference.Metric != measured ? reference.Metric.Title
