@@ -40,7 +40,7 @@ internal sealed class LinkFaults
             else
                 _faults[peer] = fault;
             if (fault?.Seed is { } seed)
-                _random = new Random(Seed: 1);
+                _random = new Random(seed);
             _isActive = _faults.Count > 0 || _delayed.Count > 0;
         }
     }
