@@ -17,9 +17,14 @@ internal static class CommandTree
         Command[] commands =
         [
             ServeCommand.Create(),
-            .. KeyCommands.CreateAll(),
+            KeyCommands.CreateGet(),
+            KeyCommands.CreatePut(),
+            KeyCommands.CreateDelete(),
             StatusCommand.Create(ClientCommands.NodesOption, ClientCommands.JsonOption, ClientCommands.TimeoutOption),
+            KeyCommands.CreateCompareAndSet(),
+            KeyCommands.CreateIncrement(),
             TxnCommand.Create(ClientCommands.JsonOption),
+            KeyCommands.CreateTimeToLive(),
             ScanCommand.Create(ClientCommands.JsonOption),
             DeletePrefixCommand.Create(ClientCommands.JsonOption),
             WatchCommand.Create(ClientCommands.JsonOption),

@@ -18,17 +18,7 @@ internal static class KeyCommands
         CustomParser = ParseTimeToLive,
     };
 
-    public static IEnumerable<Command> CreateAll() =>
-        [
-            CreateGetCommand(),
-            CreatePutCommand(),
-            CreateDeleteCommand(),
-            CreateCompareAndSetCommand(),
-            CreateIncrementCommand(),
-            CreateTimeToLiveCommand(),
-        ];
-
-    private static Command CreateGetCommand()
+    public static Command CreateGet()
     {
         var key = KeyValueArguments.CreateKeyArgument();
         var raw = new Option<bool>("--raw")
@@ -50,7 +40,7 @@ internal static class KeyCommands
         return command;
     }
 
-    private static Command CreatePutCommand()
+    public static Command CreatePut()
     {
         var (key, value) = (KeyValueArguments.CreateKeyArgument(), KeyValueArguments.CreateValueArgument());
         var printPrevious = new Option<bool>("--old") { Description = "Print the previous value." };
@@ -78,7 +68,7 @@ internal static class KeyCommands
         return command;
     }
 
-    private static Command CreateDeleteCommand()
+    public static Command CreateDelete()
     {
         var key = KeyValueArguments.CreateKeyArgument();
         var printPrevious = new Option<bool>("--old")
@@ -101,7 +91,7 @@ internal static class KeyCommands
         return command;
     }
 
-    private static Command CreateCompareAndSetCommand()
+    public static Command CreateCompareAndSet()
     {
         var (key, value) = (KeyValueArguments.CreateKeyArgument(), KeyValueArguments.CreateValueArgument());
         var expected = new Option<string?>("--expected") { Description = "Require the key to have this value." };
@@ -158,7 +148,7 @@ internal static class KeyCommands
         return command;
     }
 
-    private static Command CreateIncrementCommand()
+    public static Command CreateIncrement()
     {
         var key = KeyValueArguments.CreateKeyArgument();
         var delta = new Argument<long>("DELTA")
@@ -188,7 +178,7 @@ internal static class KeyCommands
         return command;
     }
 
-    private static Command CreateTimeToLiveCommand()
+    public static Command CreateTimeToLive()
     {
         var key = KeyValueArguments.CreateKeyArgument();
         var command = CreateKeyCommand(
