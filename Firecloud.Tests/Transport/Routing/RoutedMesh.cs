@@ -16,6 +16,7 @@ internal sealed class RoutedMesh
     private readonly int _size;
     private readonly PriorityQueue<(int From, int To, byte[] Bytes), long> _network = new();
     private readonly bool[,] _up = new bool[Count, Count];
+    private readonly byte[] _buffer = new byte[2_000];
     private readonly Member[] _nodes;
 
     /// <param name="seed">The seed for the random network delays.</param>
@@ -139,7 +140,7 @@ internal sealed class RoutedMesh
         public void Poll(bool sendRequests)
         {
             var now = _mesh.Now;
-            var buffer = new byte[2_000];
+            var buffer = _mesh._buffer;
             Router.IsBusy = !_mesh.IsIdle(Number);
             if (Router.DeadlineUs <= now && Router.OnTimer(now))
             {
