@@ -101,7 +101,7 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
                     // A timeout does not replace an earlier refusal, because the last attempt often times out.
                     var isTimeout = response.Refusal.Value.Reason == RefusalCode.TimedOut;
                     call.OnFailure(ended.Channel.Node, isTimeout ? null : response.Refusal, now + RetryDelayMs);
-                    if (isTimeout)
+                    if (isTimeout || response.Refusal.Value.Reason == RefusalCode.Busy)
                         attemptTimeoutMs = Math.Min(2 * attemptTimeoutMs, request.TimeoutMs);
                 }
                 var members = connection.Membership;

@@ -40,7 +40,7 @@ internal static class FirecloudScans
             for (var hasAdvanced = false; ; hasAdvanced = true)
             {
                 var response = await store.Ranges.ReadAsync(request, stop).ConfigureAwait(false);
-                if (hasAdvanced && response.Refusal is { Reason: RefusalCode.TimedOut })
+                if (hasAdvanced && response.Refusal is { Reason: RefusalCode.TimedOut or RefusalCode.Busy })
                     return new EntryPage([], range.FormatCursor(request.Interval));
                 ThrowIfFailed(store, range, response, stop);
                 var remainingMs = deadlineMs - RangeCalls.NowMs;

@@ -74,6 +74,9 @@ internal sealed class RangeRead(
     /// <summary>Gets or sets the round whose pages are outstanding, or null.</summary>
     public RangeRound? Round { get; set; }
 
+    /// <summary>Gets or sets a value indicating whether the read has had to wait for the rounds of other reads.</summary>
+    public bool HasQueued { get; set; }
+
     /// <summary>Gets the number of keys of the latest round whose gets have not completed.</summary>
     public int PendingGets { get; private set; }
 

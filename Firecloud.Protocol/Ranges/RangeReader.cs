@@ -312,6 +312,7 @@ internal sealed class RangeReader(
     {
         if (TryDivert(read))
             return;
+        read.HasQueued |= _awaitingPages.Count == MaxRoundsInFlight;
         // A read that has buffered entries continues before the principal's new reads, which bounds the buffered bytes.
         if (read.HasProgress)
             _ready.EnqueueFirst(read.Flow.Principal, read, cost: 1);
@@ -364,10 +365,15 @@ internal sealed class RangeReader(
     }
 
     private static OperationResult CreateTimeout(RangeRead read) =>
-        OperationResult.Refused(
-            RefusalCode.TimedOut,
-            $"The range could not be read from a quorum within {read.DeadlineMs - read.ArrivedMs} ms. It is safe to retry."
-        );
+        read.HasQueued
+            ? OperationResult.Refused(
+                RefusalCode.Busy,
+                $"The range read waited behind other reads and did not complete within {read.Request.TimeoutMs} ms. Retry with fewer concurrent reads."
+            )
+            : OperationResult.Refused(
+                RefusalCode.TimedOut,
+                $"The range could not be read from a quorum within {read.DeadlineMs - read.ArrivedMs} ms. It is safe to retry."
+            );
 
     private OperationResult CreateNoQuorum()
     {

@@ -190,6 +190,16 @@ public class RangeReaderTests
     }
 
     [Fact]
+    public void Read_is_refused_as_busy_when_its_deadline_passes_behind_other_reads()
+    {
+        for (var i = 0; i < 3; i++)
+            _harness.Start(Request());
+        _harness.Start(Request() with { TimeoutMs = 10 });
+        _harness.Advance(10);
+        Assert.Equal(RefusalCode.Busy, Assert.Single(_harness.Reader.Responses).Response.Refusal?.Reason);
+    }
+
+    [Fact]
     public void Read_returns_its_completed_rounds_at_the_deadline()
     {
         for (var i = 0; i < 1100; i++)
