@@ -237,7 +237,7 @@ internal sealed class MemoryRecordStore : IOpenStore
 
     private Key ReadKey(long address) => new(_heap.KeyAt(address).ToArray());
 
-    // The order of a leaf's index differs between processes. It must not affect the protocol, or a simulation cannot be replayed.
+    // Sort the keys, because the hash index's order differs between processes, which would make simulations nondeterministic.
     private IEnumerable<Key> EnumerateKeys(int shard, int leaf) => At(shard, leaf)?.Addresses.Order().Select(ReadKey) ?? [];
 
     private static int Compare((long At, Key Key) left, (long At, Key Key) right)

@@ -64,7 +64,7 @@ public sealed partial class LayeringTests
             folders.SetEquals(order),
             $"The section {name} of {Document} must list exactly these folders: {string.Join(", ", folders)}."
         );
-        // The rows of a folder and its subfolders must be adjacent, or the folder as a whole could be part of a cycle.
+        // In the documented layer table, a folder and its subfolders must be adjacent, or they could hide a dependency cycle.
         foreach (var parent in order.Select(GetFolder).Where(parent => parent != RootFolder).Distinct())
         {
             bool IsInside(string folder) => $"{folder}/".StartsWith($"{parent}/", StringComparison.Ordinal);
@@ -103,7 +103,7 @@ public sealed partial class LayeringTests
         }
     }
 
-    // The execution of a command charges its time and memory, so that a handler cannot forget to do so.
+    // The execution layer accounts for each command's processor time and memory, so that a handler cannot forget to do so.
     [Fact]
     public void Command_handlers_do_not_use_the_account_or_the_batch_of_their_client()
     {

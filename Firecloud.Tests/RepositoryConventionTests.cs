@@ -14,7 +14,7 @@ public partial class RepositoryConventionTests
 
     private static readonly string Root = Command.Root;
 
-    // The lists in .config/banned-apis cannot ban keywords.
+    // This rule needs a test, because the banned API analyzer (.config/banned-apis) cannot ban C# keywords.
     [Fact]
     public void Protocol_neither_locks_nor_awaits_because_a_state_machine_runs_on_a_single_thread() =>
         Assert.Empty(

@@ -83,7 +83,9 @@ internal sealed class AuditWriter(ILoggingAdapter log, string noun, TimeProvider
         }
     }
 
-    /// <summary>Counts a refusal, which costs the client almost nothing, and returns true if it gets its own entry.</summary>
+    /// <summary>
+    /// Counts a refused request, and returns true if it may be logged individually. The limit prevents log flooding.
+    /// </summary>
     /// <param name="user">The name of the principal.</param>
     /// <param name="clientAddress">The address of the client, as it appears in the log.</param>
     /// <param name="source">The normalized IP address of a client that has not logged in, and otherwise null.</param>
@@ -97,7 +99,7 @@ internal sealed class AuditWriter(ILoggingAdapter log, string noun, TimeProvider
             if (source is not null && !_sources.Contains(source))
                 _sources.Add(source = _sources.Count < MaxAddresses ? source : IPAddress.None);
             var limit = source is null ? MaxRefusalsPerPrincipal : MaxRefusalsPerAddress;
-            // The time is constant, so that no interval ends without its summary.
+            // A constant time keeps the limiter from resetting itself. Only EndInterval resets it, and logs the suppressed count.
             return _refusals.Admit((user, source), nowMs: 0, limit, clientAddress) is not null;
         }
     }

@@ -8,8 +8,8 @@ using Firecloud.Transport.Remoting;
 namespace Firecloud.Actors.Coordinator;
 
 /// <summary>
-/// Queues client frames until the coordinator can process them, and shares the bytes by principal and then by client.
-/// The frames of each client keep their order. This type is not thread-safe.
+/// Queues client frames until the coordinator can process them, and shares throughput fairly among users and then among each
+/// user's clients. The frames of each client keep their order. This type is not thread-safe.
 /// </summary>
 /// <param name="maxBytesPerFlush">
 /// The number of frame bytes to process between two flushes. At least one frame is always processed.

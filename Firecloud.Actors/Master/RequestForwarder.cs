@@ -45,7 +45,7 @@ internal sealed class RequestForwarder(ExtendedActorSystem system)
             return;
         if (!_statuses.TryGetValue(member, out var status) || status.Response.IsCompleted)
         {
-            // The request is encoded again, so that no bytes of the client's choice are sent to the member.
+            // Re-encode the request instead of forwarding its bytes, so that a client cannot send arbitrary data to the member.
             var (target, bytes) = (
                 system.Provider.ResolveActorRef(member / ActorNames.Clients),
                 Codec.AnyCluster.Encode(message)

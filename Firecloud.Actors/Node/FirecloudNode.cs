@@ -198,7 +198,7 @@ public sealed class FirecloudNode : IExtension, IStore
             }
             """
         );
-        // The defaults of the firecloud section are omitted, because they would hide the security settings of a later fallback.
+        // Omit the firecloud defaults, because they would override the security settings of a fallback that the caller adds.
         var config = user.WithFallback(derived).WithFallback(AkkaOverUdp.Config);
         // Validate the transport settings now, because the error is clearer here than when the actor system fails to start.
         _ = new UdpSettings(config);

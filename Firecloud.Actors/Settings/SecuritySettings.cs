@@ -60,7 +60,7 @@ internal sealed class SecuritySettings
         }
     }
 
-    /// <summary>Gets the level of clients that have not logged in, or null if it depends on secrets and TLS.</summary>
+    /// <summary>Gets the access level of anonymous clients, or null to derive it from the secret and TLS settings.</summary>
     public AccessLevel? AnonymousLevel { get; }
 
     /// <summary>

@@ -127,7 +127,7 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         List<Task<object?>> responses = [];
         if (ShouldForward(message, address, membership))
             Ask(membership.Nodes[0], ActorNames.Clients, new ForwardRequest(address, codec.Encode(message)));
-        // A forwarded request is read-only. It also goes to the member itself, to which the client may not have connected yet.
+        // Also try the member directly, in case it is reachable. A duplicate is harmless, because forwarded requests only read.
         if (!membership.Unverified.Contains(address))
             Ask(address, actor, message);
         try

@@ -98,7 +98,8 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
                         _preference = new Preference(ended.Channel.Node, now + PreferenceMs);
                     if (response.Refusal?.Reason is null or RefusalCode.BadRequest or RefusalCode.PermissionDenied)
                         return response;
-                    // A timeout does not replace an earlier refusal, because the last attempt often times out.
+                    // Report an earlier refusal in preference to a timeout, which often means only that the last attempt ran out
+                    // of time.
                     var isTimeout = response.Refusal.Value.Reason == RefusalCode.TimedOut;
                     call.OnFailure(ended.Channel.Node, isTimeout ? null : response.Refusal, now + RetryDelayMs);
                     if (isTimeout || response.Refusal.Value.Reason == RefusalCode.Busy)

@@ -22,7 +22,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 {
     private const int FrameBytes = 48 * 1024;
     private const int DiscoveryIntervalMs = 250;
-    private const int RoundsPerRediscovery = 8; // While a member serves, the silent seeds are tried less often.
+    private const int RoundsPerRediscovery = 8; // Unresponsive seeds are retried less often while a member is available.
     private static readonly TimeSpan TickInterval = TimeSpan.FromMilliseconds(50);
 
     private readonly SeedNodes _seeds;
@@ -35,7 +35,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private readonly RequestReporter _reporter;
     private Gateway? _gateway;
     private CellLinks? _links;
-    private CellLink? _contactCell; // The cell that receives the reports and the requests that any node can serve.
+    private CellLink? _contactCell; // The cell to which the client sends its statistics and node-independent requests.
     private HedgedGets? _hedges;
     private SizeLimits? _sizeLimits;
     private ClientRights _rights = ClientRights.Unrestricted;
@@ -174,7 +174,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             _links?.TryHandle(sender.Host ?? "", sender.Port ?? 0, message);
     }
 
-    // Checks the cluster ID of a seed or of a member of the home cell, and creates a gateway if the cluster is new.
+    // Checks the cluster ID that a seed node or a member of its cell reports, and creates a gateway if the cluster is new.
     private void VerifyCluster(Address sender, ConfigurationReply reply)
     {
         var (node, home, previousId) = (ToMember(sender), _links?.Home, _seeds.ClusterId);
@@ -194,7 +194,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             CreateGateway(reply.Configuration);
     }
 
-    // A recreated cluster cannot serve requests that are based on the map or on the higher epochs of its predecessor.
+    // Returns true if the gateway's cached state (epoch, shard count and cluster map) is still usable with a recreated cluster.
     private bool CanContinue(Configuration previous, Configuration recreated) =>
         recreated.Epoch >= previous.Epoch && recreated.Shards == previous.Shards && _links!.Placement.Map.ClusterId == 0;
 

@@ -10,7 +10,7 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Connections;
 
-/// <summary>Makes the <see cref="ClientActor"/> ask a node for its map.</summary>
+/// <summary>Makes the <see cref="ClientActor"/> ask a node for its copy of the cluster map.</summary>
 internal sealed record MapRefresh(Member Node);
 
 /// <summary>A connection to remote nodes, which sends all requests through a <see cref="ClientActor"/>.</summary>
@@ -209,7 +209,7 @@ internal sealed class RemoteConnection : IClusterConnection, IStore
         }
     }
 
-    // Refuses the queued requests whose timeouts expire before a step has ended. No timeout starts before the given time.
+    // Refuses queued requests as they time out, until the task completes. Timeouts are measured from startMs at the earliest.
     private async Task RefuseOverdueUntilAsync(Task step, long startMs = long.MinValue)
     {
         while (!step.IsCompleted)

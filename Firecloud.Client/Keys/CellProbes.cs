@@ -6,8 +6,8 @@ namespace Firecloud.Client.Keys;
 internal static class CellProbes
 {
     /// <summary>
-    /// Returns one key for each cell that serves shards, according to the client's map. The result is empty until a node has
-    /// responded.
+    /// Returns one key for each cell that serves shards, according to the client's cluster map. The result is empty until a node
+    /// has responded.
     /// </summary>
     /// <param name="store">The store whose map is used.</param>
     /// <param name="prefix">The prefix of the keys.</param>

@@ -10,7 +10,7 @@ namespace Firecloud.Client.Watches;
 /// Sends the requests of a watch to the same node until that node fails, and then fails over to another node of the same cell.
 /// </summary>
 /// <param name="store">The operations that send the requests.</param>
-/// <param name="cell">The number of the cell, which is ignored while the client knows no map.</param>
+/// <param name="cell">The number of the cell, which is ignored while the client has no cluster map.</param>
 /// <param name="attemptTimeout">The time to wait for one node before trying the next node.</param>
 internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan attemptTimeout)
 {
@@ -42,7 +42,7 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
     {
         for (; store.IsOpen; await Task.Delay(RetryDelay, stop).ConfigureAwait(false))
         {
-            // A watch is not hedged, because a healthy node also holds the request until a key changes.
+            // Nodes are tried one at a time, because a watch is a long poll, so a slow response does not indicate a failure.
             var call = new MemberCall<string>(hedgeDelayMs: 0, maxHedgeDelayMs: 0);
             while (call.TakeNext(GetNodes(), call.Asked.Contains, nowMs: 0) is { } node)
             {
@@ -55,7 +55,7 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
         throw new FirecloudRefusedException("The client was closed.");
     }
 
-    /// <summary>Asks the node that sent the last response for its map.</summary>
+    /// <summary>Requests the current cluster map from the node that sent the last response.</summary>
     public void RefreshMap() => store.Nodes.RefreshMap(_node!);
 
     // The member list is read again each time, so that a long-running watch follows membership changes.
@@ -88,7 +88,7 @@ internal sealed class NodeFailover(StoreOperations store, int cell, TimeSpan att
             response = await store.Watches.RequestAsync(node, request, attemptTimeout, stop).ConfigureAwait(false);
     }
 
-    // Returns false if a step has failed but can be retried.
+    // Runs an operation, and returns false if it fails with a retryable error.
     private async Task<bool> TryAsync(Func<Task> step, CancellationToken stop)
     {
         if (!store.IsOpen)

@@ -25,8 +25,8 @@ public sealed record WatchOptions
     internal Action<string>? OnStall { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether a stall causes an event with <see cref="WatchEvent.Stall"/> instead of a call of
-    /// <see cref="OnStall"/> while another cell serves the watch. With <see cref="OnlyChanges"/>, the watch then also starts.
+    /// Gets a value indicating whether an outage of only some cells is reported as a <see cref="WatchEvent.Stall"/> event instead
+    /// of through <see cref="OnStall"/>. With <see cref="OnlyChanges"/>, the watch can then also start during such an outage.
     /// </summary>
     internal bool ReportsPartialStalls { get; init; }
 

@@ -13,7 +13,7 @@ internal static class ClientCommands
     {
         Description =
             "The address (host:port) of a node, as listed in firecloud.members. Can be repeated. Defaults to FIRECLOUD_NODES, to the members in the node's configuration, or to a local cluster.",
-        // The help requests the default value without a command.
+        // When the help text is generated, this factory is called without a parent command.
         DefaultValueFactory = result =>
             result.Parent?.Parent is CommandResult command
                 ? ConnectionDefaults.For(command).Nodes

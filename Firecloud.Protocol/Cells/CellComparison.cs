@@ -2,10 +2,10 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Cells;
 
-/// <summary>Compares the identity and the map of another cell with the local map.</summary>
+/// <summary>Checks that another cell's identity and cluster map are consistent with the local cluster map.</summary>
 internal static class CellComparison
 {
-    /// <summary>Compares the placement that a member has reported with the entry of its cell.</summary>
+    /// <summary>Checks the cell number and cluster map that a member has reported against the local cluster map.</summary>
     /// <param name="known">The newest map that the local node knows.</param>
     /// <param name="cell">The cell in which that map lists the member.</param>
     /// <param name="reported">The placement that the member has reported, or null for the default placement.</param>
@@ -24,7 +24,7 @@ internal static class CellComparison
                 + "Stop them, and check their data directories, firecloud.advanced.cell and firecloud.cluster-id.";
         if (reported.Cell != cell)
             return $"The members of cell {cell} run as cell {reported.Cell}. Check firecloud.advanced.cell and their stores.";
-        // Members that return with their disks after the loss of these disks was accepted have outdated records.
+        // If a cell was declared lost and recreated, its former members can still return with outdated data on their disks.
         var incarnation = known.FindCell(cell)!.Incarnation;
         return !reported.IsSuspended && reported.Incarnation < incarnation
             ? $"Cell {cell} runs incarnation {reported.Incarnation}, which incarnation {incarnation} has superseded. "

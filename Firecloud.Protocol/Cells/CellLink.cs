@@ -4,7 +4,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Cells;
 
-/// <summary>The state of one cell's members in one configuration. Only <see cref="CellLinks"/> changes the state.</summary>
+/// <summary>Tracks the reachability of one cell's members. Only <see cref="CellLinks"/> changes this state.</summary>
 internal sealed class CellLink(Configuration configuration, CellRoute route, WarmingUpMembers warmingUp)
 {
     private const int UnresponsiveAfterMs = 3000;
@@ -14,7 +14,9 @@ internal sealed class CellLink(Configuration configuration, CellRoute route, War
     private MemberSet _faulty;
     private MemberSet _voting;
 
-    /// <summary>Gets or sets the number of the cell. The number of the home cell is known only from its map.</summary>
+    /// <summary>
+    /// Gets or sets the cell's number. A client learns the number of its seed nodes' cell from the cluster map.
+    /// </summary>
     public int Cell { get; set; }
 
     public Configuration Configuration => configuration;
@@ -41,10 +43,10 @@ internal sealed class CellLink(Configuration configuration, CellRoute route, War
 
     public MemberSet Faulty => _faulty & View.Reachable;
 
-    // A minority with a fault may only lag behind its cell.
+    // A cluster map mismatch is reported only if a quorum shows one, because a minority may simply be out of date.
     public string? Fault => configuration.Votes.IsQuorum(Faulty) ? _faults[Faulty.First()] : null;
 
-    /// <summary>Gets or sets the state that the gateway and the host have last received.</summary>
+    /// <summary>Gets or sets the reachability that was last reported to the gateway, which is used to detect changes.</summary>
     public (
         MemberSet Reachable,
         MemberSet Usable,

@@ -1,5 +1,6 @@
-// Connects a gateway to cells (see "Routing" in docs/internals/cells.md). A client has a link to every cell. A node has none to
-// its home cell, of which it is a member. This class performs no I/O and reads no clock.
+// Connects a gateway to cells, the replica groups among which the cluster map divides the shards (see "Routing" in
+// docs/internals/cells.md). The home cell is a node's own cell, or the cell of a client's seed nodes. A client has a link to
+// every cell, and a node to every cell but its own. This class performs no I/O and reads no clock.
 //
 // A member is used only after it has confirmed its cluster and its cell in the current session, because the address of a removed
 // member may have been given to another node. Each confirmation also carries the member's copy of the map.
@@ -27,28 +28,28 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
     private long _nextHeartbeatMs;
     private int _rounds;
 
-    /// <summary>Gets the messages that the host must send to the nodes' client actors. The host clears the list.</summary>
+    /// <summary>Gets the outgoing messages. The hosting actor sends them and clears the list.</summary>
     public List<(Member To, object Message)> Outbox { get; } = [];
 
-    /// <summary>Gets the nodes whose sessions the host must renew because they stopped responding.</summary>
+    /// <summary>Gets the nodes that have stopped responding, whose transport sessions the hosting actor must reset.</summary>
     public Queue<Member> Unresponsive { get; } = [];
 
-    /// <summary>Gets or sets a callback that runs when the map or the set of reachable members has changed.</summary>
+    /// <summary>Gets or sets a callback that runs when the cluster map or the set of reachable members has changed.</summary>
     public Action? Changed { get; set; }
 
     /// <inheritdoc cref="CellRouter.Placement"/>
     public Placement Placement => gateway.Router.Placement;
 
-    /// <summary>Gets a value indicating whether requests are waiting for a batch window.</summary>
+    /// <summary>Gets a value indicating whether any requests are queued for a later batch.</summary>
     public bool HasUnsent => _links.Exists(link => Array.Exists(link.Route.Outbox, o => o.Count > 0));
 
-    /// <summary>Gets a client's link to its home cell, or null on a node.</summary>
+    /// <summary>Gets a client's link to the cell of its seed nodes (the home cell), or null on a node.</summary>
     public CellLink? Home { get; private set; }
 
     /// <summary>Gets the links to the cells that have not been removed.</summary>
     public IReadOnlyList<CellLink> Live => _links;
 
-    /// <summary>Links a client to its home cell, whose members are the source of its first map.</summary>
+    /// <summary>Links a client to the cell of its seed nodes, from which it obtains its first cluster map.</summary>
     /// <param name="isOfCluster">A function that returns false if a member's address may lead to another cluster.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public void LinkHome(Func<Member, bool> isOfCluster, long nowMs)
@@ -57,7 +58,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         AdoptHome(gateway.Router.Home.Configuration);
     }
 
-    /// <summary>Switches to a configuration of a client's home cell if that configuration is newer.</summary>
+    /// <summary>Updates the membership of the seed nodes' cell if the given configuration has a higher epoch.</summary>
     public void AdoptHome(Configuration configuration)
     {
         if (configuration.Epoch <= Home?.Configuration.Epoch)
@@ -78,14 +79,16 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         };
     }
 
-    /// <summary>Returns true if another cell still responds, but a node does not report a map of that cell's cluster.</summary>
+    /// <summary>
+    /// Returns true if a reply is not from the known cluster, although another cell of that cluster is still reachable.
+    /// </summary>
     public bool IsContradictedByOtherCell(ConfigurationReply reply) =>
         _links.Exists(link => link != Home && !link.Reachable.IsEmpty) && !IsOfCluster(reply);
 
     /// <summary>Returns true if a node is a member of a linked cell.</summary>
     public bool Contains(Member node) => _byAddress.ContainsKey((node.Host, node.Port));
 
-    /// <summary>Returns true if a node is a member of a client's home cell.</summary>
+    /// <summary>Returns true if a node belongs to the same cell as the client's seed nodes.</summary>
     public bool IsHome(Member node) => _byAddress.TryGetValue((node.Host, node.Port), out var peer) && peer.Link == Home;
 
     /// <summary>
@@ -98,7 +101,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         && sender.Cell != Placement.Cell
         && (sender.Map.ClusterId == 0 || IsOfCluster(reply));
 
-    /// <summary>Handles the placement that a member of the home cell has reported or installed.</summary>
+    /// <summary>Merges or installs the cluster map from a node's own cell, or from the cell of a client's seed nodes.</summary>
     public void OnHomePlacement(Placement home)
     {
         // A map without a cluster ID lists only its own cell. It cannot be merged, and never replaces the map of a cluster.
@@ -222,14 +225,15 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         // An unavailable member may have been removed, which only the remaining members can report.
         if (isRefresh && link.Serving != link.Configuration.Votes.AllMembers)
             return true;
-        // Behind forwarded ports, a member's own address may never be reachable, so it is tried less often.
+        // With port forwarding, a member's advertised address may never be reachable, so it is tried less often.
         if (IsBlocked(link, member))
             return _rounds == 1 || link.Serving.IsEmpty;
         var isOutdated = link == Home && _highestHomeEpoch > link.Configuration.Epoch;
         return isOutdated || !link.Serving.Contains(member) || !link.Faulty.IsEmpty;
     }
 
-    // A higher epoch reveals a missed membership change. The map does not list the current epochs of the other cells.
+    // A ballot with a higher epoch reveals a missed membership change, so request the new configuration. Only the seed nodes'
+    // cell is checked, because the cluster map does not list the current epochs of the other cells.
     private void ObserveBallot(CellLink link, int member, Ballot ballot)
     {
         if (link != Home || ballot.Epoch <= Math.Max(_highestHomeEpoch, link.Configuration.Epoch))
@@ -238,7 +242,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         SendHeartbeat(link, member);
     }
 
-    // The home cell is not compared with the map, because a cluster with one cell has no map that identifies it.
+    // Replies from the seed nodes' cell are not checked against the cluster map, because a single-cell map has no cluster ID.
     private void OnHomeConfiguration(int member, ConfigurationReply reply)
     {
         var node = Home!.Members[member];
@@ -273,7 +277,7 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         CellLink[] previous = [.. _links];
         _links.Clear();
         _byAddress.Clear();
-        // The home cell comes first, so that another cell that has taken over one of its addresses replaces the entry.
+        // Add the seed nodes' cell first, so that a cell that has reused one of its addresses overwrites the _byAddress entry.
         if (Home is not null && placement.Map.FindCell(placement.Cell)?.State != CellState.Removed)
             Add(placement.Cell, Home);
         foreach (var cell in placement.OtherCells)
@@ -311,12 +315,12 @@ internal sealed class CellLinks(Gateway gateway, int frameBytes, Func<Member, bo
         var link = new CellLink(configuration, route, previous?.WarmingUp ?? new WarmingUpMembers());
         foreach (var member in configuration.Votes.AllMembers)
         {
-            // The transport reports a session only when its state changes.
+            // The transport raises no event for a session that is already up, so query the current state.
             if (isLinkUp(link.Members[member]))
                 link.View.SetLinkState(member, true);
             if (previous?.Configuration.IsInSlot(link.Members[member], member) == true && previous.Reachable.Contains(member))
                 link.OnHeartbeatResponse(member, isVerified: true, previous.Serving.Contains(member));
-            else if (previous is not null || route != gateway.Router.Home) // A short-lived client needs only its seed.
+            else if (previous is not null || route != gateway.Router.Home) // A new client contacts only its seed at first.
                 SendHeartbeat(link, member);
         }
         return link;

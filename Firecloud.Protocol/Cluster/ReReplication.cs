@@ -1,7 +1,7 @@
 // Copies every value that was chosen in an earlier epoch to a quorum of the current epoch (see reconfiguration in
-// docs/internals/protocol.md). Range rounds list all keys in byte order, including the reserved ones. If no quorum has accepted
-// the newest version of a key, the key is read from its owner. That read is sufficient, because an owner completes a get only
-// after a quorum of the current epoch has accepted the newest version.
+// docs/internals/protocol.md). Paged quorum reads list all keys in byte order, including the reserved ones. If no quorum has
+// accepted the newest version of a key, the key is read from its owner. That read is sufficient, because an owner completes a get
+// only after a quorum of the current epoch has accepted the newest version.
 //
 // Pages and responses may be delayed, duplicated or lost, so OnTick retries requests. Pages from another epoch are ignored,
 // because a member that has not installed the current epoch may still accept writes of the previous one.
@@ -77,7 +77,7 @@ internal sealed class ReReplication(Configuration configuration, int self, Rando
     private void Advance(long nowMs)
     {
         _nowMs = nowMs;
-        // A round waits for all active members, because each further page can save many gets.
+        // Wait for all active members, not just a quorum. More responses can prove more keys replicated, which saves their gets.
         if (_round is { HasQuorum: true } && (_activeMembers - _round.Responded).IsEmpty)
             CompleteRound(_round);
         while (_getsInFlight < MaxConcurrentGets && _keysToRead.TryDequeue(out var key))

@@ -14,8 +14,8 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     public bool IsReverse { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether the keys are read in <see cref="LeafOrder"/>, so that the intervals consist of positions.
-    /// Clients cannot request this order, because the remaining interval can reveal a key that they may not read.
+    /// Gets a value indicating whether keys and interval bounds are ordered by hash bucket (<see cref="LeafOrder"/>). Clients
+    /// cannot request this order, because the remaining interval can reveal a key that they may not read.
     /// </summary>
     public bool InLeafOrder { get; init; }
 
@@ -112,10 +112,10 @@ internal sealed record RangePageRequest(
     RangePageContent Content
 )
 {
-    /// <summary>Gets a value indicating whether the interval consists of positions in <see cref="LeafOrder"/>.</summary>
+    /// <summary>Gets a value indicating whether keys and bounds are ordered by hash bucket (<see cref="LeafOrder"/>).</summary>
     public bool InLeafOrder { get; init; }
 
-    /// <summary>Gets a value indicating whether the page goes to the reconfigurator instead of the range reader.</summary>
+    /// <summary>Gets a value indicating whether the page is for re-replication after a membership change.</summary>
     public bool IsForReReplication { get; init; }
 }
 

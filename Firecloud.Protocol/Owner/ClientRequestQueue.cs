@@ -68,7 +68,7 @@ internal sealed class ClientRequestQueue(GatewayLimits limits, Action<RemoteRequ
     private static long SizeOf(RemoteRequest request) => request.Operation.SizeInBytes + request.Key.Length;
 
     // The reply must arrive before the client's attempt times out, or the client would have to treat the write as possibly
-    // applied. A closed flow belongs to an evicted gateway, whose later attempts may already have executed.
+    // applied. Flow.IsClosed means that the sender's state was evicted, so a retry of this request may already have executed.
     private bool MustNotStart(RemoteRequest request, long nowMs) =>
         request.Gateway.Flow.IsClosed || nowMs - request.ArrivedMs >= limits.AttemptTimeoutMs / 3;
 }

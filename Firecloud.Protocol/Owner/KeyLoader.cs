@@ -94,7 +94,8 @@ internal sealed class KeyLoader(ProposerContext context, ShardOwner owner, Shard
                 Refuse(state, status);
             return;
         }
-        // The source cell may return another record to the next pull, so this one must be chosen here before it is used.
+        // The cell from which the shard is moving may return a different record if it is read again. A quorum of this cell must
+        // therefore accept the record before it is used.
         Load(state, context.Rules.Moves.AdoptPulled(pulled, purgeWatermark), isDecided: !pulled.Exists);
         owner.OnLoaded(state, prepare.Initiator);
     }

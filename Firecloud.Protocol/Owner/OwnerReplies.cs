@@ -28,7 +28,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             ? FromCurrentRecord(request, record, Outcome.Applied)
             : WithReadVersion(request, record, owner.NextVersion(), context.WallMs);
 
-    /// <summary>Creates the reply for a step of a transaction that returns only its outcome.</summary>
+    /// <summary>Creates a reply that carries only an outcome and no value, for an operation within a transaction.</summary>
     public Reply WithoutValue(Request request, RecordVersion chosen, Outcome outcome = Outcome.Applied) =>
         CreateDoneReply(request, chosen, outcome, isOutcomeRecorded: false, default, default, valueKnown: false, 0, default);
 
@@ -120,7 +120,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
         FromCurrentRecord(request, record, Outcome.Applied) with
         {
             AssignedVersion = readVersion,
-            // Without a known change, the key may have had a tombstone that was purged, which the watermark covers.
+            // A key with no recorded change may have had a tombstone that was purged. The watermark bounds that version.
             VisibleVersion =
                 record.Value is not null ? record.VisibleVersion
                 : record.Modified.IsNone ? record.DedupWatermark

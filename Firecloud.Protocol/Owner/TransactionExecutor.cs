@@ -19,7 +19,7 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
         var latest = owner.ExpireIfDue(state);
         var version = owner.NextVersion();
         var requested = pending.Request.Operation.Step!.Lock! with { Version = version, WallMs = context.WallMs };
-        // A key without a value stores the lock too, so that its record is not purged.
+        // The lock is stored even if the key has no value, so that the key's record is not purged during the transaction.
         owner.Accept(state, latest.Apply(version, pending.Request.Id, Unchanged, requested), pending, Unchanged);
     }
 

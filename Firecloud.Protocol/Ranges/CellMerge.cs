@@ -6,7 +6,9 @@ namespace Firecloud.Protocol.Ranges;
 /// <summary>Combines the responses of several cells to one range request.</summary>
 internal static class CellMerge
 {
-    /// <summary>Merges the responses up to the end of the shortest one, and applies the limits of the request.</summary>
+    /// <summary>
+    /// Merges the cells' responses up to the last key that all of them cover, and applies the request's limits.
+    /// </summary>
     /// <param name="read">The client's read.</param>
     /// <param name="part">The first part of the read's interval, which the cells were asked for.</param>
     /// <param name="responses">At least one response, none of which is a refusal.</param>
@@ -16,11 +18,11 @@ internal static class CellMerge
         KeyInterval? remaining = null;
         foreach (var unread in responses.Select(response => response.Remaining).OfType<KeyInterval>())
         {
-            // All unread intervals end with the part, so the shortest response has the interval that contains the others.
+            // All unread intervals have the same end. Keep the largest, which is from the cell that made the least progress.
             if (remaining is null || unread.Intersect(remaining) != unread)
                 remaining = unread;
         }
-        // In leaf order, the shards of other cells can follow the part.
+        // A read in hash bucket order requests only some shards at a time, so the later shards remain unread too.
         if (request.InLeafOrder && request.Interval.After(part, isReverse: false) is { } rest)
             remaining = rest with { Start = (remaining ?? rest).Start };
         var candidates = responses.SelectMany(r => r.Entries).Where(e => !order.Contains(remaining, e.Key)).ToList();

@@ -1,9 +1,10 @@
 // Serves the range reads that the local cell cannot complete alone (see "Range reads and backups" in docs/internals/cells.md).
 // The class performs no I/O. It is hosted together with the node's RangeReader.
 //
-// An attempt asks every cell that has data according to the newest known map. The map is only a hint, because the roles in the
-// responses must cover every shard. If they do not, the read starts another attempt. In leaf order, an attempt covers only
-// the first shards that have the same location, so it asks one cell, or two during a move.
+// An attempt asks every cell that has data according to the newest known map. The map is only a hint, because each response
+// states which shards its cell serves, and the responses must cover every shard. If they do not, the read starts another attempt.
+// In hash bucket order (LeafOrder), an attempt covers only the first shards that have the same location, so it asks one cell, or
+// two during a move.
 //
 // Requests and responses may be delayed, duplicated or lost.
 using Firecloud.Protocol.Fairness;

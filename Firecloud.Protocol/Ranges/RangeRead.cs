@@ -10,7 +10,7 @@ namespace Firecloud.Protocol.Ranges;
 /// <param name="request">The client's request.</param>
 /// <param name="scope">The keys that the client may read.</param>
 /// <param name="replyTo">The destination of the response.</param>
-/// <param name="flow">The flow to which the read and its gets are charged.</param>
+/// <param name="flow">The identity under which fair queues schedule the read and its gets.</param>
 /// <param name="arrivedMs">The time at which the request arrived, on a monotonic clock in milliseconds.</param>
 /// <param name="shards">The number of shards in the cluster.</param>
 internal sealed class RangeRead(
@@ -31,7 +31,7 @@ internal sealed class RangeRead(
     private const int MaxRounds = 16;
     private const int EntryOverheadBytes = 24;
 
-    // Bounds the work for a page in leaf order if the leaves are empty.
+    // Limits the Merkle tree leaves that one page visits, because empty leaves do not count toward the record limit.
     private const int MaxLeavesPerRound = 4096;
 
     private readonly List<RangeEntry> _entries = [];
@@ -97,7 +97,7 @@ internal sealed class RangeRead(
 
     public RangeResponse CreateResponse() => new(_entries, _remaining) { Statistics = _statistics };
 
-    /// <summary>Returns an unread interval, or null if it cannot contain a key of the scope.</summary>
+    /// <summary>Returns the given interval, or null if it cannot contain a key that the client may read.</summary>
     public KeyInterval? NullIfExhausted(KeyInterval? unread) =>
         GetFirstPart(unread, request, scope, shards) is null ? null : unread;
 
@@ -120,7 +120,7 @@ internal sealed class RangeRead(
     public List<(int Index, Key Key)> OnMerged(RangeRound round, (List<MergedKey>, Key?) merged, Rules rules, long wallMs)
     {
         var (keys, last) = merged;
-        // The keys of a scope are not adjacent in leaf order, so the pages also contain other keys.
+        // In hash bucket order, replicas cannot skip the keys that the client may not read, so those keys are filtered here.
         if (request.InLeafOrder)
             keys.RemoveAll(found => !scope.Contains(found.Key));
         Configuration = round.Configuration;

@@ -53,7 +53,7 @@ internal sealed class RangeReader(
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly HashSet<RangeRead> _reads = [];
     private readonly List<RangeRead> _awaitingPages = [];
-    private readonly FairQuota _quota = new(MaxReads); // The reads without a response, including those that need other cells.
+    private readonly FairQuota _quota = new(MaxReads); // Counts the reads in progress, including cross-cell reads.
     private readonly FairQueue<RangeRead> _ready = new(); // The reads that wait for their next round.
     private Configuration _configuration = configuration;
     private bool _hasAllKeys = ShardCoverage.IsComplete(configuration, rules ?? Rules.Protocol);
@@ -251,8 +251,8 @@ internal sealed class RangeReader(
 
     private OperationResult? GetRefusal(RangeRequest request, Requester client)
     {
-        // A bound that continues a read after the longest possible key is one byte longer than that key. The limit does not apply
-        // to commit slots, after which a read in leaf order can also continue.
+        // A bound that continues a read after the longest possible key is one byte longer than that key. Internal transaction
+        // keys may exceed the limit, and a read in hash bucket order can also continue after such a key.
         var length =
             request.ReadsReservedKeys || request.InLeafOrder
                 ? 0
@@ -294,7 +294,7 @@ internal sealed class RangeReader(
     private bool TryDivert(RangeRead read)
     {
         var isIncomplete = read.CellRequest is null && !_hasAllKeys;
-        // The roles that a cell's response reports must hold for all of its pages.
+        // A response states which shards this cell serves. That can change with the epoch, so it must not span two epochs.
         var hasLeftEpoch = read.CellRequest is not null && read.Configuration?.Epoch != _configuration.Epoch;
         if (read.HasProgress && (isIncomplete || hasLeftEpoch))
             Respond(read, read.CreateResponse());

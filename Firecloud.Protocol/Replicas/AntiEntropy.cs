@@ -254,7 +254,7 @@ internal sealed class AntiEntropy(
         var local = store.GetMetadata(shard, key);
         if (record.Version <= local.Version || !IsStored(shard) || !CanStoreUnaccepted(local, record.Version, key))
             return false;
-        // Without the promise, the replica could acknowledge a write under a lower ballot without storing it.
+        // Raise the promised ballot, or the replica could acknowledge a write under a lower ballot without storing it.
         store.RaisePromised(shard, record.Version.Ballot);
         store.Replace(shard, key, local, new StoredRecord(record, IsUnaccepted: true));
         CopiedRecords++;

@@ -3,8 +3,8 @@ using Firecloud.Protocol.Messages;
 namespace Firecloud.Protocol.Replicas;
 
 /// <summary>
-/// Holds the page requests that a replica has not served yet. A page is expensive, and readers repeat and abandon their requests
-/// when it is late. A slow replica that served every request would therefore fall further and further behind with its votes.
+/// Queues the range page requests that a replica has not served yet. Pages are expensive, and readers retry or abandon late
+/// requests. A slow replica that served every request would therefore increasingly delay its consensus responses.
 /// </summary>
 internal sealed class RangePageQueue
 {
@@ -29,7 +29,7 @@ internal sealed class RangePageQueue
             _requests.RemoveAt(_requests.FindIndex(IsOfSameReader));
         _requests.Add(request);
 
-        // The reads of a member's clients must not displace the request of its re-replication.
+        // Re-replication counts as a separate reader, so that client reads from the same member cannot evict its request.
         bool IsOfSameReader(RangePageRequest other) =>
             other.From == request.From && other.IsForReReplication == request.IsForReReplication;
     }

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>Reads pages of a replica's records for range rounds. No state is kept between pages.</summary>
+/// <summary>Reads pages of a replica's records for range reads. No state is kept between pages.</summary>
 internal static class RangePageServer
 {
     /// <summary>
@@ -17,7 +17,7 @@ internal static class RangePageServer
     // random read.
     private const int MaxLeafOrderEntries = 64;
 
-    // The maximum size of the values that are read for a range page that does not include them.
+    // The maximum number of value bytes that are loaded from the store for a keys-only page.
     private const int MaxOmittedValueBytes = 1 << 20;
     private const int ShortPageEntries = 32;
     private const int EntryOverheadBytes = 32;
@@ -103,7 +103,7 @@ internal static class RangePageServer
             key,
             record.Version,
             record.Modified,
-            // The value of a locked or moved record may be outdated. Marking it as unaccepted makes the reader use a get.
+            // The value of a locked or moved record may be outdated. The flag makes the reader fetch the key separately.
             stored.IsUnaccepted
                 || hasMoved
                 || rules.Transactions.IsUndecidedInPage(record),

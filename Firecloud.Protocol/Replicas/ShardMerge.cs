@@ -159,7 +159,7 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
         var (local, version) = (_hasEarlyWrites[key.Leaf] ? store.GetMetadata(Shard, key) : default, stored.Record.Version);
         if (local.Version > version || (local.Version == version && (stored.IsUnaccepted || !local.IsUnaccepted)))
             return;
-        // Without the promise, the replica could acknowledge a write under a lower ballot without storing it.
+        // Raise the promised ballot, or the replica could acknowledge a write under a lower ballot without storing it.
         store.RaisePromised(Shard, version.Ballot);
         store.Replace(Shard, key, local, stored);
         RecordsWritten++;

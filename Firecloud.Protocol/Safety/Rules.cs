@@ -3,8 +3,8 @@
 // that leases follow the test's clock.
 //
 // The members are virtual for mutation testing. Each mutant disables one rule, and the simulator must detect the resulting
-// violation. A rule must compute a decision, and must never be a switch that selects faulty code in its caller. Such mutants are
-// patches instead. See "Mutants" in docs/internals/testing.md.
+// violation. A rule must compute a decision, and must never be a switch that selects faulty code in its caller. Faults of that
+// kind are injected by patching the source code. See "Mutants" in docs/internals/testing.md.
 //
 // Any change to a rule changes the protocol and must be validated with the simulator.
 namespace Firecloud.Protocol.Safety;

@@ -246,8 +246,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         }
         if (HasFailed)
             yield break;
-        // The transaction takes effect after its last acquisition, so only a later check proves anything. Locked keys are
-        // checked too, because a blind write can overwrite a lock.
+        // Verify that no key has changed. This must follow the last lock or read, which is the serialization point. Locked keys
+        // are checked too, because an unconditional write can overwrite a lock.
         var lists = GetBackupLists();
         var check = CreateCheck(all, lists.Select(list => list.Key));
         if (check.Requests.Count > 0)

@@ -54,7 +54,7 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// <returns>The pending key, or null if the logged version has already been reported.</returns>
     public PendingKey? OnLogEntry(in Change change, long receivedMs)
     {
-        // An abandoned version does not count as reported, because its write can still be chosen.
+        // Skip only versions up to the last reported committed one. A write that this reader gave up on can still commit.
         if (_published.TryGetValue(change.Key, out var published) && published.Chosen >= change.Version)
             return null;
         if (!_pending.TryGetValue(change.Key, out var pending))

@@ -30,7 +30,7 @@ internal sealed class WatchCoverage
     {
         (_key, _map, _rules, _expected) = (key, map, rules ?? Rules.Protocol, WatchedShards.GetFingerprints(map, key));
         var resumed = resumeAfter.ToDictionary(part => part.Cell, part => part.Fingerprint);
-        // The log positions of a cell do not cover a shard that was elsewhere.
+        // Resume positions refer to each cell's own change logs, so changes may have been missed if a watched shard has moved.
         HasUnreportedGap = resumed.Count == 0 || !AreEqual(_expected, resumed);
         if (HasUnreportedGap)
             return;

@@ -184,7 +184,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         var knownEntries = feed.Next - response.After;
         if (feed.LogId != response.LogId || knownEntries < 0)
         {
-            // The log counts only if no watcher needs its lost entries. The other logs may lose the same entries later.
+            // This member's change log is new or has skipped entries. It counts toward the quorum only if no watcher needs the
+            // missing entries, because the other members' logs may drop the same entries later.
             feed.CountsTowardsQuorum = !HasWatchers || CoversWatch(response, nowMs);
             feed.Reset(response.LogId, response.After);
             knownEntries = 0;

@@ -28,7 +28,7 @@ internal static class WatchedShards
         foreach (var shard in GetShards(map, key).Where(shard => map.Shards[shard].Cell == cell))
         {
             writer.WriteInt32(shard);
-            writer.WriteVarint(map.Shards[shard].Epoch); // The epoch reveals a shard that has left and returned.
+            writer.WriteVarint(map.Shards[shard].Epoch); // The epoch reveals that a shard has moved away and back.
             // The end of an import counts as a change. Until then, a pull can complete a write that no change log reports.
             writer.WriteByte(map.Shards[shard].Source is null ? (byte)0 : (byte)1);
         }

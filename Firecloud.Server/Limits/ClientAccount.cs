@@ -1,9 +1,11 @@
 // A connection executes commands in steps: planning a command, writing a response, matching one key, or evaluating one operation
 // of a transaction. The steps are measured instead of estimated, so that a new command is covered without declaring its cost. A
-// connection that has used up its slice continues in the node's FairWorkQueue, and stays there while its steps are expensive.
+// connection that has used up its 1 ms time slice continues in the node's FairWorkQueue, and stays there while its steps are
+// expensive.
 //
-// Three kinds of time become a debt, which the connection pays with empty turns before it continues: the time for receiving input
-// that is rejected, the time that earlier connections of the same user have left unpaid (see ClientBudget), and overhead.
+// Three kinds of time become a debt, which the connection pays by waiting in that queue before it continues: the time for
+// receiving input that is rejected, the time that earlier connections of the same user have left unpaid (see ClientBudget), and
+// overhead.
 //
 // Overhead is the time of steps that are cheap but can be repeated without limit: reading input, dispatching a command, and the
 // first microseconds of a measured step. An operation that is sent to the store pays for a fixed amount of overhead, because the
@@ -18,17 +20,17 @@ namespace Firecloud.Server.Limits;
 
 /// <summary>
 /// Charges the processor time and the memory of one Redis connection or HTTP request to its user. Any thread may charge memory,
-/// but only one thread at a time may run steps.
+/// but only one thread at a time may charge processor time.
 /// </summary>
 /// <param name="budget">The resources that all clients share.</param>
 /// <param name="address">The client address, as normalized by <see cref="ConnectionLimiter.NormalizeAddress"/>.</param>
 /// <param name="principal">The name to which work is charged unless <see cref="ChangeUser"/> has set a user.</param>
 internal sealed class ClientAccount(ClientBudget budget, IPAddress address, string principal)
 {
-    // Several times the cost of receiving a byte, so that rejected input takes only a small part of a core.
+    // The penalty for rejected input. It is several times the real cost, so that such input can use only a fraction of a core.
     private const int NanosecondsPerRejectedByte = 8;
 
-    // The prices of overhead, and the amounts that a store operation pays for.
+    // The fixed processor time that is charged for socket reads and commands, and the time that each store operation refunds.
     private const long NanosecondsPerRead = 10_000;
     private const long NanosecondsPerReadByte = 4;
     private const long NanosecondsPerCommand = 2_000;
@@ -39,14 +41,14 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     private static readonly TimeSpan Slice = TimeSpan.FromMilliseconds(1);
     private static readonly TimeSpan MaxInlineEstimate = TimeSpan.FromMicroseconds(205);
 
-    // This much of a measured step counts as overhead. One nanosecond for each byte that the step sends to the client is free.
+    // Up to this much of each timed work item counts as overhead (see the file header). The rest counts toward the time slice.
     private static readonly TimeSpan MaxOverheadPerStep = TimeSpan.FromMicroseconds(5);
 
     private readonly string _anonymousName = principal;
     private TimeSpan _used;
     private TimeSpan _usedInline;
     private TimeSpan _debt;
-    private long _overheadNanoseconds; // Negative if store operations have paid in advance.
+    private long _overheadNanoseconds; // Negative if the refunds for store operations exceed the charges.
     private (FairWorkQueue.Turn? Turn, TimeSpan Inline) _lastTurn;
     private long _usage;
     private volatile bool _isEvicted;
@@ -73,7 +75,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     /// <summary>Gets or sets the callback that closes the connection after an eviction. It runs on the thread pool.</summary>
     public Action? OnEvicted { get; set; }
 
-    /// <summary>Gets the reservation for the values that are being read or sent.</summary>
+    /// <summary>Gets the client's memory reservation for the values that are being read or sent.</summary>
     public Reservation Reservation => field ??= new Reservation(this, budget.Pool);
 
     /// <summary>Gets the total size of the client's buffers in bytes, or 0 if the client was evicted or has ended.</summary>
@@ -105,21 +107,26 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
         return Charge(change);
     }
 
-    /// <summary>Waits for a turn in the work queue if one is due, and starts a step. The caller must dispose the step.</summary>
+    /// <summary>
+    /// Starts timing a unit of work (a step), which the caller must dispose. First waits in the fair work queue if the work is
+    /// expensive or the client has used up its time slice.
+    /// </summary>
     /// <param name="cost">The expected processor time of the step.</param>
     /// <param name="canRefuse">True if the wait may end after the timeout or <see cref="ReadsStopped"/>.</param>
-    /// <exception cref="TimeoutException">The step was refused.</exception>
+    /// <exception cref="TimeoutException">The wait timed out or was stopped.</exception>
     /// <exception cref="OperationCanceledException">The client has ended.</exception>
     public PendingStep BeginStepAsync(StepCost cost = StepCost.Normal, bool canRefuse = false) =>
         cost == StepCost.Negligible
             ? default
             : new(this, cost == StepCost.High || _used > Slice ? TakeTurn(canRefuse) : null, canRefuse);
 
-    /// <summary>Starts a step without waiting. The next step waits for its time.</summary>
+    /// <summary>Starts timing a unit of work without waiting. Any resulting throttling delays the client's later work.</summary>
     public WorkStep BeginStep(StepCost cost = StepCost.Normal) => new(cost == StepCost.Negligible ? null : this);
 
-    /// <summary>Runs a step whose time is charged in advance, because an HTTP request may have no later step.</summary>
-    /// <param name="cost">The approximate processor time. A cheap step runs immediately, and any other waits for a turn.</param>
+    /// <summary>
+    /// Runs a computation and charges its estimated time in advance, because an HTTP request cannot be throttled afterward.
+    /// </summary>
+    /// <param name="cost">The approximate processor time. Cheap work runs immediately, and other work is queued.</param>
     /// <param name="run">A function that performs the computation before it first waits.</param>
     /// <exception cref="OperationCanceledException">The client has ended.</exception>
     public async Task RunStepAsync(TimeSpan cost, Func<Task> run)
@@ -127,17 +134,17 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
         if (cost <= MaxInlineEstimate)
             await run();
         else if (await budget.Work.TakeTurn(Flow, cost))
-            await run().ConfigureAwait(ConfigureAwaitOptions.ForceYielding); // Leaves the thread of the queue.
+            await run().ConfigureAwait(ConfigureAwaitOptions.ForceYielding); // Frees the work queue's thread.
         else
             throw new OperationCanceledException();
     }
 
-    /// <summary>Waits in the work queue until the client has no debt or has ended.</summary>
+    /// <summary>Throttles the client until it has waited for the processor time that it owes, or has disconnected.</summary>
     public Task PayDebtAsync() => IsInDebt ? TakeEmptyTurnsAsync() : Task.CompletedTask;
 
-    /// <summary>Charges a step that has ended.</summary>
-    /// <param name="startedAt">The <see cref="Stopwatch"/> timestamp of the start of the step.</param>
-    /// <param name="outputBytes">The number of bytes that the step wrote to the client.</param>
+    /// <summary>Charges the elapsed time of a completed unit of work to the client.</summary>
+    /// <param name="startedAt">The <see cref="Stopwatch"/> timestamp of the start of the work.</param>
+    /// <param name="outputBytes">The number of bytes written to the client. Each byte reduces the charge by 1 ns.</param>
     public void ChargeStep(long startedAt, long outputBytes = 0)
     {
         var elapsed = Stopwatch.GetElapsedTime(startedAt) - TimeSpan.FromTicks(outputBytes / TimeSpan.NanosecondsPerTick);
@@ -165,7 +172,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     /// <param name="bytes">The total size of all copies, in bytes.</param>
     public void ChargeForwarding(long bytes) => AddOverhead(bytes * NanosecondsPerReadByte);
 
-    /// <summary>Reduces the overhead for an operation that is sent to the store.</summary>
+    /// <summary>Refunds some processor time for an operation that is sent to the store, which does its own throttling.</summary>
     /// <param name="bytes">The size of the operation's key and value, in bytes.</param>
     public void CreditOperation(long bytes) =>
         _overheadNanoseconds = Math.Max(
@@ -173,12 +180,15 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
             _overheadNanoseconds - CreditNanosecondsPerOperation - (bytes * CreditNanosecondsPerByte)
         );
 
-    /// <summary>Charges for receiving input that was of no use.</summary>
+    /// <summary>Charges a processor time penalty for input that was received and then rejected.</summary>
     /// <param name="bytes">The size of the input, in bytes.</param>
     public void ChargeRejectedInput(long bytes) =>
         _debt += TimeSpan.FromTicks(bytes * NanosecondsPerRejectedByte / TimeSpan.NanosecondsPerTick);
 
-    /// <summary>Leaves the unpaid time to the previous user, and takes over debt of the new user.</summary>
+    /// <summary>
+    /// Switches the account to another user. Outstanding throttling stays with the previous user, and the connection inherits
+    /// outstanding throttling of the new user.
+    /// </summary>
     /// <param name="user">The name of the user who has logged in, or null after a logout.</param>
     public void ChangeUser(string? user)
     {
@@ -193,7 +203,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
         ThreadPool.UnsafeQueueUserWorkItem(static account => account.OnEvicted?.Invoke(), this, preferLocal: false);
     }
 
-    /// <summary>Releases the memory of a client that has ended, and leaves its unpaid time to its user.</summary>
+    /// <summary>Releases a closed client's memory, and passes outstanding throttling to its user's next connections.</summary>
     public void Close()
     {
         (_isClosed, OnEvicted) = (true, null); // A remaining reference to the account must not keep the connection alive.
@@ -215,7 +225,7 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     {
         while (IsInDebt && await budget.Work.TakeTurn(Flow, Slice, spentElsewhere: Slice))
             _debt -= Slice;
-        await Task.Yield(); // Leaves the thread of the queue.
+        await Task.Yield(); // Frees the work queue's thread.
     }
 
     private FairWorkQueue.Turn TakeTurn(bool canRefuse)

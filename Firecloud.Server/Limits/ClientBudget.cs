@@ -3,8 +3,8 @@ namespace Firecloud.Server.Limits;
 /// <summary>The processor time and the memory that all clients of a server share. The class is thread-safe.</summary>
 /// <param name="Work">The queue for expensive computation.</param>
 /// <param name="Memory">The limit above which clients are evicted.</param>
-/// <param name="Pool">The memory for which clients wait before they read values, in bytes.</param>
-/// <param name="Timeout">The time after which work that can be refused stops waiting.</param>
+/// <param name="Pool">The pool from which clients reserve memory before they read values, in bytes.</param>
+/// <param name="Timeout">The default time that a request may wait for processor time or memory.</param>
 /// <param name="Time">The clock of the server.</param>
 internal sealed record ClientBudget(
     FairWorkQueue Work,
@@ -14,7 +14,7 @@ internal sealed record ClientBudget(
     TimeProvider Time
 )
 {
-    // These limits bound the delay of one new connection, and the total delay that remains after an abuse has ended.
+    // These limits cap the throttling that one new connection inherits, and the total that a user can accumulate.
     private static readonly TimeSpan MaxDebtPerConnection = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan MaxDebtPerUser = TimeSpan.FromSeconds(5);
 
@@ -34,7 +34,7 @@ internal sealed record ClientBudget(
         }
     }
 
-    /// <summary>Removes and returns the part of a user's debt that one connection takes over.</summary>
+    /// <summary>Removes and returns the share of a user's outstanding throttling time that a new connection inherits.</summary>
     public TimeSpan TakeDebt(string user)
     {
         lock (_lock)

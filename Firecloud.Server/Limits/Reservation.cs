@@ -1,16 +1,16 @@
 namespace Firecloud.Server.Limits;
 
 /// <summary>
-/// The part of a pool that a client holds. A client reserves memory before it fills a large buffer, so that clients that are
-/// merely numerous wait instead of being evicted. Only one thread at a time may acquire, but any thread may release.
+/// A client's share of a memory pool. A client reserves memory before it fills a large buffer, so that under high load clients
+/// wait instead of being evicted. Only one thread at a time may acquire, but any thread may release.
 /// </summary>
 internal sealed class Reservation(ClientAccount account, FairSemaphore pool)
 {
     /// <summary>The size from which a buffer of a Redis client needs a reservation, in bytes.</summary>
     public const int MinBytes = 64 * 1024;
 
-    // The time for which a reservation outlives a wait for the client. The memory of a stalled client is then subject to eviction
-    // alone, and does not block the other connections of its principal.
+    // The time for which a stalled client keeps its reservation. Afterward, its buffers still count toward the eviction limit,
+    // but no longer block the same user's other connections.
     private static readonly TimeSpan StallTimeout = TimeSpan.FromSeconds(1);
 
     private readonly Lock _lock = new();
@@ -24,20 +24,20 @@ internal sealed class Reservation(ClientAccount account, FairSemaphore pool)
     public bool IsActive => _principal is not null;
 
     /// <summary>
-    /// Creates a pool of which a principal may reserve half. A principal's first reservation never waits, and its last one may
-    /// exceed a limit, so that a large reservation is not starved by small ones.
+    /// Creates a pool in which each user may reserve about half of the capacity. A user that holds nothing never waits. Limits
+    /// are checked before the requested amount is added, so that small reservations cannot starve a large one.
     /// </summary>
     public static FairSemaphore CreatePool(long capacityBytes, TimeProvider time) =>
         new(capacityBytes, time, (_, held, free) => held == 0 || (held < capacityBytes / 2 && free > 0));
 
-    /// <summary>Extends the reservation to a total amount if that fits now.</summary>
+    /// <summary>Grows the reservation to the given total without waiting. Returns false if the pool cannot grant it.</summary>
     public bool TryGrowTo(long total)
     {
         var (principal, missing) = (account.Flow.Principal, Math.Max(0, total - Amount));
         return pool.TryAcquire(principal, missing) && Hold(principal, missing);
     }
 
-    /// <summary>Waits for a further amount. Returns false after the timeout, which defaults to that of a request.</summary>
+    /// <summary>Waits to reserve an additional amount. Returns false on timeout (by default, the request timeout).</summary>
     /// <exception cref="OperationCanceledException">The client was terminated.</exception>
     public async Task<bool> TryAddAsync(long amount, TimeSpan? timeout = null)
     {
@@ -53,7 +53,7 @@ internal sealed class Reservation(ClientAccount account, FairSemaphore pool)
         return TryAddAsync(Math.Min(amount, pool.Capacity / 2), timeout);
     }
 
-    /// <summary>Returns the part of the reservation that exceeds a total amount to the pool.</summary>
+    /// <summary>Shrinks the reservation to the given total, and returns the excess to the pool.</summary>
     public void ReduceTo(long total)
     {
         lock (_lock)
@@ -92,7 +92,9 @@ internal sealed class Reservation(ClientAccount account, FairSemaphore pool)
         }
     }
 
-    /// <summary>Releases the reservation and any later one, because a command can outlive its connection.</summary>
+    /// <summary>
+    /// Releases the reservation and makes later acquisitions fail, because a command can outlive its connection.
+    /// </summary>
     public void Close()
     {
         lock (_lock)

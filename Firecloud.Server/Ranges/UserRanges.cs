@@ -30,10 +30,10 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     private const int MinResponses = 2;
     private const int MaxCountDelayMs = 128;
 
-    // A response in leaf order ends where the shards of another cell begin, so it can be short.
+    // A read in hash bucket order may fetch this many extra pages, because a page ends early where another cell's shards begin.
     private const int ExtraLeafResponses = 6;
 
-    // A few keys beyond the requested count usually complete the last leaf, which saves a request.
+    // Reading a few more keys than requested usually completes the last hash bucket, which saves a request.
     private const int ExtraLeafKeys = 8;
 
     public Principal User => user;
@@ -70,7 +70,9 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         return entries;
     }
 
-    /// <summary>Reads whole leaves in <see cref="LeafOrder"/>, so that a read from the next leaf repeats no key.</summary>
+    /// <summary>
+    /// Reads whole hash buckets (see <see cref="LeafOrder"/>), so that resuming at the next one repeats no key.
+    /// </summary>
     /// <remarks>
     /// The read can end early to bound its work, or before an unavailable cell. It never does so for a user with key prefixes,
     /// because the result must not depend on the keys of other users.

@@ -6,10 +6,10 @@ using Microsoft.AspNetCore.Http.Features;
 
 namespace Firecloud.Server.Web;
 
-/// <summary>The account of one authorized HTTP request, with the rules by which it reserves memory.</summary>
+/// <summary>Reserves memory and charges processor time for one authorized HTTP request.</summary>
 internal sealed class RequestAccount(ClientAccount account, HttpConnections connections, HttpConnection connection)
 {
-    /// <summary>A stored byte is held once as it is, up to six times as escaped JSON text, and 4/3 times as Base64.</summary>
+    /// <summary>The worst-case response memory per stored byte: 1 raw, 6 as escaped JSON and 4/3 as Base64, rounded up.</summary>
     public const int ResponseBytesPerStoredByte = 9;
 
     // A body is held in the receive buffer, as the value, and as the node's copy of the value.
@@ -20,7 +20,9 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
 
     private bool _hasReservedMaximum;
 
-    /// <summary>Gets the flow for the request's store operations. The flow is closed when the request is aborted.</summary>
+    /// <summary>
+    /// Gets the fair-queuing identity of the request's store operations, which is closed if the request aborts.
+    /// </summary>
     public Flow Flow => account.Flow;
 
     /// <summary>Creates the semaphore that shares memory among the users. Each user can always run one request.</summary>
@@ -69,7 +71,7 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
     /// <inheritdoc cref="ClientAccount.RunStepAsync"/>
     public Task RunStepAsync(TimeSpan cost, Func<Task> run) => account.RunStepAsync(cost, run);
 
-    /// <summary>Runs the step that encodes and sends an entry, if there is one.</summary>
+    /// <summary>Sends the response for an entry, and charges the estimated encoding time to the user.</summary>
     public Task SendAsync(Entry? entry, Func<Task> send) =>
         RunStepAsync(GetEncodingCost(entry is { Type: not EntryType.String } ? entry.StoredBytes.Length : 0), send);
 
@@ -92,7 +94,7 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
         await tryRespond();
     }
 
-    /// <summary>Extends the reservation to the stored bytes that were read. Returns false if they do not fit now.</summary>
+    /// <summary>Reserves the response memory for data of the given stored size. Returns false instead of waiting.</summary>
     public bool TryCoverResponse(long storedBytes) =>
         account.Reservation.TryGrowTo(storedBytes * ResponseBytesPerStoredByte) || _hasReservedMaximum;
 
@@ -122,8 +124,8 @@ internal sealed class RequestAccount(ClientAccount account, HttpConnections conn
     /// <summary>Releases the reserved memory that exceeds the given number of bytes.</summary>
     public void ReduceTo(long bytes) => account.Reservation.ReduceTo(bytes);
 
-    // If the addition does not fit, the total is requested instead, because a user who holds nothing can always run one request.
-    // After a failure, the request holds nothing.
+    // If the reservation cannot grow, release it and request the total, which always succeeds if the user has no other
+    // reservation. After a failure, the request has no reserved memory.
     private bool TryGrowTo(long bytes)
     {
         if (account.Reservation.TryGrowTo(bytes))

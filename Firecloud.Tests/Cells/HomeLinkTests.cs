@@ -9,7 +9,7 @@ using static Firecloud.Tests.Cells.SampleMaps;
 
 namespace Firecloud.Tests.Cells;
 
-/// <summary>Tests the link of a client to its home cell, whose members have all responded.</summary>
+/// <summary>Tests a client's link to the cell of its seed nodes. Initially, all members of that cell have responded.</summary>
 public sealed class HomeLinkTests
 {
     private readonly Configuration _home = CreateMap().Cells[0].Configuration;

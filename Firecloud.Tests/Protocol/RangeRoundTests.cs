@@ -1,5 +1,5 @@
-// Tests scans of all keys that consist of range rounds. A round returns a key's value only if a quorum has accepted its latest
-// version. The caller must read the remaining keys with a get.
+// Tests full key scans, in which each round merges one page per replica. A round returns a key's value only if a quorum has
+// accepted its latest version. The caller must read the remaining keys with a get.
 using CsCheck;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

@@ -1,5 +1,6 @@
 // Tests that the simulator detects every mutant, which is a protocol variant with one rule disabled. Mutants that fail rarely
-// have scripted schedules, and the others are detected by random schedules. PatchedMutantTests covers those with patches.
+// have scripted schedules, and the others are detected by random schedules. PatchedMutantTests covers those that patch source
+// code.
 using Firecloud.Protocol.Safety;
 using Firecloud.Simulator;
 using Firecloud.Simulator.Engine;

@@ -9,7 +9,7 @@ using Xunit.Sdk;
 
 namespace Firecloud.Tests.Simulator;
 
-/// <summary>Tests the mutants that have patches. Only the soak tests build and run them.</summary>
+/// <summary>Tests the faulty protocol variants that are built by patching source code. Only the soak tests run them.</summary>
 public sealed class PatchedMutantTests
 {
     public static TheoryData<string> Simulated =>
@@ -28,7 +28,7 @@ public sealed class PatchedMutantTests
     public void Every_unit_test_that_a_mutant_names_exists() =>
         Assert.All(Mutant.All.Where(mutant => mutant.UnitTest is not null), mutant => GetTest(mutant));
 
-    // Otherwise, one misplaced patch could make every mutant appear to be detected.
+    // A patch that changed behavior while disabled could make every mutant appear to be detected.
     [Fact, Trait("Category", "Soak")]
     public void Patched_protocol_behaves_like_the_original_when_no_mutant_is_selected()
     {

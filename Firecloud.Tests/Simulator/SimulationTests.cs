@@ -25,7 +25,7 @@ public sealed class SimulationTests
         }
     }
 
-    // Hash codes differ between processes, and state that runs share by mistake depends on their order.
+    // Detects nondeterminism from per-process hash codes, and from state that leaks from one run into the next.
     [Fact]
     public Task Every_swarm_produces_the_same_runs_in_another_process_and_order() => CompareTracesAsync(seeds: 2);
 

@@ -20,7 +20,7 @@ internal sealed record RouteSettings(long IntervalUs, long LinkTimeoutUs, long H
     public long MaxIntervalUs => 4 * IntervalUs;
 
     /// <summary>
-    /// Gets the time in which all members learn of a link failure. It includes the fourfold link timeout of an idle member.
+    /// Gets the time within which all members learn of a link failure, including idle ones, whose timeout is four times longer.
     /// </summary>
     public long ConvergenceUs => 6 * LinkTimeoutUs;
 
@@ -88,7 +88,7 @@ internal sealed class LinkStates
 
     public bool IsUp(int from, int to) => _upSinceUs[(from * Count) + to] != Down;
 
-    /// <summary>Returns true if a link is down between two other members whose reports reach this node.</summary>
+    /// <summary>Returns true if a link is down between two other members whose link-state reports reach this node.</summary>
     public bool HasFailedLink()
     {
         for (var from = 0; from < Count; from++)

@@ -123,7 +123,7 @@ internal sealed record RouteTable(
         if (replyVia >= 0 && replyVia != member)
         {
             Add(paths, ref count, RoutePath.Via(replyVia));
-            // A datagram reveals only its last relay, which may itself have no link to the member.
+            // Only the last relay of a received datagram is known. It may not reach the member directly, so add two-relay paths.
             if (isDirectLinkSilent)
                 AddSecondRelays(paths, ref count, member, replyVia);
         }

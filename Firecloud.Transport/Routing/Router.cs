@@ -18,7 +18,8 @@ namespace Firecloud.Transport.Routing;
 
 internal sealed class Router
 {
-    // A session tries paths with two relays only after two probe timeouts, which together take longer than this.
+    // The time without datagrams after which a direct link counts as silent. It elapses before a session's second probe timeout,
+    // which is when the session starts to use paths with two relays.
     private const long SilentAfterUs = 20_000;
 
     private readonly int _self;
@@ -128,7 +129,7 @@ internal sealed class Router
         var isProbeDue = nowUs >= _nextProbeAtUs;
         if (isProbeDue)
         {
-            // While a link is down, other members depend on the forwarded reports, which would expire at the idle interval.
+            // Keep probing fast while a link is down, or the link-state reports that this node relays for others would expire.
             var maySlowDown = !IsBusy && !_links.HasFailedLink();
             _intervalUs = maySlowDown ? Math.Min(_intervalUs * 5 / 4, _settings.MaxIntervalUs) : _settings.IntervalUs;
             var jitterUs = _settings.JitterUs;

@@ -7,7 +7,7 @@ namespace Firecloud.Transport.Sessions;
 /// </summary>
 internal sealed record SessionSettings
 {
-    /// <summary>The maximum time that an acknowledgement waits for a response with which it can be sent.</summary>
+    /// <summary>The maximum time for which an acknowledgement is delayed so that it can be piggybacked on a response.</summary>
     public const long AckDelayUs = 2_000;
 
     /// <summary>The loss probe timeout until the first round trip has been measured.</summary>

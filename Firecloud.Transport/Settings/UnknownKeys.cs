@@ -6,7 +6,7 @@ namespace Firecloud.Transport.Settings;
 /// <summary>Detects unknown settings, so that a misspelled name does not silently leave the default in effect.</summary>
 internal static class UnknownKeys
 {
-    // The suggestion disregards these sections, so that it finds a setting that was placed in the wrong one.
+    // These section names are ignored when suggesting a similar setting, so that a setting in the wrong section is matched.
     private static readonly string[] Sections = ["akka", "remote", "firecloud-udp", "firecloud", "advanced", "security", "resp"];
 
     /// <summary>Throws if the reference configuration does not define one of the given settings.</summary>

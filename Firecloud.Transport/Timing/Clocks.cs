@@ -17,7 +17,7 @@ internal static class Clocks
     /// Actors call this method for every message. For the system clock it therefore reads the tick count, which is coarser and
     /// cheaper than the high-resolution timestamp.
     /// </remarks>
-#pragma warning disable RS0030 // This method is the replacement.
+#pragma warning disable RS0030 // This method is the approved wrapper for the banned Environment.TickCount64.
     public static long MonotonicMs(this TimeProvider time) =>
         time == TimeProvider.System ? Environment.TickCount64 : time.GetTimestamp() / (time.TimestampFrequency / 1000);
 #pragma warning restore RS0030

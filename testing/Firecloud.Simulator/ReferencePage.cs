@@ -9,7 +9,7 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Simulator;
 
-/// <summary>Generates the page that lists the swarms, state invariants and mutants.</summary>
+/// <summary>Generates the page that lists the swarms (simulation profiles), state invariants and mutants.</summary>
 internal static partial class ReferencePage
 {
     private static readonly XDocument Comments = XDocument.Load(

@@ -50,7 +50,9 @@ internal static class SimulationProgram
         }
     }
 
-    /// <summary>Runs the first seeds of each swarm, and returns one line per run that identifies its events.</summary>
+    /// <summary>
+    /// Runs the first seeds of each simulation profile, and returns a one-line fingerprint of each run's events.
+    /// </summary>
     public static IEnumerable<string> GetTraces(IEnumerable<Swarm> swarms, ulong seeds)
     {
         foreach (var swarm in swarms)

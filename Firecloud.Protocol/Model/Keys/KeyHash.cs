@@ -9,7 +9,7 @@ namespace Firecloud.Protocol.Model;
 /// </summary>
 internal static class KeyHash
 {
-    /// <summary>The number of leaves among which the hash distributes the keys of a shard.</summary>
+    /// <summary>The number of hash buckets (Merkle tree leaves) per shard.</summary>
     public const int LeafCount = 64;
 
     public static ulong Compute(ReadOnlySpan<byte> key)

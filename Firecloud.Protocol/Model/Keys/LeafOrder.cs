@@ -3,8 +3,8 @@ using System.Buffers.Binary;
 namespace Firecloud.Protocol.Model;
 
 /// <summary>
-/// Sorts keys by their Merkle tree leaf and then by their bytes. The leaves of all shards are numbered consecutively. This order
-/// costs a random read per key, but the number of a leaf fits into the cursor of a Redis SCAN.
+/// Sorts keys by their Merkle tree leaf (a hash bucket) and then by their bytes. The leaves of all shards are numbered
+/// consecutively. This order costs a random read per key, but the number of a leaf fits into the cursor of a Redis SCAN.
 /// </summary>
 /// <remarks>
 /// The position of a key is the big-endian number of its leaf, followed by the key. Positions sort by their bytes, so a
@@ -14,7 +14,7 @@ internal static class LeafOrder
 {
     private const int LeafBytes = sizeof(uint);
 
-    /// <summary>Returns the number of leaves in the first shards, which is also the first leaf of the next shard.</summary>
+    /// <summary>Returns the total number of Merkle tree leaves in the given number of shards.</summary>
     public static long CountLeaves(int shards) => (long)shards * MerkleTree.LeafCount;
 
     public static int GetShard(long leaf) => (int)(leaf / MerkleTree.LeafCount);
@@ -23,18 +23,18 @@ internal static class LeafOrder
 
     public static byte[] GetPosition(Key key, int shards) => CreatePosition(GetLeaf(key, shards), key.Span);
 
-    /// <summary>Returns the positions in a range of leaves, whose end is exclusive.</summary>
+    /// <summary>Returns the interval that covers all keys in a range of Merkle tree leaves. The end is exclusive.</summary>
     public static KeyInterval GetInterval(long first, long end) => new(CreatePosition(first, []), CreatePosition(end, []));
 
-    /// <summary>Returns the first leaf that an interval overlaps, and the leaf after the last one.</summary>
+    /// <summary>Returns the range of Merkle tree leaves that an interval overlaps. The end is exclusive.</summary>
     public static (long First, long End) GetLeaves(KeyInterval interval, int shards)
     {
         var end = interval.End is { } bound ? ReadLeaf(bound) + (bound.Length > LeafBytes ? 1 : 0) : long.MaxValue;
         return (ReadLeaf(interval.Start), Math.Min(end, CountLeaves(shards)));
     }
 
-    /// <summary>Returns a key that precedes the interval in its first leaf, or null to read the whole leaf.</summary>
-    /// <remarks>The result is exact for a continued read, whose start is the last key and a zero byte.</remarks>
+    /// <summary>Returns the key after which to start reading the interval's first leaf, or null to read the whole leaf.</summary>
+    /// <remarks>The result is exact for a follow-up page, which starts at the last returned key plus a zero byte.</remarks>
     public static Key? GetPrecedingKey(KeyInterval interval) =>
         interval.Start.Length > LeafBytes + 1 ? new Key(interval.Start[LeafBytes..^1]) : null;
 

@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol.Model;
 
-/// <summary>The state of one key according to the pages of a quorum.</summary>
+/// <summary>The state of one key in a range read, after merging the responses of a quorum of replicas.</summary>
 /// <param name="Key">The key.</param>
 /// <param name="Version">The version of the value as reported to clients.</param>
 /// <param name="ExpiresAt">The expiration time in milliseconds since the Unix epoch, or 0 if the value never expires.</param>

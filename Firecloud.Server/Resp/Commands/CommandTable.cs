@@ -44,7 +44,7 @@ internal static class CommandTable
         .. PublishCommands.All,
     ];
 
-    // An implementation replaces the entry of an unsupported command.
+    // If a command is both implemented and listed as unsupported, the implementation takes precedence.
     private static readonly FrozenDictionary<string, CommandSpec> ByName = Implemented
         .Concat(UnsupportedCommands.All.ExceptBy(Implemented.Select(c => c.Name), c => c.Name))
         .ToFrozenDictionary(c => c.Name, StringComparer.OrdinalIgnoreCase);

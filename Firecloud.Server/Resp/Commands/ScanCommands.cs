@@ -122,7 +122,7 @@ internal static class ScanCommands
         return await ReadInLeafOrderAsync(call.Server.Node, ranges, cursor, options);
     }
 
-    // The cursor is the number of the next leaf, so the iteration keeps no state and can continue on any node.
+    // The cursor is the number of the next hash bucket (Merkle tree leaf), so the scan is stateless and can continue on any node.
     private static async Task<KeyPage> ReadInLeafOrderAsync(
         FirecloudNode node,
         UserRanges ranges,
@@ -133,7 +133,8 @@ internal static class ScanCommands
         var leaves = LeafOrder.CountLeaves(node.Configuration.Shards);
         if (cursor >= leaves)
             return new KeyPage([], 0);
-        // A fixed window bounds the work for a user with key prefixes without revealing how many other keys exist.
+        // A user who is restricted to key prefixes scans a fixed number of hash buckets at most. This bounds the work without
+        // revealing how many other keys exist.
         var end = ranges.User.Prefixes.Count == 0 ? leaves : Math.Min(leaves, cursor + (leaves / WindowsPerScan));
         var (entries, next) = await ranges.ReadLeavesAsync(cursor, end, options.Count);
         return new KeyPage([.. entries.Where(e => options.MatchesKind(e.ValueKind)).Select(e => e.Key)], next % leaves);

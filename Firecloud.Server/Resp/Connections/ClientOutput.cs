@@ -10,7 +10,7 @@ namespace Firecloud.Server.Resp.Connections;
 /// <param name="connection">The connection that is charged for unread output.</param>
 /// <param name="context">The transport of the connection.</param>
 /// <param name="input">The input, which is still read while the output is waiting.</param>
-/// <param name="reader">The reader that charges for that input.</param>
+/// <param name="reader">The reader that accounts for the memory of that input.</param>
 /// <param name="writer">The writer that fills the output buffer.</param>
 /// <param name="evicted">A token that is canceled when the client is evicted.</param>
 internal sealed class ClientOutput(

@@ -5,7 +5,7 @@ using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Connections;
 
-/// <summary>Parses the input of one client within the limits of its account.</summary>
+/// <summary>Parses the input of one client within that client's memory and processor time limits.</summary>
 /// <remarks>
 /// Input and output are reserved from separate pools, and a connection never waits for input memory while it holds output memory,
 /// so connections cannot deadlock.
@@ -60,9 +60,8 @@ internal sealed class CommandReader(ClientInput input, RespServer server, Client
         var hasMore = Parse(ref remaining, isUnauthenticated ? 1 : Math.Min(MaxUnreservedCommands, server.Settings.MaxPipeline));
         if (hasMore && !isUnauthenticated && !remaining.IsEmpty)
         {
-            // Parsed commands that wait in the gateway survive garbage collections, and the resulting pauses make the other
-            // members suspect this node. The commands therefore wait as unparsed bytes. The wait needs no timeout, because a
-            // reservation lasts at most a second.
+            // Reserve capacity before parsing the rest of a long pipeline. Many queued command objects would cause GC pauses that
+            // make other members suspect this node. The wait needs no timeout, because a reservation lasts at most a second.
             var estimate = 1 + (Commands.Count * buffer.Length / (buffer.Length - remaining.Length));
             var count = (int)Math.Min(estimate, server.Settings.MaxPipeline);
             await _longPipeline.TryReplaceAsync(count, Timeout.InfiniteTimeSpan);

@@ -306,7 +306,7 @@ internal sealed class RespConnection : IClientContext
     private async Task RunAloneAsync(CommandCall call, StepCost cost)
     {
         await CompleteBatchAsync();
-        await LeaveEventLoop(cost); // A small batch completes on the loop.
+        await LeaveEventLoop(cost); // A small batch completes on the socket event loop.
         _responses.Add(call);
         if (call.Spec.AccessesKeys && await Batch.FenceAsync() is { } refusal)
         {

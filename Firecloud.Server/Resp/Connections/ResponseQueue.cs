@@ -11,7 +11,7 @@ namespace Firecloud.Server.Resp.Connections;
 internal sealed class ResponseQueue(RespConnection connection, RespWriter writer, ClientOutput output)
 {
     private readonly Queue<CommandCall> _calls = [];
-    private readonly Queue<CommandCall> _elements = []; // The rest of an array, which precedes the other responses.
+    private readonly Queue<CommandCall> _elements = []; // The unwritten elements of an EXEC response, which are written first.
 
     private RespSession Session => connection.Session;
 
@@ -28,7 +28,7 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
         {
             await CommandAudit.WaitForLogAsync(call);
             var cost = call.GetStepCost(valueBytes);
-            var canRefuse = call.Spec.IsSlowRead && _elements.Count == 0; // The elements belong to a committed transaction.
+            var canRefuse = call.Spec.IsSlowRead && _elements.Count == 0; // A committed EXEC must not be refused.
             await RespConnection.LeaveEventLoop(cost);
             WorkStep step = default;
             try
@@ -93,7 +93,7 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
         writer.FirstError = null;
         call.Response(writer);
         step.End(writer.BytesWritten - writtenBefore);
-        // Receiving a large command was of no use if it has failed through the client's own fault.
+        // Penalize a large command that failed with a client error, because receiving it wasted processor time.
         if (writer.FirstError is { } error && (call.IsRejected || error.StartsWith("ERR", StringComparison.Ordinal)))
             call.Account.ChargeRejectedInput(call.GetSize() is >= Reservation.MinBytes and var bytes ? bytes : 0);
         CommandAudit.Log(call, writer.FirstError);

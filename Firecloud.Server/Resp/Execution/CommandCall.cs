@@ -18,7 +18,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     private const int MaxUnmeasuredArguments = 16;
     private const int MaxUnmeasuredValueBytes = 16 * 1024;
 
-    // Sorting this many arguments takes about one slice.
+    // Sorting this many arguments takes about 1 ms, which is a client's whole time slice.
     private const int MaxInlineArguments = 4096;
 
     // Stands in for an empty or oversized key. Such a request is always refused, so this placeholder is never sent.
@@ -72,7 +72,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Gets the session state of the client.</summary>
     public RespSession Session => Client.Session;
 
-    /// <summary>Gets the account that pays for the command. Handlers use <see cref="RunStepsAsync"/> instead.</summary>
+    /// <summary>Gets the client's resource account. Command handlers use <see cref="RunStepsAsync"/> instead.</summary>
     public ClientAccount Account => Client.Account;
 
     /// <summary>Gets the number of arguments, including the command name.</summary>
@@ -101,16 +101,16 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Returns the memory of the arguments, in bytes.</summary>
     public long GetSize() => Arguments.Sum(static argument => (long)argument.Length + RespParser.ArgumentOverheadBytes);
 
-    /// <summary>Returns the cost of one step of the command, which is negligible only for a small command on keys.</summary>
-    /// <param name="valueBytes">An upper bound for the size of the values that the step processes.</param>
+    /// <summary>Classifies the processor time needed to plan, evaluate or respond to the command.</summary>
+    /// <param name="valueBytes">An upper bound for the size of the values that are processed.</param>
     public StepCost GetStepCost(long valueBytes = 0) =>
         Count > MaxInlineArguments ? StepCost.High
         : Count > MaxUnmeasuredArguments || valueBytes > MaxUnmeasuredValueBytes ? StepCost.Normal
         : Spec.Keys.First == 0 || (Spec.Flags & (CommandFlags.Fast | CommandFlags.Write)) == 0 ? StepCost.Normal
         : StepCost.Negligible;
 
-    /// <summary>Runs a long computation as one step for each item, so that other clients can run between the steps.</summary>
-    /// <exception cref="TimeoutException">A step that can be refused did not get a turn in the work queue.</exception>
+    /// <summary>Runs an action for each item and charges its time to the client. Other clients can run between items.</summary>
+    /// <exception cref="TimeoutException">The wait for processor time was abandoned, which canRefuse allows.</exception>
     public async Task RunStepsAsync<T>(IEnumerable<T> items, bool canRefuse, Action<T> step)
     {
         foreach (var item in items)

@@ -86,7 +86,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// <summary>The group of the commands that need the scripting right.</summary>
     public const string ScriptingGroup = "scripting";
 
-    /// <summary>The group of the commands that only return an error with an alternative.</summary>
+    /// <summary>The group of the unsupported commands, which return an error that suggests an alternative.</summary>
     public const string UnsupportedGroup = "refused";
 
     /// <summary>The placeholder definition for an unrecognized command name.</summary>

@@ -37,6 +37,6 @@ internal interface IClientContext : IPushClient
     /// <returns>False if the client has been evicted, in which case the command must stop.</returns>
     bool ChargeRetainedBytes(long bytes);
 
-    /// <summary>Adds an element of the array whose header is being written. Each element is written as a separate step.</summary>
+    /// <summary>Queues an element of the current array response. Other clients can run between the elements.</summary>
     void AddResponseElement(CommandCall element);
 }

@@ -78,7 +78,7 @@ internal sealed class QueuedCommands(IClientContext client)
         List<StoreCommand> commands = [];
         foreach (var call in _calls)
         {
-            // Small commands are measured too, because they are not admitted one at a time.
+            // Time even small commands, because this loop bypasses the throttling that normally precedes each command.
             using var step = await call.Account.BeginStepAsync(call.GetStepCost(valueBytes: long.MaxValue));
             call.Plan();
             commands.Add(call.Command ?? new PlannedCommand(call) { IsInExec = true });

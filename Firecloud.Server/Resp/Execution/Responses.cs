@@ -15,7 +15,9 @@ internal static class Responses
     public static string ValueTooLong(CommandCall call) =>
         $"ERR string exceeds maximum allowed size: {call.Spec.Name} would make the value longer than {call.Server.Node.Settings.Limits.MaxValueBytes} bytes (firecloud.limits.value). The value was not changed.";
 
-    /// <summary>Returns the error for a read that was stopped because it got no turn or because the input has ended.</summary>
+    /// <summary>
+    /// Returns the error for a read that timed out waiting for processor time, or whose client closed its input.
+    /// </summary>
     public static string NoTurn(CommandCall call) =>
         call.Account.ReadsStopped.IsCancellationRequested
             ? $"ERR {call.Spec.Name} was stopped, because the client closed its side of the connection. Keep the connection open "

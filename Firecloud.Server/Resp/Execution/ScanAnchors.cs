@@ -2,7 +2,7 @@
 // SCAN in key order therefore returns a cursor that identifies its anchor, which is the first key that it has not examined yet.
 // A client that deletes the returned keys does not delete the anchor.
 //
-// Bit 52 of the cursor is set, which distinguishes it from a cursor in leaf order. Bits 30 to 51 hold the index of the anchor's
+// Bit 52 of the cursor is set, which distinguishes it from a hash bucket number. Bits 30 to 51 hold the index of the anchor's
 // Merkle tree leaf, and bits 0 to 29 hold a second hash of the anchor.
 using System.IO.Hashing;
 using Firecloud.Actors.Node;
@@ -35,7 +35,9 @@ internal sealed class ScanAnchors(FirecloudNode node)
         return cursor;
     }
 
-    /// <summary>Returns the anchor of a cursor, or null if it is not cached and not exactly one key has that cursor.</summary>
+    /// <summary>
+    /// Returns the key at which a SCAN cursor resumes, or null if that key is not cached and cannot be identified uniquely.
+    /// </summary>
     /// <param name="cursor">A cursor for which <see cref="IsAnchorCursor"/> is true.</param>
     /// <param name="isCandidate">A predicate that selects the keys that the scan covers and that its user may read.</param>
     /// <param name="ranges">The range operations of the user.</param>

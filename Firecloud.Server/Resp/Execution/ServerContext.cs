@@ -45,10 +45,10 @@ internal abstract class ServerContext
 
     public ClientBudget Budget { get; }
 
-    /// <summary>Gets the pool that limits the published messages for which clients are waiting, in bytes.</summary>
+    /// <summary>Gets the pool that limits the total size of in-flight PUBLISH messages, in bytes.</summary>
     public FairSemaphore PublishReservations { get; }
 
-    /// <summary>Gets the queue in which the expensive steps of all connections and the delivery of notifications run.</summary>
+    /// <summary>Gets the queue that fairly schedules the expensive work of all connections and notification delivery.</summary>
     public FairWorkQueue Work { get; } = new();
 
     public UserRegistry Users { get; }

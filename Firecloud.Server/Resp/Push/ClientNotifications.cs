@@ -290,7 +290,7 @@ internal sealed class ClientNotifications(
                 UpdateMemoryUsage();
             }
             message.Write(writer);
-            step.End(); // No time is free for the sent bytes, because the client did not wait for the store to receive them.
+            step.End(); // Unlike a response, a push message gets no per-byte discount, because the store did not throttle it.
             await flushIfFull();
         }
     }

@@ -25,7 +25,7 @@ internal enum TrackingMode
     Broadcast,
 }
 
-/// <summary>An operation of the client. Its result is valid when the response is written.</summary>
+/// <summary>A store operation as seen by CLIENT TRACKING. Its result is available when the response is written.</summary>
 internal interface ITrackedRequest
 {
     Key Key { get; }

@@ -41,7 +41,7 @@ public sealed class RoutedMeshTests(ITestOutputHelper output)
         output.WriteLine($"{name}: max response time {maxLatencyUs / 1_000.0:0.0} ms in {seeds} runs");
     }
 
-    // A suspected owner's writes are retried at another member, which can make their outcomes unknown.
+    // A false suspicion of a shard owner is harmful: its writes are retried elsewhere, which can make their outcomes unknown.
     [Theory]
     [InlineData(0, 100)]
     [InlineData(null, 100)]

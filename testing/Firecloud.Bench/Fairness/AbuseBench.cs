@@ -25,7 +25,7 @@ internal static class AbuseBench
     private static readonly TimeSpan MaxSettleTime = TimeSpan.FromSeconds(2);
     private static readonly Contender Nodes = new("Firecloud", async _ => await SharedCluster.StartAsync(PreloadAsync));
 
-    // Each attack has its own stage, which preserves the order of the attacks.
+    // Each attack has its own stage number, so that all its runs finish before the next attack starts.
     private static IEnumerable<Row> CreateRows(Attack attack, int stage)
     {
         var metric = Metric.Create<SharedCluster>(attack.Name, Nodes, (cluster, time) => MeasureAsync(cluster, attack, time));
@@ -81,7 +81,7 @@ internal static class AbuseBench
             if (attacked.Failures.Total + quiet.Failures.Total > 0)
                 Console.WriteLine($"  {probe.Name} failed: {attacked.Failures} (without the attack: {quiet.Failures})");
         }
-        // Work that outlives a successful attack would slow the next run without an attack, and so improve the next ratio.
+        // Wait for leftover work from the attack, which would slow the next baseline run and make the next result look better.
         if (!await cluster.WaitUntilIdleAsync(MaxSettleTime) && hasSucceeded)
         {
             Console.WriteLine("  The nodes are still busy after the attack, so they are restarted.");

@@ -3,7 +3,7 @@ using Firecloud.Bench.Stores;
 
 namespace Firecloud.Bench.Fairness;
 
-/// <summary>An input with which one client tries to take the service from the others.</summary>
+/// <summary>A denial-of-service workload that one user runs while a second user's requests are measured.</summary>
 /// <param name="Name">The name for the option --only.</param>
 /// <param name="Probes">The requests of the second user that are measured.</param>
 /// <param name="RunAsync">

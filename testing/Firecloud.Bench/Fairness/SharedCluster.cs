@@ -9,7 +9,7 @@ namespace Firecloud.Bench.Fairness;
 /// <summary>Four node processes that several users share. The nodes store their data on disk and have a limited heap.</summary>
 internal sealed class SharedCluster : IAsyncDisposable
 {
-    /// <summary>The quantity under which a sample reports <see cref="RestartExitedNodesAsync"/>.</summary>
+    /// <summary>The name under which the result of <see cref="RestartExitedNodesAsync"/> is reported.</summary>
     public const string Exits = "nodes that exited";
 
     private const int Nodes = 4;

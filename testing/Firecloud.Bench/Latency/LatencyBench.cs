@@ -81,7 +81,7 @@ internal static class LatencyBench
             sample[RoundTrip] = (await store.Network.MeasureRoundTripAsync(0, 1)).Median;
             return sample;
         });
-        // The delay is never lengthened again, because a store may remember its lowest round-trip time.
+        // Measure the longer network delay first, because a store may remember its lowest round-trip time.
         return metric with { Stage = roundTrip == DelayedStore.InitialRoundTrip ? 0 : 1 };
     }
 }

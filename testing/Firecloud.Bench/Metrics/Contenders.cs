@@ -33,7 +33,7 @@ internal static class Contenders
         StopsAfterEachRun = true,
     };
 
-    /// <summary>Returns the Firecloud cluster that has the storage of a plan.</summary>
+    /// <summary>Returns the in-memory or the on-disk Firecloud cluster, as the benchmark plan specifies.</summary>
     public static FirecloudContenders For(Plan plan) => plan.InMemory == true ? Memory : Disk;
 
     private static Contender CreateRedis(string title, RedisDurability durability) =>
@@ -56,17 +56,17 @@ internal sealed class FirecloudContenders
         AllNodes = Nodes.WithClient<FirecloudNodes>("RESP, all nodes", n => new FirecloudResp(n, n.RespPorts));
     }
 
-    /// <summary>Gets the nodes without a client.</summary>
+    /// <summary>Gets the cluster itself, for benchmarks that create their own clients or need none.</summary>
     public Contender Nodes { get; }
 
     public Contender Library { get; }
 
-    /// <summary>Gets the Redis protocol at the master, which owns all shards.</summary>
+    /// <summary>Gets the target whose Redis clients connect to the master, which owns all shards.</summary>
     public Contender Owner { get; }
 
-    /// <summary>Gets the Redis protocol at a node that owns no shard.</summary>
+    /// <summary>Gets the target whose Redis clients connect to a node that owns no shard.</summary>
     public Contender NonOwner { get; }
 
-    /// <summary>Gets the Redis protocol with the connections spread over all nodes.</summary>
+    /// <summary>Gets the target whose Redis clients are spread over all nodes.</summary>
     public Contender AllNodes { get; }
 }

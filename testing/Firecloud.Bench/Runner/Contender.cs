@@ -9,7 +9,7 @@ internal sealed class Contender(string title, Func<StoreManager, Task<IAsyncDisp
 
     public string Title => title;
 
-    /// <summary>Gets the contender that owns the servers.</summary>
+    /// <summary>Gets the underlying cluster if this instance only adds a client to it, and otherwise this instance.</summary>
     public Contender Cluster => _cluster ?? this;
 
     /// <summary>Gets the reason why this machine cannot run the contender, or null if it can.</summary>
@@ -18,12 +18,12 @@ internal sealed class Contender(string title, Func<StoreManager, Task<IAsyncDisp
     /// <summary>Gets a value indicating whether each run gets a new instance, which is not preloaded.</summary>
     public bool StopsAfterEachRun { get; init; }
 
-    /// <summary>Gets a value indicating whether the servers need no JIT compilation and the client needs little.</summary>
+    /// <summary>Gets a value indicating whether a short warm-up suffices, because the servers are not JIT-compiled.</summary>
     public bool WarmsUpQuickly { get; init; }
 
     public Task<IAsyncDisposable> StartAsync(StoreManager stores) => startAsync(stores);
 
-    /// <summary>Returns a contender that accesses the servers of this one through a particular client.</summary>
+    /// <summary>Returns a benchmark target that accesses the same servers through the given client.</summary>
     public Contender WithClient<TCluster>(string client, Func<TCluster, IAsyncDisposable> connect) =>
         new($"{title}, {client}", async stores => connect((TCluster)await stores.GetOrStartAsync(this))) { _cluster = this };
 }

@@ -2,7 +2,7 @@ using Firecloud.Bench.Load;
 
 namespace Firecloud.Bench.Runner;
 
-/// <summary>The quantities that one run has measured, by name. A missing quantity invalidates its rows.</summary>
+/// <summary>The named values that one run has measured. A missing value invalidates the report rows that use it.</summary>
 internal sealed class Sample : Dictionary<string, double>
 {
     public const string PerSecond = "per second";
@@ -13,8 +13,8 @@ internal sealed class Sample : Dictionary<string, double>
 }
 
 /// <summary>
-/// A load on one contender, which yields a <see cref="Sample"/> in each round. Metrics with the same title, contender and stage
-/// are equal, so that several rows can share one run.
+/// A workload on one benchmarked store, which yields a <see cref="Sample"/> in each repetition (round). Metrics with the same
+/// title, contender and stage are equal, so that several report rows can share one run.
 /// </summary>
 /// <param name="Title">The description of the load.</param>
 /// <param name="Contender">The contender that is measured.</param>
@@ -22,15 +22,15 @@ internal sealed class Sample : Dictionary<string, double>
 internal sealed record Metric(string Title, Contender Contender, Func<object, TimeSpan, Task<Sample>> MeasureAsync)
 {
     /// <summary>
-    /// Gets the stage. All rounds of a stage finish before the next stage begins, so a metric whose data or background work
-    /// would distort other metrics belongs to a later stage.
+    /// Gets the metric's position in the run order. All repetitions of a stage finish before the next stage begins, so a metric
+    /// whose data or background work would distort other metrics belongs to a later stage.
     /// </summary>
     public int Stage { get; init; }
 
     /// <summary>Gets a value indicating whether the metric is too slow or has too lasting an effect to be repeated.</summary>
     public bool RunsOnce { get; init; }
 
-    /// <summary>Gets the function that writes the metric's data at the start of its stage, or null if there is none.</summary>
+    /// <summary>Gets the function that loads the metric's data before it is measured, or null if there is none.</summary>
     public Func<IBenchmarkStore, Task>? PrepareAsync { get; init; }
 
     /// <summary>Gets the reason why this machine cannot measure the metric, or null if it can.</summary>
@@ -42,7 +42,7 @@ internal sealed record Metric(string Title, Contender Contender, Func<object, Ti
 
     public Series this[string quantity] => new(this, quantity);
 
-    /// <summary>Creates a metric for a contender that starts a <typeparamref name="TStore"/>.</summary>
+    /// <summary>Creates a metric whose measuring function receives the store as a <typeparamref name="TStore"/>.</summary>
     public static Metric Create<TStore>(string title, Contender contender, Func<TStore, TimeSpan, Task<Sample>> measureAsync) =>
         new(title, contender, (store, time) => measureAsync((TStore)store, time));
 
@@ -52,5 +52,5 @@ internal sealed record Metric(string Title, Contender Contender, Func<object, Ti
     public override int GetHashCode() => HashCode.Combine(Title, Contender, Stage);
 }
 
-/// <summary>One quantity of a metric, which has a value in each round.</summary>
+/// <summary>Identifies one measured quantity, such as throughput, across all repetitions of a metric.</summary>
 internal sealed record Series(Metric Metric, string Quantity);

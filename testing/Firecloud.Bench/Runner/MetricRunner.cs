@@ -4,7 +4,7 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Runner;
 
-/// <summary>Measures each metric once per round, stage by stage.</summary>
+/// <summary>Measures the metrics in interleaved repetitions (rounds), in ascending order of their stage numbers.</summary>
 internal sealed class MetricRunner(StoreManager stores, Plan plan)
 {
     private readonly Dictionary<Metric, List<Sample>> _samples = [];
@@ -34,7 +34,7 @@ internal sealed class MetricRunner(StoreManager stores, Plan plan)
                     _samples[metric].Add(sample);
                     PrintLine($"{round}/{plan.Rounds} {metric.Contender.Title}: {metric.Title}: {sample}");
                 }
-                // Each side of a ratio runs first in every other round, which cancels a drift in the machine's speed.
+                // Alternate which of two compared stores runs first, to cancel out drift in the machine's speed.
                 order.Reverse();
             }
         }

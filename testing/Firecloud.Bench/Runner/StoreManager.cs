@@ -3,7 +3,7 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Runner;
 
-/// <summary>Starts each contender on first use, and keeps it until the benchmark ends.</summary>
+/// <summary>Starts each benchmarked store on first use, and keeps it until the benchmark ends.</summary>
 /// <param name="pausesIdleStores">True to pause all clusters except the measured one, because idle processes use CPU.</param>
 internal sealed class StoreManager(bool pausesIdleStores) : IAsyncDisposable
 {
@@ -23,7 +23,7 @@ internal sealed class StoreManager(bool pausesIdleStores) : IAsyncDisposable
     /// <summary>Creates a data directory, which is deleted when the benchmark ends.</summary>
     public string CreateDirectory() => _directory.CreateUniqueSubdirectory("store");
 
-    /// <summary>Starts or resumes a contender, and waits until it serves the keys of the default workload.</summary>
+    /// <summary>Starts or resumes a store, and waits until it serves the keys of the default workload.</summary>
     public async Task<IAsyncDisposable> ActivateAsync(Contender contender)
     {
         if (pausesIdleStores && _activeCluster != contender.Cluster)

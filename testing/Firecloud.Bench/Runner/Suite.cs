@@ -15,12 +15,12 @@ internal sealed record Plan(int Rounds, double Seconds, double WarmSeconds)
     public bool? InMemory { get; init; }
 }
 
-/// <summary>A named list of rows, which is one command of the tool.</summary>
+/// <summary>A benchmark subcommand, which defines the report rows to measure.</summary>
 internal sealed record Suite(string Name, string Description, Plan Defaults, Func<Plan, IEnumerable<Row>> CreateRows)
 {
     /// <summary>
-    /// Gets a value indicating whether the other clusters are paused while one is measured. Without pauses, the two sides of a
-    /// ratio run directly after each other, but the background work of each cluster slows the others.
+    /// Gets a value indicating whether the other clusters are paused while one is measured. Without pauses, two compared stores
+    /// run directly after each other, but the background work of each cluster slows the others.
     /// </summary>
     public bool PausesIdleStores { get; init; }
 

@@ -26,7 +26,7 @@ internal static class CellsBench
     private const string SlowestCall = "slowest call, ms";
     private const string KeyCount = "keys";
 
-    // All rows have the same ID, because the later stage depends on the moves.
+    // All rows share one ID, so that --only cannot skip the shard moves on which the later measurements depend.
     private static IEnumerable<Row> CreateRows(Plan plan)
     {
         const string id = "cells";

@@ -60,7 +60,7 @@ internal sealed class SimCellLinks
         }
     }
 
-    /// <summary>Applies the output of a client's failure detector for the members of its home cell.</summary>
+    /// <summary>Applies the output of a client's failure detector for the members of the cell that it contacts first.</summary>
     public void SetHomeView(MemberSet presumedDown, MemberSet suspected)
     {
         var home = _endpoint.Configuration;

@@ -14,7 +14,7 @@ internal sealed class SimMaster
     private readonly Reconfigurator _reconfigurator;
     private readonly MapExchange? _maps; // Null if the run has a single replica group.
 
-    // A packet names no actor, so the nonce distinguishes the pages of a re-replication from those of the range reader.
+    // Simulated packets have no destination actor, so these nonces identify the range pages that belong to re-replication.
     private readonly HashSet<ulong> _pageNonces = [];
 
     public SimMaster(Simulation simulation, SimNode node)

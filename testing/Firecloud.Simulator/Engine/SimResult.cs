@@ -48,7 +48,7 @@ internal enum FailureKind
 
 internal sealed record SimResult(Simulation Simulation, FailureKind Failure, string? Reason)
 {
-    // Only the step limit ends a search, so that the verdict does not depend on the speed of the machine.
+    // The linearizability check has a step limit but no time limit, so that its verdict does not depend on machine speed.
     private static readonly CheckerOptions NoShrinking = new() { Shrink = false, MaxTime = TimeSpan.MaxValue };
 
     public IReadOnlyList<ClientOperation> Operations { get; private init; } = Simulation.Workload.Operations;

@@ -2,7 +2,7 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Simulator.Engine;
 
-/// <summary>Makes the simulated stores allow a record above the promise.</summary>
+/// <summary>Makes the simulated stores allow a record whose ballot is higher than the promised ballot.</summary>
 internal abstract class CopyWithoutPromise : BallotRules;
 
 /// <summary>

@@ -4,7 +4,7 @@ using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Simulator.Mutation;
 
-/// <summary>Records a seed that detects each mutant, so that a test needs only one run until the schedules change.</summary>
+/// <summary>Stores a random seed that exposes each mutant, so that a test normally needs only one simulation run.</summary>
 internal static class MutantSeeds
 {
     // The limit has a wide margin, because only one in several thousand schedules detects the rarest mutants.

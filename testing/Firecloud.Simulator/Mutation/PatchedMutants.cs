@@ -3,7 +3,7 @@ using Firecloud.Simulator.Options;
 
 namespace Firecloud.Simulator.Mutation;
 
-/// <summary>The mutants that change the protocol's source code, because the correct code has no decision to override.</summary>
+/// <summary>The faulty protocol variants that patch the source code, because no virtual rule exists to override.</summary>
 internal static class PatchedMutants
 {
     private const string BeforeCheck = "[||]var lists = GetBackupLists();";

@@ -23,7 +23,7 @@ internal sealed record CellOptions
     /// <summary>Gets a value indicating whether the operator drains the last cell.</summary>
     public bool DrainsLastCell { get; init; }
 
-    /// <summary>Gets a value indicating whether the outage of a cell drives the run, in which no shard moves.</summary>
+    /// <summary>Gets a value indicating whether the run simulates the outage of a whole cell instead of shard moves.</summary>
     public bool HasOutage { get; init; }
 
     /// <summary>Gets the number of moves of a shard after which the operator requests no further random moves.</summary>

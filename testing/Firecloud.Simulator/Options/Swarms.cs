@@ -421,7 +421,7 @@ internal static class Swarms
         OverloadSwarms.Eviction,
     ];
 
-    /// <summary>Gets every swarm, including those that run only on request.</summary>
+    /// <summary>Gets every swarm (simulation profile), including those that run only on request.</summary>
     public static IEnumerable<Swarm> Named =>
         [
             .. All,

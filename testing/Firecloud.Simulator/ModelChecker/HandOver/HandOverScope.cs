@@ -1,4 +1,4 @@
-// The scopes of the hand-over model.
+// The bounded configurations in which the model checker explores the hand-over of a shard between cells.
 namespace Firecloud.Simulator.ModelChecker.HandOver;
 
 /// <summary>A call of a client.</summary>
