@@ -39,14 +39,14 @@ internal sealed class KeyEndpoints
         var keys = new KeyEndpoints(store, node);
         var ranges = new RangeEndpoints(node);
         app.MapMethods(Pattern, [HttpMethods.Get, HttpMethods.Head], Dispatch(ranges.ReadAsync, isWrite: false, keys.GetAsync));
-        app.MapPut(Pattern, (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.PutAsync)));
+        app.MapPut(Pattern, (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.PutAsync, "expiresMs")));
         app.MapDelete(Pattern, Dispatch(ranges.DeleteAsync, isWrite: true, keys.DeleteAsync));
 
         RequestDelegate Dispatch(RequestDelegate onRange, bool isWrite, KeyHandler onKey) =>
             c => RangeEndpoints.IsRangeRequest(c) ? onRange(c) : keys.HandleKeyRequestAsync(c, isWrite, onKey);
     }
 
-    private async Task HandleKeyRequestAsync(HttpContext context, bool isWrite, KeyHandler run)
+    private async Task HandleKeyRequestAsync(HttpContext context, bool isWrite, KeyHandler run, params string[] parameterNames)
     {
         if (GetKey(context) is not { Length: > 0 } key)
         {
@@ -68,7 +68,7 @@ internal sealed class KeyEndpoints
             return;
         }
         var preconditions = new Preconditions(context.Request);
-        if (preconditions.Error is { } error)
+        if ((new QueryParameters(context.Request, parameterNames).Error ?? preconditions.Error) is { } error)
         {
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, error);
             return;
@@ -152,12 +152,12 @@ internal sealed class KeyEndpoints
     {
         var request = context.Request;
         var expiry = Expiry.Never;
-        var text = request.Query["expiresMs"].ToString();
+        var text = (string?)request.Query["expiresMs"];
         if (text == "keep")
         {
             expiry = Expiry.Keep;
         }
-        else if (text.Length > 0)
+        else if (text is not null)
         {
             if (!long.TryParse(text, CultureInfo.InvariantCulture, out var ms) || ms is < 1 or > Expiry.MaxExpiresMs)
             {

@@ -18,19 +18,23 @@ internal static class MemberEndpoints
     public const string Path = "/api/v1/members";
 
     private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(10);
+    private static readonly string[] Fields = ["action", "old", "new", "votes", "dryRun", "forced"];
 
     public static void Map(WebApplication app, FirecloudNode node) =>
-        app.MapPost(Path, (RequestDelegate)(context => HandleCommandAsync(context, node)));
+        app.MapPost(Path, QueryParameters.AcceptNone(context => HandleCommandAsync(context, node)));
 
     // This handler needs no authorization check, because the WebAccess middleware requires the admin level for this path.
     private static async Task HandleCommandAsync(HttpContext context, FirecloudNode node)
     {
-        if (await ParseRequestAsync(context) is not { } request)
+        var (request, error) = await ParseRequestAsync(context);
+        if (request is null)
         {
             await JsonResponses.WriteErrorAsync(
                 context,
                 StatusCodes.Status400BadRequest,
-                "Invalid request body. Send a JSON object with 'action' (replace, address, add, remove, move-master or abort) and, as needed, 'old' and 'new' (host:port) and 'votes' (0 to 100)."
+                error
+                    ?? "Invalid request body. Send a JSON object with 'action' (replace, address, add, remove, "
+                        + "move-master or abort) and, as needed, 'old' and 'new' (host:port) and 'votes' (0 to 100)."
             );
             return;
         }
@@ -74,11 +78,13 @@ internal static class MemberEndpoints
         );
     }
 
-    private static async Task<MemberRequest?> ParseRequestAsync(HttpContext context)
+    private static async Task<(MemberRequest? Request, string? Error)> ParseRequestAsync(HttpContext context)
     {
         try
         {
             var json = await JsonNode.ParseAsync(context.Request.Body, cancellationToken: context.RequestAborted);
+            if (json?.AsObject().Select(field => field.Key).Except(Fields).FirstOrDefault() is { } unknown)
+                return (null, QueryParameters.DescribeUnknown("field", unknown, Fields));
             var (oldAddress, newAddress) = ((string?)json?["old"] ?? "", (string?)json?["new"] ?? "");
             var votes = (int?)json?["votes"] ?? 1;
             MemberRequest? request = (string?)json?["action"] switch
@@ -95,17 +101,18 @@ internal static class MemberEndpoints
                 "abort" => new MemberRequest(MembershipCommand.Abort, "", ""),
                 _ => null,
             };
-            return request is null
+            request = request is null
                 ? null
                 : request with
                 {
                     IsDryRun = (bool?)json?["dryRun"] ?? false,
                     IsForced = (bool?)json?["forced"] ?? false,
                 };
+            return (request, null);
         }
-        catch (Exception e) when (e is JsonException or InvalidOperationException or FormatException)
+        catch (Exception e) when (e is JsonException or InvalidOperationException or FormatException or ArgumentException)
         {
-            return null;
+            return (null, null);
         }
     }
 }

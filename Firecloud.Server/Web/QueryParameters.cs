@@ -8,6 +8,7 @@ namespace Firecloud.Server.Web;
 /// The parameters of a request's query string as bytes. <see cref="HttpRequest.Query"/> is unsuitable for keys, because it does
 /// not decode bytes that are not valid UTF-8.
 /// </summary>
+/// <remarks>Every API endpoint uses this class, so that a misspelled name does not leave the default in effect.</remarks>
 internal sealed class QueryParameters
 {
     private readonly Dictionary<string, byte[]> _values = [];
@@ -21,7 +22,7 @@ internal sealed class QueryParameters
             var parts = pair.Split('=', 2);
             var encoded = Encoding.UTF8.GetBytes(parts.Length == 2 ? parts[1] : "");
             if (!names.Contains(parts[0]))
-                Error ??= $"The parameter '{parts[0]}' is unknown. Use only these parameters: {string.Join(", ", names)}.";
+                Error ??= DescribeUnknown("parameter", parts[0], names);
             else if (!_values.TryAdd(parts[0], WebUtility.UrlDecodeToBytes(encoded, 0, encoded.Length)))
                 Error ??= $"The parameter '{parts[0]}' is repeated. Specify it only once.";
         }
@@ -32,6 +33,18 @@ internal sealed class QueryParameters
 
     /// <summary>Gets the value of a parameter, or null if the parameter is absent.</summary>
     public byte[]? this[string name] => _values.GetValueOrDefault(name);
+
+    /// <summary>Wraps the handler of an endpoint that has no parameters, so that a request with one receives 400.</summary>
+    public static RequestDelegate AcceptNone(RequestDelegate handler) =>
+        context =>
+            new QueryParameters(context.Request).Error is { } error
+                ? JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, error)
+                : handler(context);
+
+    /// <summary>Returns the error message for an unknown parameter or field.</summary>
+    public static string DescribeUnknown(string kind, string name, string[] names) =>
+        $"The {kind} '{name}' is unknown. "
+        + (names.Length > 0 ? $"Use only these {kind}s: {string.Join(", ", names)}." : $"This request accepts no {kind}s.");
 
     /// <summary>Returns true if a flag is "true" or has no value. An invalid value sets <see cref="Error"/>.</summary>
     public bool ReadFlag(string name)

@@ -14,18 +14,16 @@ internal static class StatusEndpoints
     {
         app.MapGet(
             "/api/v1/status",
-            (RequestDelegate)(
-                async context =>
-                {
-                    context.Response.ContentType = "application/json";
-                    await context.Response.BodyWriter.WriteAsync(
-                        await poller.GetSnapshotAsync(WebAccess.GetUser(context)),
-                        context.RequestAborted
-                    );
-                }
-            )
+            QueryParameters.AcceptNone(async context =>
+            {
+                context.Response.ContentType = "application/json";
+                await context.Response.BodyWriter.WriteAsync(
+                    await poller.GetSnapshotAsync(WebAccess.GetUser(context)),
+                    context.RequestAborted
+                );
+            })
         );
-        app.MapGet("/api/v1/events", (RequestDelegate)(context => StreamStatusAsync(context, poller)));
+        app.MapGet("/api/v1/events", QueryParameters.AcceptNone(context => StreamStatusAsync(context, poller)));
     }
 
     // Streams the cluster status once per second as server-sent events. See

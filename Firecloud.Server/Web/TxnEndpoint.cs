@@ -111,8 +111,6 @@ internal sealed class TxnEndpoint(FirecloudNode node, StoreOperations store, Web
 
     private static async Task<(Txn? Txn, string? Error, long BodyBytes)> ParseAsync(HttpContext context)
     {
-        if (context.Request.QueryString.Value is { Length: > 1 })
-            return (null, "A transaction has no query parameters. Specify everything in the request body.", 0);
         using var body = new MemoryStream((int)(context.Request.ContentLength ?? 0));
         await context.Request.Body.CopyToAsync(body, context.RequestAborted);
         var (txn, error) = (default(Txn), default(string));

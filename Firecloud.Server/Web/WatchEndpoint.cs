@@ -48,6 +48,13 @@ internal sealed class WatchEndpoint
 
     private async Task StreamChangesAsync(HttpContext context)
     {
+        var parameters = new QueryParameters(context.Request, "prefix", "changes", "after");
+        var onlyChanges = parameters.ReadFlag("changes");
+        if (parameters.Error is { } invalid)
+        {
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, invalid);
+            return;
+        }
         var (user, query) = (WebAccess.GetUser(context), context.Request.Query);
         var token = context.Request.Headers["Last-Event-ID"].ToString() is { Length: > 0 } lastEventId
             ? lastEventId
@@ -56,7 +63,7 @@ internal sealed class WatchEndpoint
         var (account, keepAliveAtMs) = (RequestAccount.Of(context), 0L);
         var options = new WatchOptions
         {
-            OnlyChanges = query.ContainsKey("changes"),
+            OnlyChanges = onlyChanges,
             ResumeAfter = token.Length > 0 ? token : null,
             OnStall = WatchOptions.FailOnStall,
             ReportsPartialStalls = true,

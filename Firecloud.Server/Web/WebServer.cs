@@ -65,7 +65,7 @@ internal sealed class WebServer : IAsyncDisposable
         HealthEndpoints.Map(_app, node, system.Time());
         StatusEndpoints.Map(_app, _statusPoller);
         KeyEndpoints.Map(_app, node, store);
-        _app.MapPost(TxnEndpoint.Path, (RequestDelegate)new TxnEndpoint(node, store, access, Audit).HandleAsync);
+        _app.MapPost(TxnEndpoint.Path, QueryParameters.AcceptNone(new TxnEndpoint(node, store, access, Audit).HandleAsync));
         WatchEndpoint.Map(_app, store, warnings, _statusPoller.Stopping);
         MemberEndpoints.Map(_app, node);
         PageFiles.Map(_app);

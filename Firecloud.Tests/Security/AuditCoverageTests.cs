@@ -127,7 +127,7 @@ public sealed partial class AuditCoverageTests
         using var inbox = Subscribe(cluster);
         using var http = new HttpClient();
         http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
-        foreach (var path in new[] { "/api/v1/members", "/api/v1/members/", "/API/V1/%4Dembers/?x" })
+        foreach (var path in new[] { "/api/v1/members", "/api/v1/members/", "/API/V1/%4Dembers/?" })
         {
             using var body = new StringContent("""{ "action": "move-master", "new": "a b\n:1", "dryRun": true }""");
             using var response = await http.PostAsync(new Uri($"http://{web.Address}{path}"), body);

@@ -43,7 +43,7 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
             (line, target) => $"{line(target)}Transfer-Encoding: chunked\r\n\r\n{MiB:x}\r\n",
             SendsBody: true
         ),
-        new("pipelined reads of large values", (line, target) => Repeat($"{line($"{target}?prefix=large&values")}\r\n", 20)),
+        new("pipelined reads of large values", (line, target) => Repeat($"{line(SelectLargeValue(target))}\r\n", 20)),
         CreateTxnAttack("transactions with the largest response", Gets(2)),
         CreateTxnAttack("transactions with too large a response", Gets(1024)),
         CreateTxnAttack("transactions with a large invalid element", $$"""{"key":[{{Repeat("0,", 400_000)}}0]}""", count: 1),
@@ -114,6 +114,15 @@ public sealed partial class WebAbuseTests(ITestOutputHelper output)
         for (var started = Stopwatch.GetTimestamp(); !condition(); await Task.Delay(5))
             Assert.True(Stopwatch.GetElapsedTime(started).TotalSeconds < 30, "The server did not release its resources.");
     }
+
+    // An endpoint rejects the parameters of other endpoints.
+    private static string SelectLargeValue(string target) =>
+        target switch
+        {
+            "/api/v1/keys/" => $"{target}?prefix=large&values",
+            "/api/v1/watch" => $"{target}?prefix=large",
+            _ => target,
+        };
 
     // A route parameter is omitted, and is also replaced with the name of the large key. That key must not be deleted.
     private static IEnumerable<(string Method, string Path)> GetTargets(RouteEndpoint route) =>

@@ -105,6 +105,30 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     }
 
     [Theory]
+    [InlineData("PUT", "keys/k?expireMs=1", "'expireMs' is unknown.*: expiresMs")]
+    [InlineData("PUT", "keys/k?expiresMs=", "Invalid expiresMs")]
+    [InlineData("GET", "keys/a?x", "'x' is unknown.*no parameters")]
+    [InlineData("DELETE", "keys/a?expiresMs=1", "'expiresMs' is unknown")]
+    [InlineData("GET", "status?x", "'x' is unknown")]
+    [InlineData("GET", "events?x", "'x' is unknown")]
+    [InlineData("GET", "watch?x", "'x' is unknown.*prefix, changes, after")]
+    [InlineData("GET", "watch?changes=no", "'no'.*true or false")]
+    [InlineData("POST", "members?dryRun", "'dryRun' is unknown", """{"action":"abort"}""")]
+    [InlineData("POST", "members", "'dryrun' is unknown.*dryRun", """{"action":"abort","dryrun":true}""")]
+    [InlineData("POST", "members", "Invalid request body", """{"action":"abort","dryRun":true,"dryRun":false}""")]
+    public async Task Other_endpoints_reject_bad_input(string method, string target, string error, string body = "")
+    {
+        await using var client = await fixture.ResetAsync("a");
+        using var browser = fixture.CreateBrowser();
+        using var request = new HttpRequestMessage(new HttpMethod(method), $"/api/v1/{target}");
+        request.Content = new StringContent(body);
+        using var response = await browser.SendAsync(request, HttpCompletionOption.ResponseHeadersRead);
+        Assert.Equal(HttpStatusCode.BadRequest, response.StatusCode);
+        Assert.Matches(error, (string?)JsonNode.Parse(await response.Content.ReadAsStringAsync())!["error"]);
+        Assert.Equal("a", await ListAsync(""));
+    }
+
+    [Theory]
     [InlineData(".")]
     [InlineData("a/..")]
     public async Task Request_addresses_a_single_key_when_path_normalization_removes_that_key(string key)
@@ -112,7 +136,9 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
         await using var client = await fixture.ResetAsync(key, "b");
         using var browser = fixture.CreateBrowser();
         var asIs = new UriCreationOptions { DangerousDisablePathAndQueryCanonicalization = true };
-        var uri = new Uri($"{browser.BaseAddress}api/v1/keys/{key}?prefix=b", asIs);
+        var uri = new Uri($"{browser.BaseAddress}api/v1/keys/{key}", asIs);
+        using var refused = await browser.DeleteAsync(new Uri($"{uri.OriginalString}?prefix=b", asIs));
+        Assert.Equal(HttpStatusCode.BadRequest, refused.StatusCode);
         Assert.Equal(key, (string?)JsonNode.Parse(await browser.GetStringAsync(uri))!["key"]);
         using var response = await browser.DeleteAsync(uri);
         Assert.Equal("b", await ListAsync(""));

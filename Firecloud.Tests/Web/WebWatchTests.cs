@@ -60,6 +60,14 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
+    public async Task Watch_lists_the_existing_keys_when_changes_is_false()
+    {
+        await PutAsync("a", "1");
+        using var events = new StreamReader(await (await WatchAsync("ann", "?changes=false")).Content.ReadAsStreamAsync());
+        Assert.Contains("event: set", await ReadEventAsync(events), StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Watch_and_key_list_encode_binary_keys_and_line_breaks_losslessly()
     {
         await PutAsync("%FF", "a\n\nevent: gap");
