@@ -1,5 +1,6 @@
 // Tests that the model checker finds no violation in the correct protocol, and that it detects deliberately broken protocol
 // variants (mutants). Each search covers a small, bounded configuration (a scope).
+using Firecloud.Simulator;
 using Firecloud.Simulator.ModelChecker;
 using Firecloud.Simulator.Mutation;
 using Xunit;
@@ -57,6 +58,14 @@ public sealed class ModelCheckerTests
     public static TheoryData<string> Scopes => [.. NamedScope.Small.Select(s => s.Name)];
 
     public static TheoryData<string> Mutants => [.. NamedScope.ByMutant.Keys];
+
+    [Theory]
+    [InlineData(0, 0, 0)]
+    [InlineData(0, 3, 3)]
+    [InlineData(1, 3, 1)]
+    [InlineData(3, 1, 1)]
+    public void Exit_code_reports_a_violation_before_an_incomplete_search(int first, int second, int expected) =>
+        Assert.Equal(expected, ModelCheckerProgram.CombineExitCodes([first, second]));
 
     [Theory, MemberData(nameof(Scopes))]
     public void ModelChecker_finds_no_violation_in_an_exhaustive_search_of_a_small_configuration(string name)

@@ -55,11 +55,15 @@ internal static class ModelCheckerProgram
             if (HandOverScope.Resolve(names) is { } moves)
             {
                 var moveRules = HandOverMutant.Create(mutant);
-                return moves.Max(s => CheckScope(s.ToString(), new HandOverStateSpace(s, moveRules), limits));
+                return CombineExitCodes(
+                    moves.Select(s => CheckScope(s.ToString(), new HandOverStateSpace(s, moveRules), limits))
+                );
             }
             var rules = mutant is null ? ModelRules.Protocol : ModelRules.ForMutant(mutant);
             var scopes = flags.Count > 0 ? [new NamedScope("custom", string.Join(' ', flags))] : NamedScope.Resolve(names);
-            return scopes.Max(s => CheckScope($"{s.Name}: {s.Flags}", new QuorumStateSpace(new Scope(s.Flags), rules), limits));
+            return CombineExitCodes(
+                scopes.Select(s => CheckScope($"{s.Name}: {s.Flags}", new QuorumStateSpace(new Scope(s.Flags), rules), limits))
+            );
         }
         catch (ArgumentException e)
         {
@@ -67,6 +71,9 @@ internal static class ModelCheckerProgram
             return 2;
         }
     }
+
+    /// <summary>Returns the exit code for several scopes. A violation takes precedence over an incomplete search.</summary>
+    public static int CombineExitCodes(IEnumerable<int> codes) => codes.MaxBy(code => (code == 1, code));
 
     private static int CheckScope(string title, IStateSpace space, SearchLimits limits)
     {
