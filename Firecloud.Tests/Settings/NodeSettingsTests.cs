@@ -83,6 +83,7 @@ public class NodeSettingsTests
         "firecloud.gateway.max-pendin is not a Firecloud setting",
         "Did you mean firecloud.advanced.gateway.max-pending?"
     )]
+    [InlineData("firecloud.security.require-clients-user = on", "firecloud.security.require-clients-user", "setting. See docs")]
     [InlineData("firecloud.limits = 5", "firecloud.limits = 5", "expected a section")]
     [InlineData(
         "firecloud.votes = [0,0,0,0]",

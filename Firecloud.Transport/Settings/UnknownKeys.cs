@@ -11,16 +11,20 @@ internal static class UnknownKeys
 
     /// <summary>Throws if the reference configuration does not define one of the given settings.</summary>
     /// <exception cref="ConfigurationException">
-    /// A setting is unknown. The message suggests the most similar known setting.
+    /// A setting is unknown. The message suggests a known setting with a similar name, if there is one.
     /// </exception>
     public static void ThrowIfUnknown(IEnumerable<string> paths, Config reference)
     {
         var known = GetPaths(reference.Root).ToList();
         if (paths.Except(known).FirstOrDefault() is not { } path)
             return;
-        var nearest = known.MinBy(k => (EditDistance(WithoutSections(k), WithoutSections(path)), EditDistance(k, path)));
+        var nearest = known.MinBy(k => (EditDistance(WithoutSections(k), WithoutSections(path)), EditDistance(k, path)))!;
+        // A distant name is an unrelated setting, and following the suggestion could weaken security.
+        var name = WithoutSections(path);
+        var isSimilar = EditDistance(WithoutSections(nearest), name) <= Math.Clamp(name.Length / 3, 1, 3);
+        var suggestion = isSimilar ? $" Did you mean {nearest}?" : "";
         throw new ConfigurationException(
-            $"{Secrets.Redact(path)} is not a Firecloud setting. Did you mean {nearest}? See docs/reference/configuration.md."
+            $"{Secrets.Redact(path)} is not a Firecloud setting.{suggestion} See docs/reference/configuration.md."
         );
     }
 
