@@ -204,7 +204,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         var link = node.Links.GetOrCreate(remote)
             ?? throw CreateAssociationError(
                 remoteAddress,
-                $"the limit of {_settings.MaxPeers} peers is reached. Increase the max-peers setting"
+                $"the limit of {_settings.MaxPeers} peers is reached. Increase the advanced.max-peers setting"
             );
         try
         {

@@ -145,7 +145,7 @@ internal sealed class ClientBudgets(long limitBytes)
 /// <summary>Tracks the bytes reserved by one client session. Closing the account releases all remaining bytes.</summary>
 /// <param name="budgets">The shared budget from which the bytes are reserved.</param>
 /// <param name="group">The client group that is charged.</param>
-internal sealed class ClientAccount(ClientBudgets budgets, ClientGroup group) : IByteAccount
+internal sealed class SessionAccount(ClientBudgets budgets, ClientGroup group) : IByteAccount
 {
     private readonly Lock _gate = new(); // Contended only if a thread writes while the session is closing.
     private long _reservedBytes;

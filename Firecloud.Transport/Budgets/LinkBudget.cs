@@ -6,7 +6,7 @@ namespace Firecloud.Transport.Budgets;
 internal sealed class LinkBudget(ClientBudgets? budgets)
 {
     private ClientGroup? _group;
-    private ClientAccount? _account;
+    private SessionAccount? _account;
 
     /// <summary>
     /// Gets or sets the group of clients whose memory budget this link uses, or null if the peer is not a client. Only the
@@ -40,7 +40,7 @@ internal sealed class LinkBudget(ClientBudgets? budgets)
         Close();
         if (!isClient || budgets is null || _group is not { } group)
             return;
-        _account = new ClientAccount(budgets, group);
+        _account = new SessionAccount(budgets, group);
         _account.TryReserve(ClientBudgets.SessionBytes);
     }
 

@@ -108,7 +108,7 @@ internal sealed class LinkSessions : ISessionOwner
         if (!_budget.IsExceeded || Current is null)
             return false;
         _node.Rejections.CountMessage(
-            $"the session with {_peer.Name} was closed, because the memory budget set by client-buffers is exhausted "
+            $"the session with {_peer.Name} was closed, because the memory budget set by advanced.client-buffers is exhausted "
                 + $"and the client uses {_budget.ReservedBytes} bytes, which exceeds its fair share"
         );
         CloseGracefully(reconnect: false, nowUs);

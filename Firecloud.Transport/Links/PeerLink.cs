@@ -30,7 +30,8 @@ internal sealed class PeerLink
     private const long HousekeepingIntervalUs = 500_000;
 
     private const string LinkRemovedReason =
-        "the connection to the peer was just closed because it was idle or the max-peers limit was reached. Retry the operation.";
+        "the connection to the peer was just closed because it was idle or the advanced.max-peers limit was reached. "
+        + "Retry the operation.";
 
     private readonly UdpNode _node;
     private readonly Lock _gate = new();

@@ -131,7 +131,7 @@ internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, Associat
             Fail(
                 pending,
                 $"the peer has reached its limit of {node.Settings.Session.MaxAssociations} associations. "
-                    + "For a client, client-max-associations and the memory budget also apply."
+                    + "For a client, advanced.client-max-associations and the memory budget also apply."
             );
             return;
         }

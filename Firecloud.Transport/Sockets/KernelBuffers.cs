@@ -34,7 +34,7 @@ internal sealed class KernelBuffers
             return;
         _log.Warning(
             "F112 The kernel dropped {DroppedCount} datagrams because the receive buffer of {BufferKiB} KiB was full. Retransmitting them "
-                + "increases latency. Increase net.core.rmem_max and receive-buffer, or decrease send-window.",
+                + "increases latency. Increase net.core.rmem_max and advanced.receive-buffer, or decrease advanced.send-window.",
             dropped,
             ReceiveBytes / 1024
         );

@@ -102,7 +102,7 @@ internal sealed class UdpSocket : IDisposable
     public static string FormatSmallBufferWarning(int grantedBytes, int requestedBytes) =>
         $"The kernel granted a receive buffer of {grantedBytes / 1024} KiB instead of the requested {requestedBytes / 1024} KiB, "
         + $"so datagrams will be dropped and retransmitted under load. Run sysctl -w net.core.rmem_max={requestedBytes} "
-        + "(and add the setting to /etc/sysctl.d), or decrease receive-buffer.";
+        + "(and add the setting to /etc/sysctl.d), or decrease advanced.receive-buffer.";
 
     /// <summary>Blocks until a datagram arrives.</summary>
     /// <param name="buffer">The destination buffer, which must fit any UDP datagram.</param>

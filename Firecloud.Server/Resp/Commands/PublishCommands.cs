@@ -37,7 +37,8 @@ internal static class PublishCommands
                 "The results cover the clients of all nodes but are not a snapshot. A node that does not respond within "
                 + "one second counts as having no subscribers. Channels that the user may not read appear to have no "
                 + "subscribers. For a user with key prefixes, NUMPAT counts only that user's patterns. CHANNELS fails if "
-                + "the names total more than `max-output` bytes. The command is refused in transactions and scripts.",
+                + "the names total more than `firecloud.advanced.resp.max-output` bytes. "
+                + "The command is refused in transactions and scripts.",
             Run = PubSubCommand.RunAsync,
         },
     ];

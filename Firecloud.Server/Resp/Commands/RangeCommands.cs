@@ -28,7 +28,8 @@ internal static class RangeCommands
                 + "the pattern's first wildcard, so `KEYS app:*` is fast in a large keyspace, but `KEYS *:app` reads every key.",
             Atomicity = ListingAtomicity,
             Differences =
-                "Redis returns a point-in-time snapshot. The command fails if the keys total more than `max-output` bytes.",
+                "Redis returns a point-in-time snapshot. The command fails if the keys total more than "
+                + "`firecloud.advanced.resp.max-output` bytes.",
             Run = call => call.RunOnRangesAsync(KeysAsync),
         },
         new("FLUSHALL", -1, CommandFlags.Write | CommandFlags.Admin)
@@ -60,7 +61,8 @@ internal static class RangeCommands
                 + "version. A set is an array, and a hash or a sorted set is a map. "
                 + "With COUNT, the number of keys replaces the keys. The cursor is null when "
                 + "the range is complete. Otherwise, repeat the command with that CURSOR on any node. With LIMIT, a page "
-                + "can be short or empty although keys remain. The command fails if the result exceeds `max-output` bytes.",
+                + "can be short or empty although keys remain. The command fails if the result exceeds "
+                + "`firecloud.advanced.resp.max-output` bytes.",
             Atomicity = ListingAtomicity,
             Run = call => call.RunOnRangesAsync(RangeAsync),
         },

@@ -52,11 +52,11 @@ public class ClientBudgetTests
     }
 
     [Fact]
-    public void ClientAccount_releases_all_bytes_when_closed_and_rejects_later_reservations()
+    public void SessionAccount_releases_all_bytes_when_closed_and_rejects_later_reservations()
     {
         var budgets = new ClientBudgets(limitBytes: 1_000);
         var group = budgets.GetOrAddGroup(new KeyOwner("c", isClient: true), 1);
-        var account = new ClientAccount(budgets, group);
+        var account = new SessionAccount(budgets, group);
         Assert.True(account.TryReserve(900));
         account.Release(100);
         Assert.False(account.TryReserve(300));
@@ -73,7 +73,7 @@ public class ClientBudgetTests
     {
         const int Length = 4 << 20;
         var budgets = new ClientBudgets(limitBytes: 1 << 30);
-        var account = new ClientAccount(budgets, budgets.GetOrAddGroup(new KeyOwner("c", isClient: true), 1));
+        var account = new SessionAccount(budgets, budgets.GetOrAddGroup(new KeyOwner("c", isClient: true), 1));
         var receiver = new StreamReceiver(2 << 20, Length, new ReceiveSlab(), account);
         var completed = new List<ReadOnlyMemory<byte>>();
         var prefix = new byte[8];
@@ -103,7 +103,7 @@ public class ClientBudgetTests
     public void StreamReceiver_rejects_out_of_order_data_that_exceeds_the_client_budget(int limit, int bytes, bool fits)
     {
         var budgets = new ClientBudgets(limit);
-        var account = new ClientAccount(budgets, budgets.GetOrAddGroup(new KeyOwner("c", isClient: true), 1));
+        var account = new SessionAccount(budgets, budgets.GetOrAddGroup(new KeyOwner("c", isClient: true), 1));
         var receiver = new StreamReceiver(2 << 20, 4 << 20, new ReceiveSlab(), account);
         Assert.Equal(fits, receiver.TryReceive(bytes, new byte[100], []));
         Assert.Equal(!fits, account.IsExceeded);
@@ -144,7 +144,7 @@ public class ClientBudgetTests
             () =>
                 log.Lines.Any(l =>
                     l.Contains("client one at", StringComparison.Ordinal)
-                    && l.Contains("client-buffers", StringComparison.Ordinal)
+                    && l.Contains("advanced.client-buffers", StringComparison.Ordinal)
                 ),
             "the node logs that it disconnected the greedy client"
         );
