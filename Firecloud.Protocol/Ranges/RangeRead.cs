@@ -80,7 +80,7 @@ internal sealed class RangeRead(
     /// <summary>Gets the number of keys of the latest round whose gets have not completed.</summary>
     public int PendingGets { get; private set; }
 
-    /// <summary>Gets a value indicating whether a round has completed, so that a response would advance the client.</summary>
+    /// <summary>Gets a value indicating whether at least one round has completed, so a partial result can be returned.</summary>
     public bool HasProgress => _rounds > 0;
 
     public bool IsFinished =>

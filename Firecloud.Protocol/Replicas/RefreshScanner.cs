@@ -12,7 +12,10 @@ internal sealed class RefreshScanner(IRecordStore store, int self, int keysPerSc
     private readonly TombstoneScanner _tombstones = new(store, keysPerScan);
     private readonly ExpirationScanner _expirations = new(store, keysPerScan);
 
-    /// <summary>Runs the scans that are due, and returns the request for the owners, or null if no key needs an owner.</summary>
+    /// <summary>
+    /// Runs the scans that are due. Returns a request that lists the keys for the shard owners to purge, expire or rewrite, or
+    /// null if there are none.
+    /// </summary>
     /// <param name="configuration">The installed configuration.</param>
     /// <param name="tooOld">The keys whose records anti-entropy did not copy, because they may predate a purge.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>

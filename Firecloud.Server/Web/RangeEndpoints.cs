@@ -83,7 +83,8 @@ internal sealed class RangeEndpoints(FirecloudNode node)
 
     private Task ListAsync(HttpContext context, RangeQuery query, KeyInterval interval, long limit, bool withValues)
     {
-        // The last response from the node may start just below the size at which the page ends, and may end with a large value.
+        // Compute the worst-case memory use. A page that is just below MaxPageBytes takes one more response from the node, which
+        // can add another MaxPageBytes and one value of the maximum size.
         var limits = node.Settings.Limits;
         var maxValueBytes = withValues ? 2 * MaxPageBytes + limits.MaxValueBytes : 0;
         return RequestAccount

@@ -46,7 +46,7 @@ internal static class BackupDirectory
         FirecloudBackup.Verify(newest.File, progress: null, cancellationToken);
         // The new name must be durable before the first deletion is.
         StoreDirectory.SyncDirectory(newFile.DirectoryName!);
-        // Later names are ignored, so that concurrent runs cannot delete each other's backups and leave none.
+        // Consider only backups older than the new one, so that concurrent runs cannot delete each other's and leave none.
         var older = newFile
             .Directory!.GetFiles()
             .Where(file => BackupNames.IsGenerated(file.Name, clusterId) && file.LinkTarget is null)

@@ -231,7 +231,7 @@ internal sealed class RespConnection : IClientContext
         }
     }
 
-    // Frees the parsed input. If the server has many clients, the capacity that a long pipeline has left is freed too.
+    // Frees the parsed input. If the server has many clients, also shrinks the collections that grew during a long pipeline.
     private void EndBatch()
     {
         _reader.Release();

@@ -111,7 +111,10 @@ internal sealed class UserScripts(ScriptSettings settings, FairWorkQueue work)
         return elapsed;
     }
 
-    /// <summary>Returns the turn that a script must await if the user's time slice is used up, and otherwise null.</summary>
+    /// <summary>
+    /// Returns an awaitable that resumes the script on the work queue if the user's time slice is used up, or if an expensive
+    /// step must move to the queue's thread. Returns null if the script may continue immediately.
+    /// </summary>
     /// <param name="flow">The flow of the script's connection.</param>
     /// <param name="isExpensive">True if the next step can take so long that it must run on the queue's thread.</param>
     public FairWorkQueue.Turn? TakeTurnIfDue(Flow flow, bool isExpensive)
