@@ -85,6 +85,9 @@ internal sealed class RangeReader(
 
     private int Shards => _configuration.Shards;
 
+    // The pages of a SCAN need random reads. Overlapping them would keep the replicas busy without a pause for other requests.
+    private bool IsAtCapacity => _awaitingPages.Count == MaxRoundsInFlight || _awaitingPages.Exists(r => r.Request.InLeafOrder);
+
     private bool HasQuorum => _rules.Quorums.IsQuorum(_configuration.Votes, _usable);
 
     /// <summary>Starts a read.</summary>
@@ -312,7 +315,7 @@ internal sealed class RangeReader(
     {
         if (TryDivert(read))
             return;
-        read.HasQueued |= _awaitingPages.Count == MaxRoundsInFlight;
+        read.HasQueued |= IsAtCapacity;
         // A read that has buffered entries continues before the principal's new reads, which bounds the buffered bytes.
         if (read.HasProgress)
             _ready.EnqueueFirst(read.Flow.Principal, read, cost: 1);
@@ -322,7 +325,7 @@ internal sealed class RangeReader(
 
     private void StartRounds(long nowMs)
     {
-        while (HasQuorum && _awaitingPages.Count < MaxRoundsInFlight && _ready.TryDequeue(out var read))
+        while (HasQuorum && !IsAtCapacity && _ready.TryDequeue(out var read))
         {
             if (read.Flow.IsClosed)
                 Stop(read, Cancelled);

@@ -200,6 +200,16 @@ public class RangeReaderTests
     }
 
     [Fact]
+    public void Reader_runs_one_round_in_leaf_order_at_a_time()
+    {
+        for (var i = 0; i < 3; i++)
+            _harness.Start(Request() with { Interval = LeafOrder.GetInterval(0, 1), InLeafOrder = true });
+        Assert.Single(_harness.Reader.PageRequests.DistinctBy(r => r.Request.Nonce));
+        _harness.DeliverAll();
+        Assert.Equal(3, _harness.Reader.Responses.Count(r => r.Response.Refusal is null));
+    }
+
+    [Fact]
     public void Read_returns_its_completed_rounds_at_the_deadline()
     {
         for (var i = 0; i < 1100; i++)
