@@ -13,7 +13,7 @@ internal static class ClusterIdSetting
         : ulong.TryParse(text, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var id) && id != 0 ? id
         : throw reader.InvalidSetting("cluster-id", text, "must be the hexadecimal ID that 'firecloud cell add' prints.");
 
-    /// <summary>Returns the reason why a declaration does not fit the node's state, or null if it does.</summary>
+    /// <summary>Returns an error if the configured cluster ID conflicts with the node's state, and otherwise null.</summary>
     /// <param name="declared">The declared ID, or 0.</param>
     /// <param name="placement">The placement that the node has installed.</param>
     /// <param name="storeClusterId">The cluster ID of the node's store, or 0 if the store is empty.</param>

@@ -113,7 +113,9 @@ internal sealed class SecuritySettings
         foreach (var unset in UnknownKeys.GetPaths(NodeSettings.Reference, Secrets.Section).Except(paths))
         {
             if (paths.Find(path => $".{path}".EndsWith(unset["firecloud".Length..], StringComparison.Ordinal)) is { } misplaced)
-                throw new ConfigurationException($"{Secrets.Redact(misplaced)} would be ignored by the node. Set {unset}.");
+                throw new ConfigurationException(
+                    $"The setting {Secrets.Redact(misplaced)} is in the wrong section and has no effect. Move it to {unset}."
+                );
         }
     }
 }

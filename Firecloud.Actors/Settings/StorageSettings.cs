@@ -11,7 +11,7 @@ internal sealed class StorageSettings
     private const long MiB = 1 << 20;
     private const long TiB = 1L << 40;
 
-    // A spare has no index, and uses its address instead.
+    // A spare node has no member index, so {node} in storage.data-dir expands to its address.
     internal StorageSettings(ConfigReader reader, Configuration configuration, int self, bool isSpare)
     {
         IsOnDisk = reader.ReadString("storage.kind") switch

@@ -11,7 +11,7 @@ namespace Firecloud.Protocol.Cells;
 /// <param name="moveIntervalMs">The pause of a cell after a move or a refused command, in milliseconds.</param>
 internal sealed class BalancerHistory(long replaceAfterMs, long moveIntervalMs)
 {
-    // The time within which a command with an unknown outcome either becomes visible in its cell's status or has failed.
+    // How long a spare stays reserved after a replace command. By then, the command has failed or shows in the cell's status.
     private const int PromiseMs = 60_000;
 
     private readonly Dictionary<string, long> _promisedMs = new(StringComparer.Ordinal);

@@ -20,7 +20,9 @@ internal sealed class BalancerSurvey(ClusterMap map, IReadOnlyList<InventoryNode
 
     public ClusterMap Map => map;
 
-    /// <summary>Returns the cells that may need an action. The members of a balanced, complete cell are never asked.</summary>
+    /// <summary>
+    /// Returns the cells whose status must be polled: those with too many or too few shards, or a missing member.
+    /// </summary>
     public IEnumerable<Cell> GetCellsToAsk()
     {
         var surpluses = ShardBalance.GetSurpluses(map);

@@ -41,8 +41,8 @@ internal static class CellChange
     }
 
     /// <summary>
-    /// Returns the refusal of an addition while some members of cell 0 could not tell the loss of all their stores from a new
-    /// cluster, or null if there are no such members.
+    /// Refuses to add a cell unless every member of cell 0 has <c>firecloud.cluster-id</c> set, and otherwise returns null.
+    /// Without the setting, members that all lose their data would bootstrap a second cluster.
     /// </summary>
     /// <param name="next">The configuration that results from the addition.</param>
     /// <param name="declaring">The members whose settings contain the ID of the cluster.</param>

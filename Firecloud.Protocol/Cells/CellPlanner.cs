@@ -134,7 +134,7 @@ internal static class CellPlanner
             .MinBy(members => FindCriticalZone(members) is not null)!;
     }
 
-    // Each further member comes from the zone with the fewest votes so far, which avoids a critical zone whenever possible.
+    // Picks each member from the zone with the fewest votes so far, so that the cell survives a zone failure whenever possible.
     private static InventoryNode[] CompleteCell(InventoryNode master, InventoryNode[] spares)
     {
         List<InventoryNode> members = [master];

@@ -6,7 +6,10 @@ namespace Firecloud.Protocol.Cells;
 /// <summary>Computes the steps with which a suspended cell resumes. See "Losing state" in docs/internals/cells.md.</summary>
 internal static class CellResumption
 {
-    /// <summary>Returns the next record of a cell that has exchanged its map with all other cells in its current epoch.</summary>
+    /// <summary>
+    /// Returns the configuration record for the next step of resuming a suspended cell. The cell must have exchanged cluster maps
+    /// with all other cells in its current epoch.
+    /// </summary>
     public static ConfigurationRecord Advance(ConfigurationRecord record, Rules rules)
     {
         var (placement, epoch) = (record.Configuration.Placement, record.Configuration.Epoch);
@@ -26,8 +29,8 @@ internal static class CellResumption
     }
 
     /// <summary>
-    /// Returns the next record of a cell 0 that knows no other cell. It reclaims no shards, so that a cell that exists after all
-    /// keeps its data.
+    /// Returns the configuration record with which cell 0 resumes when it knows of no other cell. It reclaims no shards, so that
+    /// any cell that it has forgotten keeps its data.
     /// </summary>
     public static ConfigurationRecord ResumeAlone(ConfigurationRecord record, Rules rules)
     {

@@ -1,5 +1,5 @@
-// Spreads a cell's map to the other cells (see "Exchanging the map" in docs/internals/cells.md). This is how the target of a move
-// learns of the seal and of the release, so a move finishes without the balancer and without cell 0.
+// Gossips the cluster map between cells (see "Exchanging the map" in docs/internals/cells.md). The target of a shard move thereby
+// learns when the source has stopped writing and when the copy is complete, without the balancer and without cell 0.
 //
 // Only committed maps are sent. Messages may be delayed, duplicated or lost. The class performs no I/O and reads no clock.
 using Firecloud.Protocol.Cluster;
@@ -82,7 +82,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
             return;
         if (update.IsResponse && _peers.TryGetValue(sender.Cell, out var peer))
             peer.OnConfirmed(update);
-        // The local record may be outdated, so a suspended cell receives only one that was read after its request.
+        // A nonce marks a request from a suspended cell, which needs a fresh map. Update reads it, as the local one may be stale.
         if (ReferenceEquals(merged, own.Map) && (update.IsResponse || update.Nonce == 0))
             Respond();
         else
@@ -99,7 +99,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
     private static ClusterMap? Merge(Placement own, Placement sender)
     {
         var (map, claimed) = (sender.Map, sender.Map.FindCell(sender.Cell)!.Configuration);
-        // If cell 0 forgets a cell that has not started, it can give the same number to other nodes.
+        // Ignore a sender that shares no member with the known cell of its number. Cell 0 can reuse a number after losing state.
         if (
             own.Map.FindCell(sender.Cell)?.Configuration is { } known
             && known.Epoch == claimed.Epoch
@@ -114,13 +114,13 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         return map.ClusterId != 0 && current.IsOfSameCluster(map) && HasSafeCounters(map) ? current.Merge(map) : null;
     }
 
-    // No cluster reaches these numbers. After a merge of such a map, the next change would overflow them.
+    // Returns false if a map has implausibly high epochs, revisions or cell IDs, which a later increment could overflow.
     private static bool HasSafeCounters(ClusterMap map) =>
         map.Balancer.Revision <= MaxCounter
         && map.Shards.All(shard => shard.LastEpoch <= MaxCounter)
         && map.Cells.All(cell => cell.Id <= int.MaxValue / 2 && cell.Configuration.Epoch <= MaxCounter);
 
-    // Every step of a suspended cell starts an epoch, so the responses for one step never count for another.
+    // The nonce includes the epoch, which each step of resuming a suspended cell raises, so that stale responses do not match.
     private ulong GetNonce(ConfigurationRecord record) =>
         record.Configuration.Placement.Status == PlacementStatus.Active ? 0 : (boot >> 1) + record.Configuration.Epoch;
 
@@ -191,7 +191,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         private ClusterMap? _own;
         private bool _hasNewResponse;
 
-        // The nonce that the cell must repeat, and the last such nonce that it has repeated.
+        // The nonce that the remote cell must echo. ConfirmedNonce is the last one that it echoed correctly.
         public ulong Nonce { get; private set; }
 
         public ulong ConfirmedNonce { get; private set; }
@@ -199,7 +199,7 @@ internal sealed class MapExchange(Reconfigurator reconfigurator, ulong boot, Rul
         // The newest map that the cell is known to have committed.
         public ClusterMap? Confirmed { get; private set; }
 
-        // True if the two cells have the same map. A response whose merge has failed is thereby requested again.
+        // True if both cells have the same map. It stays false if merging a response fails, so that the request is retried.
         public bool IsUpToDate { get; private set; }
 
         public long ChangedMs { get; private set; }

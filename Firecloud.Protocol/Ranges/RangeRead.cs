@@ -26,7 +26,7 @@ internal sealed class RangeRead(
     public const int MaxRecords = 4096;
     public const int MaxResponseBytes = 160 << 10;
 
-    // During a move, every key of a page can need a get. A round ends early, so that its gets cannot flood the other cell.
+    // Limits the single-key reads per round. While a shard moves, every key can need one, which would flood the other cell.
     public const int MaxGetsPerRound = 128;
     private const int MaxRounds = 16;
     private const int EntryOverheadBytes = 24;
@@ -52,7 +52,7 @@ internal sealed class RangeRead(
 
     public RangeOrder Order => new(request.IsReverse, request.InLeafOrder, shards);
 
-    /// <summary>Gets the operation that reads an undecided key.</summary>
+    /// <summary>Gets the operation that reads a key whose value the replicas' pages do not determine.</summary>
     public Operation KeyRead => field ??= Operation.Get with { ReturnsExpiry = true, MissingShards = request.MissingShards };
 
     /// <summary>

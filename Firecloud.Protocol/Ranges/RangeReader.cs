@@ -17,7 +17,7 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Ranges;
 
-/// <summary>A get that a range read needs in order to decide one key.</summary>
+/// <summary>A single-key read that a range read issues when the replicas' pages do not determine the key's value.</summary>
 /// <param name="Read">The range read.</param>
 /// <param name="Index">The position of the key in the read's latest round.</param>
 /// <param name="Key">The key to read.</param>
@@ -66,7 +66,7 @@ internal sealed class RangeReader(
     /// <summary>Gets the requests that the host must send to the members' replicas. The host clears the list.</summary>
     public List<(int Member, RangePageRequest Request)> PageRequests { get; } = [];
 
-    /// <summary>Gets the gets that the host must execute. The host clears the list.</summary>
+    /// <summary>Gets the single-key reads that the host must execute. The host clears the list.</summary>
     public List<RangeGet> Gets { get; } = [];
 
     /// <summary>Gets the responses that the host must send. The host clears the list.</summary>
@@ -229,7 +229,7 @@ internal sealed class RangeReader(
     private void Merge(RangeRead read, RangeRound round, long nowMs, long wallMs)
     {
         var merged = round.Merge();
-        // The records of a member that is behind or has recovered decide nothing. More pages then cost less than a get per key.
+        // If many keys lack a quorum, as when a replica lags, pages from the other members cost less than one get per key.
         var others = _usable - _suspected - round.Counted;
         if (round.Consulted.IsEmpty && !others.IsEmpty && merged.Keys.Count(key => !key.IsDecided) > MaxGetsBeforeConsulting)
         {

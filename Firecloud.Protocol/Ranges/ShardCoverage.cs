@@ -4,10 +4,10 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Ranges;
 
-/// <summary>Determines the shards of which the listings of some cells together contain every key.</summary>
+/// <summary>Checks that the cells' responses to a range read together cover every shard.</summary>
 internal static class ShardCoverage
 {
-    /// <summary>Returns the roles of a cell in one epoch, without the absent shards.</summary>
+    /// <summary>Returns the shards that a cell holds in a configuration, each with the cell's role for that shard.</summary>
     public static ShardClaim[] GetClaims(Configuration configuration) =>
         [
             .. Enumerable

@@ -25,7 +25,10 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
 
     internal Rules Rules { get; init; } = Rules.Protocol;
 
-    /// <summary>Gets the roles of the cell. A Read of a sealed shard serves a pull, so its value is never omitted.</summary>
+    /// <summary>
+    /// Gets the cell's shard placement. Reads of a shard that is moving away always include the value, because the target cell
+    /// copies it.
+    /// </summary>
     internal Placement? Placement { get; init; }
 
     /// <summary>

@@ -65,9 +65,9 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
     /// <param name="before">The metadata of the record that was replaced.</param>
     public void Add(Key key, Record record, RecordMetadata before = default)
     {
-        // A move rewrites every record without changing it. A lock from the previous cell is logged, because its transaction may
-        // still commit a value whose version dates from that cell. The watch's read waits for that decision. The record that
-        // replaces a lock is no copy either. A watch that started after the lock was logged depends on that entry.
+        // Skip the records that a shard move has merely copied, with two exceptions. A copied transaction lock is logged, because
+        // its transaction may still commit, and the watcher's read waits for that outcome. The record that replaces a lock is
+        // logged too, for watches that started after the lock was logged.
         var arrivalEpoch = _placement is { HasOtherCells: true } cell
             ? cell.GetArrivalEpoch(key.Shard(cell.Map.Shards.Count))
             : 0;

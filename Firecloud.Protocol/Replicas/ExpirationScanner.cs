@@ -45,7 +45,7 @@ internal sealed class ExpirationScanner(IRecordStore store, int maxKeys)
         _lastNew = GetEnd(fresh) ?? _lastNew;
         var repeated = store.GetExpiredKeys(untilMs, maxKeys - fresh.Count, _lastRepeated);
         _lastRepeated = fresh.Count + repeated.Count < maxKeys ? null : GetEnd(repeated) ?? _lastRepeated;
-        // The record of a sealed shard never changes, so it is reported only once.
+        // A shard that is moving to another cell is read-only here, so its expired keys are reported only once.
         return fresh.Count + repeated.Count == 0 ? [] : [.. repeated.Where(IsServed).Union(fresh)];
 
         bool IsServed(Key key) =>

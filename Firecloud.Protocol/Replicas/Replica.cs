@@ -17,7 +17,7 @@ namespace Firecloud.Protocol.Replicas;
 /// <summary>The replica of one member, which stores records and votes in quorums.</summary>
 internal sealed class Replica
 {
-    // Erasing a record can cost a seek on disk, during which requests wait. Large steps are therefore taken only without a vote.
+    // Erasing a record can cost a disk seek, which delays requests. Large batches are used only while the replica cannot vote.
     private const int ErasedKeysPerTick = 32;
     private const int ErasedKeysPerTickWithoutVote = 1024;
 
@@ -388,7 +388,7 @@ internal sealed class Replica
         StartErasing();
     }
 
-    // An arriving shard is normally empty, so the first step ends before the replica has to vote.
+    // Starts to erase the stale records of moved shards. An incoming shard normally has none, so voting is not delayed.
     private void StartErasing()
     {
         var cell = _configuration.Placement;

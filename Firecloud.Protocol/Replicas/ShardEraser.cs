@@ -30,7 +30,7 @@ internal sealed class ShardEraser(IRecordStore store, Placement placement, Rules
 
     public bool IsDone => _arrived.Count == 0 && _departed.Count == 0;
 
-    /// <summary>Continues the work.</summary>
+    /// <summary>Erases the next batch of obsolete records.</summary>
     /// <param name="maxKeys">The approximate maximum number of records to examine.</param>
     public void Run(int maxKeys)
     {

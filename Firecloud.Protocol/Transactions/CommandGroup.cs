@@ -14,19 +14,20 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     /// <summary>The number of commands or declared keys at which a transaction takes no further command.</summary>
     public const int MaxCommands = 1024;
 
-    // An evaluation takes no further command after this time, so that the locks do not become overdue.
+    // The time limit for evaluating a batch, so that its locks do not time out. The remaining commands run in the next batch.
     private const int MaxEvaluationMs = 50;
 
-    // The timeout of a large transaction is extended once for this many keys.
+    // A transaction gets one additional timeout period for each multiple of this many keys.
     private const int KeysPerTimeout = 4096;
 
     // A group on one key that keeps losing its compare-and-set locks the key instead, because locks are granted oldest first.
     private const int MaxOptimisticAttempts = 12;
 
-    // Each evaluation finds only one more key of a chain of references, so the host reads keys on demand after this many.
+    // If one key's value names the next key, each evaluation discovers only one more key. After this many evaluations, the host
+    // therefore reads undeclared keys on demand.
     private const int MaxEvaluationsWithoutHints = 3;
 
-    // The failure of a cell can use up the timeouts of two transactions before the commands of the other cells run.
+    // The queueing timeout multiplier for pipelines that span cells. One failed cell can make two transactions time out first.
     private const int TimeoutsAcrossCells = 3;
 
     private readonly List<Pipeline> _pipelines = [];
@@ -65,8 +66,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     /// <summary>Returns the phases. All pipelines have completed after the last one.</summary>
     /// <param name="finish">
     /// Receives the phases that remove the locks of a transaction. The host must submit the requests of the current phase before
-    /// it
-    /// returns, and run the others in the background.
+    /// it returns, and run the others in the background.
     /// </param>
     public IEnumerable<Phase> Run(Action<IEnumerator<Phase>> finish)
     {
@@ -196,7 +196,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         bool hasPhase;
         while ((hasPhase = phases.MoveNext()) && transaction.Result is null)
         {
-            // Without locks, the reads may keep failing their check. The commands need only their order, so fewer run together.
+            // Unlocked reads may keep failing validation. The commands need not be atomic together, so halve the batch.
             if (!first.MayLock && _batch.Count > 1 && transaction.Attempts > 1)
             {
                 _maxCommands = _batch.Count / 2;
@@ -225,14 +225,14 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             }
         }
         (_transaction, _result) = (transaction, transaction.Result!.Value);
-        // The locks keep later transactions on these keys from publishing first.
+        // Publish the Pub/Sub messages before unlocking, so that later transactions on these keys cannot publish first.
         if (_result is { Kind: not ResultKind.Refused } && Publishers.Any())
             yield return Phase.Publication;
         if (hasPhase)
             finish(phases);
     }
 
-    // Removes the commands that do not fit from the batch, which leaves them to the next transaction.
+    // Evaluates the batch in order. Commands that exceed the transaction's limits are left for the next transaction.
     private IEnumerable<Phase> Evaluate(IReadOnlyList<TransactionKey> keys)
     {
         Workspace.Reset(keys);
@@ -256,7 +256,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             if (command.IsDeferred || command.Abort is not null)
                 Workspace.Undo();
             (pipeline.IsDeferred, command.HasWrites) = (command.IsDeferred, Workspace.HasWrites);
-            // A script that has exceeded a limit must not delay its group again, unless a wrong guess may be the cause.
+            // Make the refusal final, so that retries skip the command, unless it ran on guessed values that may be wrong.
             if (command is { IsDeferred: false, Abort.Kind: ResultKind.Refused } && !Workspace.HasGuesses)
                 command.Result = command.Abort;
         }
@@ -273,7 +273,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         if (result.Kind == ResultKind.Refused)
         {
             _pipelines.ForEach(pipeline => pipeline.IsDeferred = false);
-            // A cell that has just failed can leave too little time for the others. Its keys are refused quickly from now on.
+            // Retry once, because a newly failed cell may have used up the timeout. Requests to that cell now fail fast.
             if (result.Reason == RefusalCode.TimedOut && _batch[0].Pipeline.SpansCells && !_hasTimedOut)
             {
                 _hasTimedOut = true;

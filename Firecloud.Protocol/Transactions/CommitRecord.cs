@@ -2,7 +2,10 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>The value of a commit slot after a commit. It holds all writes, so that any node can apply them.</summary>
+/// <summary>
+/// The record that a transaction commits by writing it to a reserved key, its commit slot. The record holds all writes, so that
+/// any node can apply them.
+/// </summary>
 /// <param name="Attempt">The <see cref="TransactionId.Attempt"/> that has committed.</param>
 /// <param name="Writes">The new states of the written keys.</param>
 /// <param name="Backups">The list of running backups that the transaction read, or null if no backup was running.</param>
@@ -27,8 +30,8 @@ internal sealed record CommitRecord(ulong Attempt, IReadOnlyList<TransactionWrit
     public ulong JournalId { get; init; }
 
     /// <summary>
-    /// Gets the attempt whose outcome this one follows, with its slot version. If it is not null, the record is only prepared,
-    /// and its writes must not be applied.
+    /// Gets the ID and commit slot version of the leader, the part of a cross-cell transaction that decides the outcome. If it is
+    /// not null, this record is only prepared, and its writes must not be applied.
     /// </summary>
     public (TransactionId Id, RecordVersion SlotVersion)? Leader { get; init; }
 

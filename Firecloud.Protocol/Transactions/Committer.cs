@@ -11,7 +11,8 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="parts">The parts of the current attempt.</param>
 internal sealed class Committer(Transaction transaction, TransactionContext context, List<TransactionPart> parts)
 {
-    // The limit for the leader's commit, and again for its fence. The other parts must commit before their owners abort them.
+    // The timeout for the leader's commit, and for determining its outcome. Together they must stay below LeaderGraceMs, after
+    // which shard owners may abort the prepared followers.
     private const int LeaderTimeoutMs = SlotFence.LeaderGraceMs * 2 / 5;
 
     private TransactionRules Rules => context.Rules.Transactions;
@@ -190,7 +191,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
         List<(Key, Operation)> requests = [];
         foreach (var part in parts)
         {
-            // The locks must stay while a commit may still arrive. The owners resolve them.
+            // Keep the locks if the outcome is unknown, because the commit may still arrive. LockResolver removes them later.
             if (part.Lock is null || part.Outcome == ResultKind.Unknown)
                 continue;
             var commit = part.Outcome == ResultKind.Done ? part.Proposal : null;

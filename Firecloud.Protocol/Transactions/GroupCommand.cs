@@ -15,8 +15,8 @@ internal class GroupCommand
     public List<KeyUse> Keys { get; } = [];
 
     /// <summary>
-    /// Gets or sets a name that stands for the command's undeclared keys in the <see cref="GroupQueue"/>, or null if the command
-    /// is expected to have none. The name affects only performance.
+    /// Gets or sets a placeholder for the keys that the command uses without declaring them, or null if none are expected. The
+    /// <see cref="GroupQueue"/> treats commands with the same placeholder as conflicting, which affects only performance.
     /// </summary>
     public Key? UndeclaredKeys { get; set; }
 

@@ -20,8 +20,8 @@ internal readonly record struct OverdueLock(Key Key, TransactionLock Lock, ushor
 /// <param name="rules">The protocol's safety rules.</param>
 internal sealed class LockResolver(Gateway gateway, TransactionCounters counters, Rules rules)
 {
-    // One principal can fill only its own part of the table, so its locks cannot keep other locks from being resolved. It has a
-    // part for each cell, because the fences of the slots in a failed cell stay pending for seconds.
+    // Pending resolutions are limited per principal, so that one principal cannot starve the others. The limit also applies per
+    // cell, because requests to a failed cell stay pending for seconds.
     private const int MaxPendingPerPrincipal = 1024;
     private const int MaxPending = 8 * MaxPendingPerPrincipal;
     private const int TimeoutMs = 5000;
@@ -69,8 +69,8 @@ internal sealed class LockResolver(Gateway gateway, TransactionCounters counters
         if (!fence.IsDone)
             yield break;
         counters.Resolved++;
-        // Only the overdue keys are finished. A client could otherwise make one lock cost the node a request for every key that
-        // it has listed in its slot.
+        // Apply the commit only to the keys whose locks have timed out. Otherwise, a malicious client could make one lock trigger
+        // a request for every key in its commit record.
         var writes = fence.Commit?.Writes.Where(write => keys.Contains(write.Key)).DistinctBy(write => write.Key) ?? [];
         yield return CommitRecord.CreateFinish(held.Id, keys, new CommitRecord(held.Id.Attempt, [.. writes], null), TimeoutMs);
     }

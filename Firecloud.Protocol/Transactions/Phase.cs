@@ -41,7 +41,7 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
     /// <summary>Gets a value indicating whether every operation was executed.</summary>
     public bool IsDone => Array.TrueForAll(Results, result => result.Kind == ResultKind.Done);
 
-    /// <summary>Creates the phase after which a write can no longer take effect, if the phase is done.</summary>
+    /// <summary>Creates a phase that fences a write with an unknown outcome, so that it cannot take effect later.</summary>
     public static Phase CreateFence(UnknownWrite write, long timeoutMs) =>
         new([(write.Key, Operation.Fence)], timeoutMs) { Fences = write };
 

@@ -20,7 +20,10 @@ internal abstract class Pipeline(IReadOnlyList<GroupCommand> commands, long prio
     /// <summary>Gets the number of commands at the start of the pipeline that have a result.</summary>
     public int CompletedCount { get; internal set; }
 
-    /// <summary>Gets the write that the connection must fence before it runs another command, or null.</summary>
+    /// <summary>
+    /// Gets a write with an unknown outcome, or null. Before its next command, the connection must fence this write so that it
+    /// cannot take effect later.
+    /// </summary>
     public UnknownWrite? WriteToFence { get; internal set; }
 
     /// <summary>Gets or sets the time of the submission, on the monotonic clock in milliseconds.</summary>

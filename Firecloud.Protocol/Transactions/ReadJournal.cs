@@ -9,7 +9,7 @@ namespace Firecloud.Protocol.Transactions;
 /// </summary>
 internal static class ReadJournal
 {
-    /// <summary>Returns the puts that store the states in new slots, as commits that match no lock.</summary>
+    /// <summary>Returns the puts that save the values read as commit records, which only backups use.</summary>
     /// <param name="context">The context of the transaction.</param>
     /// <param name="keys">The keys that the transaction has read and left unchanged.</param>
     /// <param name="part">The part of the transaction that has read the keys.</param>

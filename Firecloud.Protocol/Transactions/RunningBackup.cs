@@ -2,19 +2,19 @@ using System.Buffers.Binary;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>Specifies how a backup uses the commits that have read this state. A backup passes the states in order.</summary>
+/// <summary>The successive states of a backup. The state that a transaction reads determines how it is backed up.</summary>
 internal enum BackupState : byte
 {
-    /// <summary>Other shards may not list the backup yet. A commit counts only where it follows a recorded one.</summary>
+    /// <summary>The backup is being announced to the shards. A write is journaled only if its key is already journaled.</summary>
     Starting = 1,
 
-    /// <summary>The backup contains the commit.</summary>
+    /// <summary>All writes of a committed transaction are added to the backup's journal.</summary>
     Recording = 2,
 
-    /// <summary>Other shards may still be recording. A commit counts only if it precedes a recorded one.</summary>
+    /// <summary>The key scan has ended. A transaction is journaled only if a journaled transaction depends on it.</summary>
     Stopping = 3,
 
-    /// <summary>The backup ignores the commit, and reads the earlier ones.</summary>
+    /// <summary>The backup is building its journal from earlier commits, and ignores new transactions.</summary>
     Collecting = 4,
 }
 
@@ -30,7 +30,7 @@ internal readonly record struct RunningBackup(Guid Id, BackupState State, long E
     private const int AttemptOffset = ExpiryOffset + sizeof(long);
     private const int EntryBytes = AttemptOffset + sizeof(int);
 
-    /// <summary>Gets a value indicating whether the backup may need a commit that has read this entry.</summary>
+    /// <summary>Gets a value indicating whether the backup may need the transactions that commit in this state.</summary>
     public bool IsJournaling => State is BackupState.Starting or BackupState.Recording or BackupState.Stopping;
 
     /// <summary>Decodes a list of backups. The result is empty if the value is null or invalid.</summary>

@@ -31,8 +31,8 @@ internal static class SlotCleaner
             yield return finish;
             if (!finish.IsDone)
             {
-                // A node refuses a Finish whose value exceeds its limit. A get completes only after the owner has resolved the
-                // lock. An invalid key cannot be locked, so it must not keep the slot forever.
+                // A node may refuse to apply a write, for example an oversized one. Read such keys instead, because a get waits
+                // until the key is unlocked. BadRequest counts as success, because an invalid key cannot be locked.
                 var unfinished = finish.Requests.Where((_, i) => finish.Results[i].Kind != ResultKind.Done);
                 var gets = new Phase([.. unfinished.Select(request => (request.Key, Operation.Get))], TimeoutMs);
                 yield return gets;

@@ -4,8 +4,8 @@ using Firecloud.Protocol.Safety;
 namespace Firecloud.Protocol.Transactions;
 
 /// <summary>
-/// Aborts the attempt that uses a commit slot unless it has committed, and then reads the slot. A prepared attempt receives the
-/// outcome of its leader.
+/// Makes the outcome of a transaction attempt final: overwrites its commit slot unless it has committed, and reads the result. A
+/// prepared part of a cross-cell transaction adopts the outcome of the deciding part, its leader.
 /// </summary>
 /// <param name="id">The attempt.</param>
 /// <param name="version">The version that the slot must have for the attempt to commit.</param>
@@ -13,7 +13,9 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="getTimeoutMs">Returns the timeout of the next phase, in milliseconds.</param>
 internal sealed class SlotFence(TransactionId id, RecordVersion version, TransactionRules rules, Func<long> getTimeoutMs)
 {
-    /// <summary>The age of a lock from which its owner aborts a prepared attempt whose leader is unavailable.</summary>
+    /// <summary>
+    /// The lock age after which a shard owner aborts a prepared attempt if the deciding commit slot is unreachable.
+    /// </summary>
     public const int LeaderGraceMs = 2500;
 
     private const int LeaderTimeoutMs = 500;

@@ -211,7 +211,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
         part.Lock = new TransactionLock(new TransactionId(slot.Name, slot.LastAttempt), slot.Version, priority, lockTimeoutMs);
     }
 
-    // The added keys were derived from values that may have changed, so only the key to wait for is kept.
+    // Drops the keys that the evaluation added, because they came from possibly stale values. The key whose lock blocked the
+    // attempt is kept, so that the retry waits for it.
     private void PrepareRetry()
     {
         _keys.RemoveRange(keys.Length, _keys.Count - keys.Length);
@@ -256,8 +257,8 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             OnChecked(all, check);
             OnBackupListsRead(lists, check.Results.AsSpan(all.Length));
         }
-        // A backup prefers this commit to the values that it scans. No key may therefore have been written before the
-        // backup started, which the first check cannot show because it ran concurrently with the read of the backups.
+        // If a backup is running, validate again. This commit overrides the values that the backup scans, so no key may have been
+        // overwritten before the backup started. The first check raced with reading the backup list and cannot prove that.
         if (HasFailed || _parts.TrueForAll(part => part.Backups is null))
             yield break;
         var recheck = CreateCheck(all, []);
@@ -374,7 +375,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     internal void OnSlotWritten(TransactionPart part, in OperationResult result) =>
         (part.Slot!.Version, part.Slot.WrittenMs, part.ReusesSlot) = (result.Version, context.NowMs, true);
 
-    // Another node has probably changed a slot, because the attempt held its locks for too long.
+    // Handles a probable lock timeout. The aborting node overwrites the commit slots, so retry with others and a longer timeout.
     internal void OnAbortedByOwner()
     {
         _parts.ForEach(part => part.ReusesSlot = false);

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Transactions;
 
-/// <summary>A commit slot, which one transaction uses at a time.</summary>
+/// <summary>A reserved key to which a transaction writes its commit record. One transaction uses it at a time.</summary>
 /// <param name="name">The name of the slot, which consists of a shard hash and 96 random bits.</param>
 internal sealed class CommitSlot(UInt128 name)
 {
@@ -38,7 +38,7 @@ internal sealed class TransactionContext(
 
     private const int AnyShard = -1;
 
-    // With several cells, a slot serves only the keys of its own shard, because no move can separate it from them.
+    // With several cells, commit slots are pooled per shard, so that a slot always moves between cells together with its keys.
     private readonly ConcurrentDictionary<int, ConcurrentStack<CommitSlot>> _idleSlotsByShard = new();
 
     public Rules Rules { get; init; } = Rules.Protocol;
@@ -60,7 +60,7 @@ internal sealed class TransactionContext(
     /// <summary>Returns a random number that other clients cannot predict.</summary>
     public ulong CreateJournalId() => (ulong)createRandom();
 
-    /// <summary>Returns the list of running backups in the shard of a key. Call it only after a node has responded.</summary>
+    /// <summary>Returns the key that lists the running backups of a key's shard. The cluster map must already be known.</summary>
     public Key GetBackupList(Key key) => TransactionKeys.ForBackupList(key.Shard(getMap()!.Shards.Count));
 
     /// <summary>Returns an idle or a new slot that is available whenever all of the given keys are.</summary>

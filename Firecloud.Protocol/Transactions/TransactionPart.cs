@@ -45,7 +45,7 @@ internal sealed class TransactionPart(int id)
         var best = Keys.Min(GetRank);
         return [.. Keys.Where(key => GetRank(key) == best).Select(key => key.Key)];
 
-        // A new key in a moving shard needs both cells of the move.
+        // Prefer this part's cell, then writable keys, then shards that are not moving, because those depend on only one cell.
         (bool, bool, bool) GetRank(TransactionKey key) =>
             (map.Locate(key.Key).Cell != id, !key.MayWrite, map.Locate(key.Key).Source is not null);
     }

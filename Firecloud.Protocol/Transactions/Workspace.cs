@@ -11,10 +11,10 @@ namespace Firecloud.Protocol.Transactions;
 /// <param name="payer">The pipeline that is charged for the values that are read.</param>
 internal sealed class Workspace(TransactionContext context, Pipeline payer)
 {
-    // A smaller value is kept even if no command needs it, because a running backup may.
+    // Values that no command needs are discarded from this size up. Smaller ones are kept, because a backup may need them.
     private const int MinDiscardedBytes = 256;
 
-    // Evaluations with wrong guesses leave unused keys behind.
+    // Higher than the transaction's key limit, because a discarded speculative evaluation can acquire keys that go unused.
     private const int MaxAcquiredKeys = 4 * Transaction.MaxKeys;
 
     private readonly Dictionary<Key, Entry> _entries = [];
@@ -68,7 +68,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer)
 
     internal bool HasGuesses => _guesses.Count > 0;
 
-    /// <summary>Gets a value indicating whether the evaluation depends on an absent key not having existed in between.</summary>
+    /// <summary>Gets a value indicating whether a WATCH condition was checked on a key that does not exist.</summary>
     internal bool WatchesAbsentKey { get; private set; }
 
     /// <summary>Gets a value indicating whether the current command has written a key.</summary>
@@ -77,7 +77,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer)
     /// <summary>Returns true if the key has been declared or guessed.</summary>
     public bool Contains(Key key) => _entries.ContainsKey(key);
 
-    /// <summary>Adds an unknown key with the result of a Peek as its guessed state. Any other result means absent.</summary>
+    /// <summary>
+    /// Adds an undeclared key, whose state is assumed to match an unlocked read, or to be absent if that failed.
+    /// </summary>
     public void Guess(Key key, in OperationResult hint)
     {
         var entry = _entries[key] = new Entry(key) { NeedsValue = true, Part = _part };
@@ -153,7 +155,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer)
         return keys;
     }
 
-    /// <summary>Charges a value that has been read, or replaces it with an empty one.</summary>
+    /// <summary>
+    /// Counts a read value against the memory limit. Drops the value if it is large and unneeded, or does not fit.
+    /// </summary>
     internal OperationResult Filter(Key key, OperationResult result)
     {
         if (!result.ValueKnown || !_entries.TryGetValue(key, out var entry))

@@ -20,7 +20,7 @@ internal static class JsonResponses
         context.Response.StatusCode = statusCode;
         context.Response.ContentType = "application/json";
         context.Response.ContentLength = body.Length;
-        // The size is known now. The caller still holds the data, which is no larger than its JSON form.
+        // Shrink the memory reservation to the JSON body plus the caller's source data, which is no larger than the body.
         context.Features.Get<RequestAccount>()?.ReduceTo(2L * body.Length);
         return SendAsync(context, body, context.RequestAborted);
     }

@@ -207,7 +207,7 @@ internal sealed class KeyEndpoints
         var store = GetStore(context);
         for (var attempt = 0; attempt < MaxConditionalAttempts; attempt++)
         {
-            // A required version is tried without a read. If the write fails, the next attempt reads the state for the response.
+            // If the request names one version, the first attempt skips the read. A retry reads the key's current version.
             var version =
                 attempt == 0 && preconditions.RequiredVersion is { } required
                     ? required

@@ -27,8 +27,8 @@ internal sealed class Preconditions
         _isWrite = WebAccess.ChangesState(request);
         _ifMatch = ParseTags(HeaderNames.IfMatch, headers.IfMatch);
         _ifNoneMatch = ParseTags(HeaderNames.IfNoneMatch, headers.IfNoneMatch);
-        // A date is superseded by the corresponding entity tag condition. Otherwise, a read ignores the date, but a write is
-        // refused, because the client relies on a condition that cannot be checked.
+        // Date preconditions cannot be checked. They are ignored on reads and if the corresponding ETag header is present.
+        // Otherwise, the write is refused, because the client relies on the condition.
         var unsupported =
             _ifMatch is null && headers.IfUnmodifiedSince.Count > 0 ? HeaderNames.IfUnmodifiedSince
             : _ifNoneMatch is null && headers.IfModifiedSince.Count > 0 ? HeaderNames.IfModifiedSince

@@ -68,8 +68,8 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
     /// <summary>Records that a request has its own audit entry, so that its denial is not logged a second time.</summary>
     public static void MarkAudited(HttpContext context) => context.Items[typeof(AuditLog)] = null;
 
-    // A foreign page cannot read a response, but it can tell a download from an error page. Browsers send Sec-Fetch-Site only
-    // over TLS and to localhost. Elsewhere, every navigation is suspect, and Upgrade-Insecure-Requests identifies it.
+    // Detects cross-origin requests, with which a web page could probe whether a key exists. Browsers send Sec-Fetch-Site only
+    // over TLS and to localhost. Elsewhere, every navigation (marked by Upgrade-Insecure-Requests) counts as cross-origin.
     private static bool MayBeFromForeignPage(IHeaderDictionary headers) =>
         headers["Sec-Fetch-Site"] is [var site, ..]
             ? site is not ("same-origin" or "none")

@@ -20,7 +20,7 @@ internal static class WebListener
     // The input that is buffered for each connection. The request line and the headers must fit.
     private const int ReadBufferBytes = 64 << 10;
 
-    // With the smallest output buffer, a request ends only when the socket has its response, which an eviction would discard.
+    // A minimal buffer keeps a request active until its response reaches the socket, so closing an idle connection loses nothing.
     private const int WriteBufferBytes = 2;
     private static readonly MinDataRate MinTransferRate = new(bytesPerSecond: 10_000, gracePeriod: TimeSpan.FromSeconds(5));
     private static readonly TimeSpan HandshakeTimeout = TimeSpan.FromSeconds(10);

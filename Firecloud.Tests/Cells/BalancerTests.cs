@@ -31,7 +31,7 @@ public sealed class BalancerTests
     }
 
     [Fact]
-    public void Balancer_promises_no_replacement_when_there_is_no_spare()
+    public void Balancer_reports_that_a_failed_member_cannot_be_replaced_when_there_is_no_spare()
     {
         Fail("c0:2");
 
@@ -41,7 +41,7 @@ public sealed class BalancerTests
     [Theory]
     [InlineData(true, false)]
     [InlineData(false, true)]
-    public void Member_is_kept_when_only_one_detector_misses_it(bool byCell, bool byAkka)
+    public void Member_is_not_replaced_when_only_one_failure_detector_reports_it_unreachable(bool byCell, bool byAkka)
     {
         AddSpare("s:1");
         _missedByCell.UnionWith(byCell ? ["c0:2"] : []);

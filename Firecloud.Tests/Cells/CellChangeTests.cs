@@ -30,7 +30,7 @@ public sealed class CellChangeTests
     }
 
     [Fact]
-    public void Commands_change_their_entries_of_the_map()
+    public void SetBalancer_Drain_and_Move_commands_update_the_cluster_map()
     {
         var pause = new CellRequest(CellCommand.SetBalancer) { Mode = BalancerMode.Paused };
 

@@ -90,7 +90,7 @@ public sealed class CellLossTests
     }
 
     [Fact]
-    public async Task Addition_needs_the_declared_ID_which_keeps_an_empty_cell_0_from_serving_alone()
+    public async Task Cluster_ID_setting_is_required_to_add_a_cell_and_stops_cell_0_from_serving_after_data_loss()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [2, 1]);
         var add = new CellRequest(CellCommand.Add) { Members = SampleMaps.GetMembers(1) };
@@ -144,7 +144,7 @@ public sealed class CellLossTests
     }
 
     [Fact]
-    public void Restore_is_refused_on_stores_that_were_given_up()
+    public void Restore_is_refused_when_a_newer_incarnation_of_the_cell_has_superseded_its_stores()
     {
         var map = SampleMaps.CreateMap();
         var returned = MapChange.Apply(map.ToRecord(0), map.With(map.Cells[0] with { Incarnation = 2000 }));

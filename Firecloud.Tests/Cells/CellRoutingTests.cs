@@ -54,7 +54,7 @@ public sealed class CellRoutingTests
     }
 
     [Fact]
-    public void First_attempt_has_a_floor_that_covers_the_purge_watermark_of_the_arrival()
+    public void Gateway_uses_the_purge_watermark_of_a_moved_shard_as_the_version_floor_of_a_new_request()
     {
         Confirm(CreateSealedMap().Release(source: 0));
 
@@ -133,7 +133,7 @@ public sealed class CellRoutingTests
     }
 
     [Fact]
-    public void Slow_cell_leaves_the_window_and_a_share_of_the_pending_limit_to_other_cells()
+    public void Gateway_still_sends_to_other_cells_when_a_slow_cell_reaches_its_pending_request_limit()
     {
         Confirm(CreateSealedMap());
         PendingCall[] calls = [.. Enumerable.Range(0, GatewayHarness.Limits.MaxPending + 1).Select(_ => Submit(MovedKey))];
@@ -162,7 +162,7 @@ public sealed class CellRoutingTests
     }
 
     [Fact]
-    public void Node_without_the_map_is_contradicted_only_while_another_cell_responds()
+    public void CellLinks_distrusts_a_reply_without_a_cluster_map_only_while_another_cell_is_reachable()
     {
         var recreated = CreateConfiguration(0, placement: null);
         Assert.False(_links.IsContradictedByOtherCell(recreated));

@@ -75,7 +75,7 @@ public sealed class CellWatchTests
     }
 
     [Fact]
-    public void Coverage_that_started_without_a_cell_has_no_token_and_needs_another_full_read()
+    public void WatchCoverage_has_no_resume_token_while_a_cell_has_a_stale_map_and_then_requires_a_full_read()
     {
         var coverage = new WatchCoverage(null, Sealed, []) { OnlyChanges = true };
         coverage.OnResponse(0, Fingerprint(Sealed, 0), hasGap: true);

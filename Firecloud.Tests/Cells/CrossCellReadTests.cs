@@ -41,7 +41,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
     }
 
     [Fact]
-    public async Task Backup_applies_its_journal_and_restore_raises_both_cells_while_a_move_is_unfinished()
+    public async Task Backup_includes_concurrent_transactions_and_can_be_restored_during_a_shard_move()
     {
         var cluster = shared.Cluster;
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(6));

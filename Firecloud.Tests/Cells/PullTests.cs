@@ -215,7 +215,7 @@ public sealed class PullTests
     [Theory]
     [InlineData(1, false)]
     [InlineData(2, true)]
-    public void Lost_target_keeps_a_pulled_record_unless_the_backup_is_newer(uint savedEpoch, bool isReplaced)
+    public void Restore_during_a_move_keeps_the_source_record_unless_the_backup_is_newer(uint savedEpoch, bool isReplaced)
     {
         var map = CreateSealedMap();
         var placement = new Placement(1, map.With(map.Cells[1] with { Incarnation = 5 })) { AwaitsRestore = true };

@@ -101,7 +101,7 @@ public sealed class InformationLeakTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Status_has_counts_of_keys_and_requests_only_for_users_without_prefixes()
+    public async Task Status_hides_key_and_request_counts_from_users_restricted_to_key_prefixes()
     {
         using var http = await CreateHttpClientAsync();
         await using var app = await LogInAsync("clients");
@@ -126,7 +126,7 @@ public sealed class InformationLeakTests : IAsyncLifetime
     [Theory]
     [InlineData("/metrics")]
     [InlineData("/METRICS/")]
-    public async Task Metrics_are_refused_to_a_user_with_key_prefixes(string path)
+    public async Task Metrics_endpoint_returns_403_to_a_user_restricted_to_key_prefixes(string path)
     {
         using var http = await CreateHttpClientAsync();
         using var response = await http.GetAsync(path);
@@ -135,7 +135,7 @@ public sealed class InformationLeakTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Status_has_the_size_of_the_store_only_for_users_without_prefixes()
+    public async Task StatusFilter_hides_the_store_size_from_users_restricted_to_key_prefixes()
     {
         var store = new StoreStatus("memory", null, 1, false, []) { SizeBytes = 2, PendingCompactionBytes = 3 };
         var status = await _cluster.Node(0).StatusAsync(Timeout) with { Store = store };
@@ -205,7 +205,7 @@ public sealed class InformationLeakTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Foreign_page_gets_the_same_response_whether_or_not_a_key_exists()
+    public async Task Cross_origin_request_gets_403_whether_or_not_the_key_exists()
     {
         using var http = await CreateHttpClientAsync();
         await _cluster.PutAsync(0, "app:1", "v");

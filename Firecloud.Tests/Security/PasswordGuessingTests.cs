@@ -27,7 +27,7 @@ public sealed class PasswordGuessingTests
     [Theory]
     [InlineData("admin")]
     [InlineData("reader")]
-    public async Task Right_guess_is_indistinguishable_while_its_address_is_throttled(string earlierLogin)
+    public async Task Correct_password_fails_like_a_wrong_one_while_the_client_address_is_throttled(string earlierLogin)
     {
         Assert.NotNull((await LogInAsync("admin", Password, host: 2)).User);
         Assert.NotNull((await LogInAsync(earlierLogin, Password)).User);

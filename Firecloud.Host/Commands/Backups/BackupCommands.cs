@@ -104,7 +104,7 @@ internal static class BackupCommands
         }
         if (keep is { } count)
             BackupDirectory.Prune(summary, count, Printer.PrintError, cancellationToken);
-        // The time is stored last, so that a backup that is damaged or was not delivered does not silence the alert.
+        // Record the backup time last, so that a corrupt or undelivered backup does not silence the backup age alert.
         if (await FirecloudBackup.RecordAsync(client, summary) is { Kind: not ResultKind.Done } failure)
             Printer.PrintError($"The backup is complete, but the metrics may not show it. {failure.Message}");
         return summary;

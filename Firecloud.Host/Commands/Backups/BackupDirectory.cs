@@ -34,7 +34,7 @@ internal static class BackupDirectory
     public static string ResolveFile(string path) =>
         Directory.Exists(path) && Directory.GetFiles(path, "*.backup", new EnumerationOptions()) is [var only] ? only : path;
 
-    /// <summary>Deletes the backups of a cluster that precede a number of intact ones.</summary>
+    /// <summary>Deletes a cluster's old backups, and keeps the newest <paramref name="keep"/> intact ones.</summary>
     /// <param name="newest">The backup that was just written.</param>
     /// <param name="keep">The number of intact backups to keep, including <paramref name="newest"/>.</param>
     /// <param name="warn">Receives a message for each file that cannot be read or deleted.</param>
@@ -44,7 +44,7 @@ internal static class BackupDirectory
     {
         var (newFile, clusterId) = (new FileInfo(newest.File), newest.Header.ClusterId);
         FirecloudBackup.Verify(newest.File, progress: null, cancellationToken);
-        // The new name must be durable before the first deletion is.
+        // Sync the directory first, so that a crash cannot persist the deletions but lose the new backup.
         StoreDirectory.SyncDirectory(newFile.DirectoryName!);
         // Consider only backups older than the new one, so that concurrent runs cannot delete each other's and leave none.
         var older = newFile

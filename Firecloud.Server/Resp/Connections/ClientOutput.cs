@@ -26,7 +26,7 @@ internal sealed class ClientOutput(
     // at a time could hold max-output bytes indefinitely.
     private const long MinProgressBytes = 64 * 1024;
 
-    // A client that reads while it sends rarely blocks a flush for this long, so TCP flow control still slows it down.
+    // How long a flush must stall before more input is buffered. During shorter stalls, TCP flow control throttles the client.
     private static readonly TimeSpan ReadAheadDelay = TimeSpan.FromMilliseconds(100);
 
     private long _unflushedBytes;
@@ -70,14 +70,14 @@ internal sealed class ClientOutput(
             ? input.RunWhileReadingAsync(token => WaitWhileClientReadsAsync(flush, token))
             : ReadAheadIfStalledAsync(WaitWhileClientReadsAsync(flush, evicted));
 
-    // Synchronous clients send a whole pipeline before they read any response, so both sides would wait for each other.
+    // Buffers input while a flush is stalled. Otherwise, a client that sends a whole pipeline before reading would deadlock.
     private async Task<FlushResult> ReadAheadIfStalledAsync(Task<FlushResult> flush)
     {
         await ((Task)flush).WaitAsync(ReadAheadDelay).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         return await input.ReadAheadDuringAsync(flush, TryBufferInput, stopped: null);
     }
 
-    // This input has no reservation, so it may use only memory that is far from causing an eviction.
+    // No memory is reserved for read-ahead input, so buffer it only while the server is far below its memory limit.
     private bool TryBufferInput(long bytes) =>
         reader.Charge(bytes)
         && bytes < connection.Server.Settings.MaxQueryBytes

@@ -23,7 +23,7 @@ namespace Firecloud.Server.Resp.Connections;
 /// <summary>Serves one Redis protocol client connection.</summary>
 internal sealed class RespConnection : IClientContext
 {
-    // The end of the input does not show whether the client has gone or still reads, so long reads continue for this time.
+    // How long slow read commands continue after the input ends. The client may have half-closed and still await responses.
     private static readonly TimeSpan ReadGracePeriod = TimeSpan.FromSeconds(1);
 
     private readonly RespServer _server;
@@ -295,7 +295,9 @@ internal sealed class RespConnection : IClientContext
         Server.Counters.CountCommands(_reader.Commands.Count);
     }
 
-    /// <summary>Continues on the thread pool if this thread serves other clients, which would wait for a long step.</summary>
+    /// <summary>
+    /// Moves from a shared event loop thread to the thread pool, so that slow work does not block other clients.
+    /// </summary>
     public static ConfiguredTaskAwaitable LeaveEventLoop(StepCost cost = StepCost.Normal) =>
         Task.CompletedTask.ConfigureAwait(
             cost != StepCost.Negligible && InlineWorkQueue.IsInlineThread

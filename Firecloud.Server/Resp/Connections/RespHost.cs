@@ -45,7 +45,7 @@ internal static class RespHost
                 (sockets.UnsafePreferInlineScheduling, sockets.WaitForDataBeforeAllocatingBuffer) = (true, false);
                 (sockets.MaxReadBufferSize, sockets.MaxWriteBufferSize) = (readAheadBytes, ClientOverhead.WriteBufferBytes);
             });
-        // Kestrel uses the transport that is registered last. A TLS handshake would delay all clients of an event loop.
+        // Override Kestrel's socket transport, except with TLS, whose handshakes would delay all clients of an event loop.
         if (Epoll.IsSupported && !usesTls)
             builder.Services.AddSingleton<IConnectionListenerFactory>(new EventLoopTransport(readAheadBytes));
         builder

@@ -66,7 +66,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
             );
         }
         (MaxClients, Limiter) = (limits.Clients, new ConnectionLimiter(limits));
-        // Large commands beyond a few windows would only wait in the gateway, where each garbage collection must copy them.
+        // Cap the pool at 16 MiB. More large commands would only queue in the gateway and lengthen garbage collections.
         InputReservations = Reservation.CreatePool(Math.Min(settings.MemoryBytes / 4, 16 << 20), Time);
         CommandReservations = Reservation.CreatePool(4L * settings.MaxPipeline, Time);
         _tls = tls;

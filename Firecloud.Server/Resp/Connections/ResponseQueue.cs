@@ -69,7 +69,7 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
             CommandAudit.Log(call, RespErrors.ConnectionClosedInFlight);
     }
 
-    /// <summary>Frees the capacity that a long pipeline or transaction has left behind.</summary>
+    /// <summary>Shrinks the queues that grew during a long pipeline or transaction.</summary>
     public void Trim()
     {
         foreach (var queue in (ReadOnlySpan<Queue<CommandCall>>)[_calls, _elements])

@@ -318,7 +318,7 @@ internal sealed class LuaInterpreter : IDisposable
         return block == 0 ? Marshal.AllocHGlobal((nint)newSize) : Marshal.ReAllocHGlobal(block, (nint)newSize);
     }
 
-    // After a refusal, only the repetition of the refused request can succeed.
+    // After an allocation is refused, only Lua's retry of the same size, which follows a garbage collection, may succeed.
     private bool MayGrow(nuint newSize, long growth)
     {
         if (_refusedSize != 0 && _refusedSize != newSize)
@@ -327,8 +327,8 @@ internal sealed class LuaInterpreter : IDisposable
         return _refusedSize == 0;
     }
 
-    // A hash part is a block without a type that holds a power of two of entries. A string buffer can have the same size, but it
-    // directly follows the userdata that owns it.
+    // Detects the allocation of an oversized Lua hash table: an untyped block whose entry count is a power of two. A string
+    // buffer can have the same size, but is allocated directly after the userdata that owns it.
     private bool IsOversizedHashPart(LuaType type, nuint size) =>
         size > MaxHashEntries * HashEntryBytes
         && type == LuaType.Nil
