@@ -22,7 +22,7 @@ internal sealed class TransactionCall(StoreOperations store, CancellationToken c
     private readonly Activity? _activity = ClientTelemetry.StartActivity(Name);
     private OperationKind _kind = OperationKind.Get;
 
-    // The result of the last step if it failed. The reads of a function can set it concurrently.
+    // The failure of the last step, or null. It is volatile because the caller's transaction delegate may run concurrent reads.
     private volatile Failure? _failure;
 
     private TimeSpan Remaining => store.Timeout - Stopwatch.GetElapsedTime(_startedAt);

@@ -118,7 +118,7 @@ internal sealed class UserRegistry
             return Throttled();
         if (FindCached(digest) is { } cached)
             return new LoginResult(cached, null, WasVerified: true);
-        // A wrong password may become right when the users are reloaded.
+        // Failures are cached per version of the user list, because a reload can make a rejected password valid.
         var attempt = $"{version} {digest}";
         lock (_lock)
         {

@@ -77,7 +77,7 @@ internal sealed class RespServer : ServerContext, IAsyncDisposable
     /// <summary>Gets the limiter for authenticated and unauthenticated connections.</summary>
     public ConnectionLimiter Limiter { get; }
 
-    /// <summary>Gets the part of the memory limit from which large commands are reserved.</summary>
+    /// <summary>Gets the pool from which connections reserve memory to read large commands.</summary>
     public FairSemaphore InputReservations { get; }
 
     /// <summary>Gets the pool that limits the number of parsed commands in long pipelines.</summary>

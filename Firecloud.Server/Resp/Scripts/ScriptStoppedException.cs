@@ -2,7 +2,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Server.Resp.Scripts;
 
-/// <summary>The exception that stops a script without any of its writes. A script cannot catch it.</summary>
+/// <summary>The exception that stops a script and discards its writes. A script cannot catch it.</summary>
 /// <param name="result">The result of the script's transaction.</param>
 #pragma warning disable CA1032, CA1064 // The exception never leaves the scripting code.
 internal sealed class ScriptStoppedException(OperationResult result) : Exception(result.Message)

@@ -107,7 +107,7 @@ internal sealed class ProcessCells : IAsyncDisposable
     public int[] GetMembers(Cell cell) => [.. cell.Members.Select(member => IndexOf(member.ToString()))];
 
     /// <summary>
-    /// Executes a command at a node. A refused command is repeated, because it may have lost against a map update.
+    /// Executes a command at a node. A refused command is retried, because it may have raced with a cluster map update.
     /// </summary>
     public async Task ExecuteAsync(int node, CellRequest command)
     {
