@@ -150,7 +150,12 @@ internal static partial class StoreDirectory
             {
                 if (!Directory.Exists(directory))
                     Create(directory);
-                RestrictToOwner(directory);
+                // A directory with unrelated files is refused below, and must keep its permissions.
+                if (
+                    HasDatabase(directory)
+                    || Directory.EnumerateFileSystemEntries(directory).All(f => NewStoreFileNames.Contains(Path.GetFileName(f)))
+                )
+                    RestrictToOwner(directory);
             }
             var corruptionMarker = Path.Combine(directory, CorruptionMarkerFileName);
             if (File.Exists(corruptionMarker))

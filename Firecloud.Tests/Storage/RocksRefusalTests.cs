@@ -1,5 +1,6 @@
 // Verifies that the store refuses to open a data directory that does not belong to this member. The store must return a
 // descriptive error and leave the directory unmodified.
+using System.Runtime.Versioning;
 using System.Security.Cryptography;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
@@ -22,6 +23,23 @@ public sealed class RocksRefusalTests : IDisposable
     [Fact]
     public void Store_refuses_a_data_directory_with_a_different_shard_count() =>
         AssertRefusedOnReopen(o => o with { Shards = 256 }, "4 shards", "256");
+
+    [LinuxFact, SupportedOSPlatform("linux")]
+    public void Store_keeps_the_permissions_of_a_directory_with_unrelated_files()
+    {
+        var directory = Directory.CreateTempSubdirectory("firecloud-");
+        try
+        {
+            var mode = directory.UnixFileMode |= UnixFileMode.OtherRead;
+            File.WriteAllText(Path.Combine(directory.FullName, "notes.txt"), "");
+            Assert.Throws<StoreRefusedException>(() => StoreDirectory.Prepare(directory.FullName));
+            Assert.Equal(mode, File.GetUnixFileMode(directory.FullName));
+        }
+        finally
+        {
+            directory.Delete(recursive: true);
+        }
+    }
 
     [Theory, InlineData(2, 1, 1, 1, 1), InlineData(1, 1, 1, 1), InlineData(1, 2, 1, 1)]
     public void Store_refuses_to_open_when_the_configured_vote_weights_differ_from_the_stored_ones(params int[] votes) =>
