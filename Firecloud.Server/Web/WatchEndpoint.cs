@@ -1,6 +1,7 @@
 using System.Text;
 using System.Text.Json;
 using System.Text.Unicode;
+using System.Text.Unicode;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
@@ -50,7 +51,10 @@ internal sealed class WatchEndpoint
     {
         var parameters = new QueryParameters(context.Request, "prefix", "changes", "after");
         var onlyChanges = parameters.ReadFlag("changes");
-        if (parameters.Error is { } invalid)
+        var prefixError = Utf8.IsValid(parameters["prefix"])
+            ? null
+            : "The prefix is not valid UTF-8. Watch a shorter prefix that is.";
+        if ((parameters.Error ?? prefixError) is { } invalid)
         {
             await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, invalid);
             return;

@@ -112,6 +112,7 @@ public sealed class WebRangeTests(RangeServerFixture fixture)
     [InlineData("GET", "status?x", "'x' is unknown")]
     [InlineData("GET", "events?x", "'x' is unknown")]
     [InlineData("GET", "watch?x", "'x' is unknown.*prefix, changes, after")]
+    [InlineData("GET", "watch?prefix=%FF", "not valid UTF-8")]
     [InlineData("GET", "watch?changes=no", "'no'.*true or false")]
     [InlineData("POST", "members?dryRun", "'dryRun' is unknown", """{"action":"abort"}""")]
     [InlineData("POST", "members", "'dryrun' is unknown.*dryRun", """{"action":"abort","dryrun":true}""")]
