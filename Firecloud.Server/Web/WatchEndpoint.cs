@@ -1,7 +1,6 @@
 using System.Text;
 using System.Text.Json;
 using System.Text.Unicode;
-using System.Text.Unicode;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Client.Calls;
