@@ -317,7 +317,8 @@ internal sealed class RangeReader(
             return;
         read.HasQueued |= IsAtCapacity;
         // A read that has buffered entries continues before the principal's new reads, which bounds the buffered bytes.
-        if (read.HasProgress)
+        // The same holds for a read that resumes a SCAN within a hash bucket, because the server buffers the preceding keys.
+        if (read.HasProgress || (read.Request.InLeafOrder && LeafOrder.GetPrecedingKey(read.Request.Interval) is not null))
             _ready.EnqueueFirst(read.Flow.Principal, read, cost: 1);
         else
             _ready.Enqueue(read.Flow, read, cost: 1);

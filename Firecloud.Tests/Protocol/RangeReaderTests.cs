@@ -210,6 +210,18 @@ public class RangeReaderTests
     }
 
     [Fact]
+    public void Reader_resumes_an_unfinished_scan_before_it_starts_new_scans()
+    {
+        var scan = Request() with { Interval = LeafOrder.GetInterval(0, MerkleTree.LeafCount), InLeafOrder = true };
+        var rest = new RangeOrder(false, true, 1).After(scan.Interval, Make.Key("k"))!;
+        _harness.Start(scan);
+        _harness.Start(scan);
+        _harness.Start(scan with { Interval = rest });
+        _harness.Deliver(_harness.TakePages());
+        Assert.Equal(rest, _harness.Reader.PageRequests[0].Request.Interval);
+    }
+
+    [Fact]
     public void Read_returns_its_completed_rounds_at_the_deadline()
     {
         for (var i = 0; i < 1100; i++)
