@@ -133,7 +133,20 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
     // have overlooked it, and it takes effect only when it is written again.
     private static bool KeepsState(Record record, in RecordMetadata before) =>
         (!before.IsUnaccepted || before.Version.Ballot == record.Version.Ballot)
-        && (record.Value is null ? !before.HasValue : before.HasValue && before.Modified == record.Modified);
+        && (
+            record.Value is null
+                ? !before.HasValue && !MayHaveSkippedWrite(record, before)
+                : before.HasValue && before.Modified == record.Modified
+        );
+
+    // A put is also chosen when a quorum accepts the delete that follows it. A watcher can therefore have read a value that no
+    // replica ever stored, and must learn of its deletion.
+    private static bool MayHaveSkippedWrite(Record record, in RecordMetadata before)
+    {
+        var stored = before.Version;
+        return record.Modified > stored
+            && (before.IsLocked || record.RecentRequests.Any(entry => entry.Version > stored && entry.Version < record.Version));
+    }
 
     private bool IsDue(ChangesRequest request) =>
         request.RespondImmediately

@@ -158,6 +158,20 @@ public sealed class CellWatchTests
     }
 
     [Fact]
+    public void ChangeLog_reports_the_delete_of_an_absent_key_only_if_the_delete_overtook_a_put()
+    {
+        var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits());
+        var delete = Decision.Write(null, expiresAt: 0, keepsPrevious: false);
+        var afterPut = Make.BlindWriteRecord(Make.Version(1, 1), "value").Apply(Make.Version(1, 2), Make.Id(2), delete);
+        var repeated = afterPut.Apply(Make.Version(1, 3), Make.Id(3), delete);
+
+        log.Add(Staying, afterPut);
+        log.Add(Staying, repeated, RecordMetadata.From(Staying, new StoredRecord(afterPut, IsUnaccepted: false)));
+
+        Assert.Equal([new Change(Staying, afterPut.Version)], ReadChanges(log));
+    }
+
+    [Fact]
     public void ChangeLog_reports_a_tombstone_that_keeps_the_version_of_an_expired_moved_value()
     {
         var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits());

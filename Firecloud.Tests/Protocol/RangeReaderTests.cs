@@ -213,7 +213,7 @@ public class RangeReaderTests
     public void Reader_resumes_an_unfinished_scan_before_it_starts_new_scans()
     {
         var scan = Request() with { Interval = LeafOrder.GetInterval(0, MerkleTree.LeafCount), InLeafOrder = true };
-        var rest = new RangeOrder(false, true, 1).After(scan.Interval, Make.Key("k"))!;
+        var rest = new RangeOrder(false, true, 1).After(scan.Interval, Make.Key)!;
         _harness.Start(scan);
         _harness.Start(scan);
         _harness.Start(scan with { Interval = rest });
