@@ -63,8 +63,29 @@ internal sealed class NodeCounters
     /// <summary>Gets the number of shards that the local coordinator owns.</summary>
     public long ShardsOwned { get; internal set; }
 
-    /// <summary>Gets the number of records that the local replica was missing in its most recent anti-entropy round.</summary>
+    /// <summary>Gets the estimated number of records that recovery or anti-entropy still has to copy to this replica.</summary>
     public long RecordsBehind { get; internal set; }
+
+    /// <summary>Gets the completed share, from 0 to 1, of the running recovery or repair pass, or NaN if none runs.</summary>
+    public double StreamProgress { get; internal set; } = double.NaN;
+
+    /// <summary>Gets the time for which the oldest expired record in the local replica has awaited its deletion.</summary>
+    public long ExpirationLagMs { get; internal set; }
+
+    /// <summary>Gets the number of records in the local replica that have expired but are not yet deleted.</summary>
+    public long ExpiredRecords { get; internal set; }
+
+    /// <summary>Gets the number of tombstones in the local replica.</summary>
+    public long Tombstones { get; internal set; }
+
+    /// <summary>Gets the number of commit slots of earlier processes that are not yet deleted.</summary>
+    public long StaleCommitSlots { get; internal set; }
+
+    /// <summary>Gets the number of writes that were delayed because background work had fallen behind.</summary>
+    public long ThrottledWrites { get; internal set; }
+
+    /// <summary>Gets the number of records of moved shards that the local replica still has to erase.</summary>
+    public long RecordsToErase { get; internal set; }
 
     /// <summary>Gets the number of records that the local replica has received through anti-entropy or read repair.</summary>
     public long RecordsRepaired { get; internal set; }
