@@ -69,4 +69,41 @@ internal class MoveRules
     /// </summary>
     public virtual bool IsUndecidedInPage(ShardRole role, Record record) =>
         role is ShardRole.Exporting or ShardRole.Absent && !record.IsTombstone;
+
+    /// <summary>
+    /// Returns true if the source may send a record in an Ingest. All ingested copies of a key have one version, so every sender
+    /// must find the same record. A lock must reach the change logs, and a lease must be measured from a pull. Mutation tests
+    /// cover this rule with the mutant IngestUndecided.
+    /// </summary>
+    public virtual bool CanIngest(Record record, bool isDecided) =>
+        isDecided && record is { Value: not null, Lock: null, LeaseMs: 0 };
+
+    /// <summary>
+    /// Returns true if a replica may respond to an Ingest. After the import, the record could undo a delete whose tombstone has
+    /// been purged. Mutation tests cover this rule with the mutant IngestAfterSettle.
+    /// </summary>
+    public virtual bool AcceptsIngest(Placement placement, int shard, uint moveEpoch) =>
+        !placement.IsSuspended
+        && placement.GetRole(shard) == ShardRole.Importing
+        && placement.Map.Shards[shard].Epoch == moveEpoch;
+
+    /// <summary>
+    /// Returns the record that the target stores for an ingested one. It keeps the deduplication list and the version that
+    /// clients see. Its own version is above the arrival watermark and below the ballot of every owner. Mutation tests cover this
+    /// rule with the mutant IngestDropsDedupList.
+    /// </summary>
+    public virtual Record AdoptIngested(Record record, uint moveEpoch) =>
+        record.WithVersion(new RecordVersion(new Ballot(moveEpoch, 0, 0, 0), 1));
+
+    /// <summary>
+    /// Returns true if a replica stores an ingested record as accepted. Any other version stems from a pull or a later write, and
+    /// is at least as new. Mutation tests cover this rule with the mutant IngestOverwrites.
+    /// </summary>
+    public virtual bool StoresIngested(RecordVersion stored, RecordVersion ingested) => stored.IsNone || stored == ingested;
+
+    /// <summary>
+    /// Returns true if the members that have synced an Ingest in one epoch form a quorum, so that the source may erase its
+    /// records. Mutation tests cover this rule with the mutant IngestAtMinority.
+    /// </summary>
+    public virtual bool IsIngested(Votes votes, MemberSet counted) => votes.IsQuorum(counted);
 }
