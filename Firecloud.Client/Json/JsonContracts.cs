@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.Collections.Immutable;
 using System.Diagnostics.CodeAnalysis;
 using System.Reflection;
+using System.Text.Json;
 using System.Text.Json.Serialization;
 using System.Text.Json.Serialization.Metadata;
 
@@ -23,6 +24,9 @@ internal static class JsonContracts
         typeof(IImmutableStack<>),
     ];
 
+    [ThreadStatic]
+    private static bool _isCopying;
+
     /// <summary>Makes a contract read the properties that it writes, or reject the values that it cannot preserve.</summary>
     public static void PreventDataLoss(JsonTypeInfo type)
     {
@@ -35,7 +39,62 @@ internal static class JsonContracts
             type.OnSerializing = type.OnDeserialized = _ => throw CreateError(type.Type, loss);
         else if (type is { Kind: JsonTypeInfoKind.Object, Type.IsSealed: false, PolymorphismOptions: null })
             type.OnSerializing += value => RejectDerivedMembers(type.Type, value.GetType());
+        // Copying each value of an object graph would take quadratic time, and would disturb a shared reference resolver.
+        if (type.Options.ReferenceHandler is null && type.Properties.Any(IsNeverRead) && HasHiddenState(type, type.Type))
+        {
+            JsonPropertyInfo[] readOnly = [.. type.Properties.Where(IsNeverRead)];
+            type.OnSerializing += value => RejectLostScalars(type, readOnly, value);
+        }
     }
+
+    // Returns true if a private field is not named after a property that is read back or ignored.
+    private static bool HasHiddenState(JsonTypeInfo type, Type? declaring) =>
+        declaring is not null
+        && (
+            declaring
+                .GetFields(Private)
+                .Where(field => IsOmitted(type, field))
+                .Select(field => field.Name.TrimStart('_', '<').Split('>')[0])
+                .Except(type.Properties.Where(p => !IsNeverRead(p)).Select(GetMemberName), StringComparer.OrdinalIgnoreCase)
+                .Any() || HasHiddenState(type, declaring.BaseType)
+        );
+
+    // Metadata cannot distinguish a computed property from one that exposes a private field, but a round trip can.
+    private static void RejectLostScalars(JsonTypeInfo type, JsonPropertyInfo[] properties, object value)
+    {
+        if (_isCopying)
+            return;
+        JsonPropertyInfo? lost;
+        _isCopying = true;
+        try
+        {
+            var copy = JsonSerializer.Deserialize(JsonSerializer.SerializeToUtf8Bytes(value, type), type)!;
+            lost = Array.Find(properties, property => IsLost(property.Get!, copy));
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            return; // The application may read the value as another type. Reading it as this type reports the error.
+        }
+        finally
+        {
+            _isCopying = false;
+        }
+        if (lost is not null)
+            throw CreateError(type.Type, DescribeUnreadable(GetMemberName(lost)));
+
+        // The original is read twice, because a property that depends on the time differs without any loss.
+        bool IsLost(Func<object, object?> get, object copy) =>
+            get(value) is (null or IConvertible or IFormattable) and var original
+            && !Equals(original, get(copy))
+            && Equals(original, get(value));
+    }
+
+    private static string GetMemberName(JsonPropertyInfo property) =>
+        (property.AttributeProvider as MemberInfo)?.Name ?? property.Name;
+
+    private static string DescribeUnreadable(string property) =>
+        $"The property {property} cannot be read back. Add a setter or a constructor parameter, "
+        + "or mark the property with [JsonIgnore].";
 
     private static bool IsNeverRead(JsonPropertyInfo property) =>
         property is { Get: not null, Set: null, AssociatedParameter: null, IsExtensionData: false }
@@ -92,17 +151,13 @@ internal static class JsonContracts
                 && (FindField(member, member.Name) ?? FindCollectionField(member, property.PropertyType)) is { } field
                 && IsOmitted(type, field)
             )
-                return $"The property {member.Name} cannot be read back. Add a setter or a constructor parameter, "
-                    + "or mark the property with [JsonIgnore].";
+                return DescribeUnreadable(member.Name);
         }
         return null;
     }
 
     private static bool IsOmitted(JsonTypeInfo type, FieldInfo field) =>
-        !IsIgnored(field)
-        && !type.Properties.Any(property =>
-            property.Get is not null && ((property.AttributeProvider as MemberInfo)?.Name ?? property.Name) == field.Name
-        );
+        !IsIgnored(field) && !type.Properties.Any(property => property.Get is not null && GetMemberName(property) == field.Name);
 
     private static void RejectDerivedMembers(Type declared, Type actual)
     {

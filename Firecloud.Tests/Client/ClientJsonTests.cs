@@ -114,6 +114,8 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
             ("field Amount", () => _client.PutJsonAsync(_key, new Mixed(), OrderContext.Default.Mixed)),
             ("property Lines", () => _client.PutJsonAsync(_key, new Invoice())),
             ("property Lines", () => _client.PutJsonAsync(_key, new Receipt())),
+            ("property Total", () => _client.PutJsonAsync(_key, new[] { new Tally().Add(5) })),
+            ("property Total", () => _client.UpdateJsonAsync(_key, _ => new Tally().Add(5), OrderContext.Default.Tally)),
             ("property Sign", () => _client.PutJsonAsync(_key, System.Numerics.BigInteger.One)),
             ("reverse order", () => _client.PutJsonAsync(_key, new Stack<int>([1, 2]))),
             ("member Recipient", () => _client.PutJsonAsync<Cart[]>(_key, [new GiftCart()])),
@@ -123,6 +125,38 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
         Assert.Null(await _client.GetAsync(_key));
         await _client.PutJsonAsync(_key, new { Pair = KeyValuePair.Create(1, 2), Size = (Size?)new Size(3) });
         Assert.Equal("""{"pair":{"key":1,"value":2},"size":{"value":3}}""", (await _client.GetAsync(_key))!.Text);
+    }
+
+    [Fact]
+    public async Task PutJson_accepts_computed_properties_of_a_type_with_private_fields()
+    {
+        await _client.PutJsonAsync(_key, new Person { Name = "Ada" });
+        Assert.Equal(3, (await _client.GetJsonAsync<Person>(_key))!.Value.Length);
+    }
+
+    internal sealed class Tally
+    {
+        private int _sum;
+
+        public int Total => _sum;
+
+        public Tally Add(int amount)
+        {
+            _sum += amount;
+            return this;
+        }
+    }
+
+    internal sealed class Person
+    {
+        private static int _clock;
+        private int? _cached;
+
+        public string Name { get; init; } = "";
+
+        public int Length => _cached ??= Name.Length;
+
+        public int Age => Length + ++_clock;
     }
 
     internal class Cart
@@ -179,5 +213,6 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
     [JsonSerializable(typeof(Order))]
     [JsonSerializable(typeof(Cart))]
     [JsonSerializable(typeof(Mixed))]
+    [JsonSerializable(typeof(Tally))]
     internal sealed partial class OrderContext : JsonSerializerContext;
 }
