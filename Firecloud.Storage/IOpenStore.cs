@@ -37,7 +37,7 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// <returns>The current disk space status.</returns>
     DiskSpaceStatus Poll();
 
-    /// <summary>Returns the size of the store on disk and the number of bytes that await compaction.</summary>
+    /// <summary>Returns the size of the store and the number of bytes that await compaction.</summary>
     (long SizeBytes, long PendingCompactionBytes) GetSize() => default;
 
     /// <summary>

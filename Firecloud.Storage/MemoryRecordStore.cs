@@ -10,7 +10,13 @@ namespace Firecloud.Storage;
 /// </summary>
 internal sealed class MemoryRecordStore : IOpenStore
 {
+    // The approximate sizes of a key's entries in the packed indexes, and in the set of tombstones or expiring keys.
+    private const int IndexEntryBytes = 32;
+    private const int SetEntryBytes = 96;
+
     private readonly RecordHeap _heap = new();
+    private long _indexBytes;
+    private bool _isFull;
 
     // Records are indexed by shard and Merkle tree leaf, because anti-entropy requests the keys of one leaf at a time.
     private readonly LeafIndex?[] _records;
@@ -40,6 +46,12 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// set this property to create that invalid state and verify that other components handle it.
     /// </summary>
     internal bool AllowsBallotAbovePromise { get; init; }
+
+    /// <summary>Gets the size in bytes at which the store reports that it is full.</summary>
+    public long LimitBytes { get; init; } = 1L << 40;
+
+    // The size is counted, because the garbage collector reports the effect of a delete only after a full collection.
+    private long SizeBytes => _heap.LiveBytes + _indexBytes;
 
     /// <summary>Gets the total size of the arrays that hold the records, in bytes. Only tests read this property.</summary>
     internal long HeapBytes => _heap.Bytes;
@@ -162,7 +174,17 @@ internal sealed class MemoryRecordStore : IOpenStore
     public bool IsPromiseSynced(int shard) => true;
 
     /// <inheritdoc/>
-    public DiskSpaceStatus Poll() => DiskSpaceStatus.NoDisk;
+    public DiskSpaceStatus Poll()
+    {
+        // The writes in flight take the other members beyond the limit, and a recovery must still be able to copy their records.
+        var limitBytes = Identity.IsComplete ? LimitBytes : LimitBytes + LimitBytes / 2;
+        _isFull = SizeBytes >= (_isFull ? limitBytes - limitBytes / 20 : limitBytes);
+        // An exhausted store would reject deletes, which are the only way to free memory.
+        return new DiskSpaceStatus(_isFull, IsExhausted: false, Math.Max(0, LimitBytes - SizeBytes));
+    }
+
+    /// <inheritdoc/>
+    public (long SizeBytes, long PendingCompactionBytes) GetSize() => (SizeBytes, 0);
 
     /// <inheritdoc/>
     public void StartScrub(Action<Exception> onFailure) { }
@@ -186,6 +208,7 @@ internal sealed class MemoryRecordStore : IOpenStore
         LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
         Totals = metadata.UpdateTotals(Totals, key, before);
         Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);
+        _indexBytes += (after.Record.Exists ? GetIndexBytes(key, metadata) : 0) - (slot < 0 ? 0 : GetIndexBytes(key, before));
         if (after.Record.Exists && slot < 0)
             Add(leaf, key, after);
         else if (after.Record.Exists)
@@ -203,6 +226,10 @@ internal sealed class MemoryRecordStore : IOpenStore
             _expiring.Add((metadata.Expires, key));
         CompactOneSegment();
     }
+
+    // The blocks of the sorted index are about half full.
+    private static int GetIndexBytes(Key key, in RecordMetadata metadata) =>
+        IndexEntryBytes + 2 * key.Length + (metadata.IsTombstone || metadata.Expires != 0 ? SetEntryBytes + key.Length : 0);
 
     private void Add(LeafIndex leaf, Key key, in StoredRecord stored)
     {

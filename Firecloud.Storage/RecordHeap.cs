@@ -30,6 +30,7 @@ internal sealed class RecordHeap
     private const int MinSegmentBytes = 2 * MaxPackedBytes; // This size fits the largest block, including its metadata.
     private const int HeaderBytes = 2; // The size of a block's header, which stores the block length in 8-byte units.
     private const long ObjectBit = 1L << 39;
+    private const int ObjectOverheadBytes = 384; // The approximate size of a record object without its key and values.
 
     // Segment 0 is never used, so that no valid address is 0.
     private readonly List<Segment> _segments = [new Segment([])];
@@ -41,6 +42,10 @@ internal sealed class RecordHeap
     private int _currentSegment;
     private long _allocatedUnits;
     private long _garbageUnits;
+    private long _objectBytes;
+
+    /// <summary>Gets the approximate size of the records that have not been removed, in bytes.</summary>
+    public long LiveBytes => (_allocatedUnits - _garbageUnits) * UnitBytes + _objectBytes;
 
     /// <summary>Gets the total size of all segments, in bytes.</summary>
     public long Bytes => _segments.Sum(s => (long)s.Bytes.Length);
@@ -52,8 +57,7 @@ internal sealed class RecordHeap
     /// <returns>The address of the stored record.</returns>
     public long Put(Key key, in StoredRecord stored, long address)
     {
-        var record = stored.Record;
-        if (key.Length + (record.Value?.Length ?? 0) + (record.Previous?.Length ?? 0) > MaxPackedBytes)
+        if (GetPayloadBytes(key, stored) > MaxPackedBytes)
         {
             Remove(address);
             return StoreAsObject(key, stored);
@@ -86,6 +90,7 @@ internal sealed class RecordHeap
         if (IsObject(address))
         {
             var index = (int)(address - ObjectBit);
+            _objectBytes -= ObjectOverheadBytes + GetPayloadBytes(_objects[index].Key, _objects[index].Stored);
             _objects[index] = default;
             _freeObjects.Push(index);
         }
@@ -181,6 +186,9 @@ internal sealed class RecordHeap
         _freeSegments.Push(segment);
     }
 
+    private static int GetPayloadBytes(Key key, in StoredRecord stored) =>
+        key.Length + (stored.Record.Value?.Length ?? 0) + (stored.Record.Previous?.Length ?? 0);
+
     private static bool IsObject(long address) => (address & ObjectBit) != 0;
 
     private static int SegmentOf(long address) => (int)(address >> SegmentBits);
@@ -209,6 +217,7 @@ internal sealed class RecordHeap
             _objects.Add(default);
         }
         _objects[index] = (key, stored);
+        _objectBytes += ObjectOverheadBytes + GetPayloadBytes(key, stored);
         return ObjectBit | (uint)index;
     }
 

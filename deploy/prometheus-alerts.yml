@@ -101,14 +101,14 @@ groups:
         expr: firecloud_store_full == 1
         labels: { severity: critical }
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full, so the node cannot store new values."
-          description: "Free up disk space or move the data directory to a larger disk."
+          summary: "The disk or in-memory store of {{ $labels.instance }} is full, so the node cannot store new values."
+          description: "Delete keys or add capacity. Run 'firecloud doctor' for the usage and the remedy."
       - alert: FirecloudDiskNearlyFull
         expr: predict_linear(firecloud_store_free_bytes[6h], 86400) < 0 and firecloud_store_free_bytes >= 0
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "The disk of {{ $labels.instance }} is predicted to be full within 24 hours."
+          summary: "The disk or in-memory store of {{ $labels.instance }} is predicted to be full within 24 hours."
       - alert: FirecloudReloadFailed
         expr: firecloud_reload_failed == 1
         for: 1m

@@ -44,7 +44,16 @@ internal static class StatusFilter
         {
             Counters = status.Counters.Where(counter => IsHealthCounter(counter.Key)).ToDictionary(),
             Operations = [],
-            Store = status.Store is { } store ? store with { SizeBytes = 0, PendingCompactionBytes = 0 } : null,
+            Store = status.Store is { } store ? RemoveSize(store) : null,
+        };
+
+    // The free space of an in-memory store reveals its exact size.
+    private static StoreStatus RemoveSize(StoreStatus store) =>
+        store with
+        {
+            SizeBytes = 0,
+            PendingCompactionBytes = 0,
+            FreeBytes = store.Kind == "memory" ? -1 : store.FreeBytes,
         };
 
     private static bool IsHealthCounter(string name) => name is "shardsOwned" or "divergent" or "datagramsDroppedByKernel";

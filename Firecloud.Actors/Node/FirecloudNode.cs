@@ -350,7 +350,11 @@ public sealed class FirecloudNode : IExtension, IStore
         var (storage, configuration) = (settings.Storage, settings.Configuration);
         return storage.IsOnDisk
             ? RocksRecordStore.OpenOrRecreate(storage.StoreOptions)
-            : new MemoryRecordStore(configuration.Shards, configuration.Members.Count) { Identity = new StoreIdentity(boot) };
+            : new MemoryRecordStore(configuration.Shards, configuration.Members.Count)
+            {
+                Identity = new StoreIdentity(boot),
+                LimitBytes = storage.MemoryLimitBytes,
+            };
     }
 
     // Checks the node's index and address against the stored cluster configuration, which takes precedence over the member list

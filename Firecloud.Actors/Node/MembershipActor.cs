@@ -28,7 +28,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     /// <summary>
     /// The heartbeat interval of an idle cluster, in milliseconds. The cluster is idle if all members are reachable, all can
-    /// vote, and none has written new data.
+    /// vote, and none is full or has written new data.
     /// </summary>
     private const int IdleHeartbeatIntervalMs = 1000;
 
@@ -199,6 +199,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         var areAllMembersVoting = (_reachability.Reachable & _bootstrap.VotingMembers) == _node.Configuration.Votes.AllMembers;
         if (
             areAllMembersVoting
+            && _bootstrap.DiskFullMembers.IsEmpty
             && NowMs - _lastHeartbeatMs < IdleHeartbeatIntervalMs
             && watermarks.SequenceEqual(_lastSentWatermarks)
         )

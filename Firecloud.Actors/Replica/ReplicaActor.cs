@@ -207,26 +207,11 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     {
         _lastDiskCheckMs = NowMs;
         var (storage, diskSpace) = (_node.Settings.Storage, _store.Poll());
-        if (diskSpace.IsFull != _replica.DiskSpace.IsFull)
-        {
-            _parent.Tell(new DiskSpaceChanged(diskSpace.IsFull), Self);
-            if (diskSpace.IsFull)
-                _log.Warning(
-                    "F211 The disk that holds {DataDirectory} is full ({FreeBytes} bytes free). The node does not accept new values.",
-                    storage.DataDirectory,
-                    diskSpace.FreeBytes
-                );
-            else
-                _log.Info(
-                    "F212 The disk that holds {DataDirectory} is no longer full ({FreeBytes} bytes free).",
-                    storage.DataDirectory,
-                    diskSpace.FreeBytes
-                );
-        }
+        var hasChanged = diskSpace.IsFull != _replica.DiskSpace.IsFull;
         _replica.DiskSpace = diskSpace;
-        if (_diskCheckCount++ % DiskChecksPerSizeUpdate == 0)
+        if (_diskCheckCount++ % DiskChecksPerSizeUpdate == 0 || !storage.IsOnDisk)
             _size = _store.GetSize();
-        _node.Counters.Store = new StoreStatus(
+        var status = new StoreStatus(
             storage.IsOnDisk ? "disk" : "memory",
             storage.IsOnDisk ? storage.DataDirectory : null,
             diskSpace.FreeBytes,
@@ -236,7 +221,21 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         {
             SizeBytes = _size.SizeBytes,
             PendingCompactionBytes = _size.PendingCompactionBytes,
+            MemoryLimitBytes = storage.IsOnDisk ? null : storage.MemoryLimitBytes,
         };
+        _node.Counters.Store = status;
+        if (!hasChanged)
+            return;
+        _parent.Tell(new DiskSpaceChanged(status.Full), Self);
+        if (status.Full)
+            _log.Warning(
+                "F211 {Store} is full ({Usage}). The node does not accept new values. {Remedy}",
+                status.DescribeLocation(),
+                status.DescribeUsage(),
+                status.DescribeRemedy()
+            );
+        else
+            _log.Info("F212 {Store} is no longer full ({Usage}).", status.DescribeLocation(), status.DescribeUsage());
     }
 
     private void OnScrubFailed(ScrubFailed scrubFailure)
@@ -330,6 +329,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         }
         if (output.MustSync)
             SyncThenSend(output.AfterSync);
+        // Large values can fill a small heap between two periodic checks.
+        if (_store is MemoryRecordStore && _store.Poll().IsFull != _replica.DiskSpace.IsFull)
+            CheckDiskSpace();
     }
 
     private void SyncThenSend(List<ReplicaMessage> waiting)

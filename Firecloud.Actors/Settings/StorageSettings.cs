@@ -1,6 +1,7 @@
 using System.Globalization;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
+using Firecloud.Transport.Runtime;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
@@ -10,6 +11,9 @@ internal sealed class StorageSettings
 {
     private const long MiB = 1 << 20;
     private const long TiB = 1L << 40;
+
+    // Half of a small heap is not enough for the buffers of a busy node.
+    private const long HeapReserveBytes = 48 * MiB;
 
     // A spare node has no member index, so {node} in storage.data-dir expands to its address.
     internal StorageSettings(ConfigReader reader, Configuration configuration, int self, bool isSpare)
@@ -33,6 +37,14 @@ internal sealed class StorageSettings
                 "storage.data-dir",
                 "\"\"",
                 "must not be empty. Specify a directory, for example /var/lib/firecloud/node-{node}."
+            );
+        var defaultLimitBytes = Math.Max(16 * MiB, AvailableMemory.Bytes / 2 - HeapReserveBytes);
+        MemoryLimitBytes = reader.ReadMemoryLimit("storage.memory-limit", defaultLimitBytes, divisor: 2);
+        if (!IsOnDisk && MemoryLimitBytes >= AvailableMemory.Bytes)
+            throw reader.InvalidSetting(
+                "storage.memory-limit",
+                $"{MemoryLimitBytes / MiB} MiB",
+                $"must be less than the heap limit of {AvailableMemory.Bytes / MiB} MiB. Use 0, or give the process more memory."
             );
         var writeBufferBytes = reader.ReadLongBytes("advanced.storage.write-buffer", MiB, 1 << 30);
         var reserveBytes = reader.ReadLongBytes("advanced.storage.reserve", 0, TiB);
@@ -62,6 +74,9 @@ internal sealed class StorageSettings
     /// Gets a value indicating whether records are stored on disk. If false, records are kept in memory and are lost on restart.
     /// </summary>
     public bool IsOnDisk { get; }
+
+    /// <summary>Gets the size in bytes at which an in-memory store is full.</summary>
+    public long MemoryLimitBytes { get; }
 
     /// <summary>
     /// Gets the absolute path of the node's data directory. If the configured path is a symbolic link, this is the link's target.

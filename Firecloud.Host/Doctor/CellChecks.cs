@@ -55,7 +55,7 @@ internal static class CellChecks
             !cell.IsMoving ? null
             : !cell.IsServing ? "the cell is not serving requests"
             : cell.Diagnosis is not null ? cell.Fault
-            : cell.Status.Importing > 0 && cell.Statuses.Any(s => s.Store is { Full: true }) ? "the disk of a member is full"
+            : cell.Status.Importing > 0 && cell.Statuses.Any(s => s.Store is { Full: true }) ? "the store of a member is full"
             : FindIsolatedNodes(cluster, cell).Length > 0 ? "the cell is unreachable from members of other cells"
             : null;
         if (obstacle is not null)

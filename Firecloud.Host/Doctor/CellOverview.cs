@@ -43,7 +43,7 @@ internal sealed record SurveyedCell(CellStatus Status, IReadOnlyList<NodeProbeRe
             null => $"{node.Node} is not responding",
             { State: not "voting" } => $"{node.Node} is not voting",
             { Serving: false } => $"{node.Node} is not serving",
-            { Store.Full: true } => $"the disk of {node.Node} is full",
+            { Store.Full: true } => $"the store of {node.Node} is full",
             _ => null,
         };
 }

@@ -147,8 +147,8 @@ internal static class ClusterChecks
         if (status.Store is { Full: true } fullStore)
             yield return new Finding(
                 node.Node,
-                $"The disk that contains {fullStore.DataDirectory} is full, so the node cannot store new values.",
-                "Free up disk space or move the data directory to a larger disk."
+                $"{fullStore.DescribeLocation()} is full ({fullStore.DescribeUsage()}), so the node cannot store new values.",
+                fullStore.DescribeRemedy()
             );
         if (status.Counters.GetValueOrDefault("divergent") is > 0 and var divergent)
             yield return new Finding(
@@ -233,11 +233,14 @@ internal static class ClusterChecks
                 "Run 'sysctl -w net.core.rmem_max=8388608', persist the setting in /etc/sysctl.d, and restart the node."
             );
         }
-        if (status.Store is { Full: false, FreeBytes: >= 0 and < LowDiskBytes } lowSpaceStore)
+        if (
+            status.Store is { Full: false, FreeBytes: >= 0 } store
+            && store.FreeBytes < (store.MemoryLimitBytes / 10 ?? LowDiskBytes)
+        )
             yield return new Finding(
                 node.Node,
-                $"The disk that contains {lowSpaceStore.DataDirectory} has only {lowSpaceStore.FreeBytes >> 20} MiB of free space.",
-                "Free up disk space or move the data directory to a larger disk."
+                $"{store.DescribeLocation()} is nearly full ({store.DescribeUsage()}).",
+                store.DescribeRemedy()
             );
         if (status.Store?.MovedAsideDirectories is { Count: > 0 } movedAside)
             yield return new Finding(

@@ -46,7 +46,7 @@ public class FullDiskTests
         {
             var refused = await cluster.PutAsync(node, $"new-{node}", "value");
             Assert.Equal((ResultKind.Refused, RefusalCode.DiskFull), (refused.Kind, refused.Reason));
-            Assert.Contains("Disks are full", refused.Message, StringComparison.Ordinal);
+            Assert.Contains("Storage is full", refused.Message, StringComparison.Ordinal);
         }
         await using (var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1)))
         {

@@ -163,7 +163,7 @@ internal static class Balancer
         {
             notes.Add(
                 $"Cell {move.Target} cannot receive {move.Shards.Count} shards, "
-                    + $"because {member} has less free disk space than twice their size. Enlarge its disk."
+                    + $"because {member} has less free disk space than twice their size. Enlarge its disk or memory limit."
             );
             ready.Remove(move.Target);
             moves = ShardBalance.Plan(map, ready.Contains);
@@ -215,8 +215,8 @@ internal static class Balancer
         return survey
             .GetStatuses(move.Target)
             .FirstOrDefault(status =>
-                status.Store is { Kind: "disk" } store
-                && (store.Full || Math.Max(0, store.FreeBytes) < CellPlanner.DiskSpaceFactor * movedBytes)
+                status.Store is { FreeBytes: >= 0 } store
+                && (store.Full || store.FreeBytes < CellPlanner.DiskSpaceFactor * movedBytes)
             )
             ?.Address;
     }

@@ -173,5 +173,5 @@ internal static class CellPlanner
     private static string DescribeDiskShortage(long neededBytes, IEnumerable<(string Address, long FreeBytes)> nodes) =>
         $"Each member needs {(neededBytes + (1 << 20) - 1) >> 20} MiB of free disk space, which is twice the data that it receives, "
         + $"but {string.Join(", ", nodes.Select(node => $"{node.Address} has {node.FreeBytes >> 20} MiB"))}. "
-        + "Free up disk space, or use nodes with larger disks.";
+        + "Free up disk space, or use nodes with larger disks. In-memory nodes need a higher memory limit.";
 }

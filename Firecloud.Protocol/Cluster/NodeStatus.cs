@@ -64,8 +64,8 @@ internal sealed record ClientStatus(string Name, string Address, long HeldBytes)
 /// <summary>The status of a node's record store.</summary>
 /// <param name="Kind">The storage kind, either "disk" or "memory".</param>
 /// <param name="DataDirectory">The data directory, or null for an in-memory store.</param>
-/// <param name="FreeBytes">The free disk space in bytes, or -1 for an in-memory store and before the first measurement.</param>
-/// <param name="Full">True if the disk is too full to accept new values.</param>
+/// <param name="FreeBytes">The free space on the disk or below the memory limit, in bytes, or -1 if it is unknown.</param>
+/// <param name="Full">True if the store is too full to accept new values.</param>
 /// <param name="MovedAsideDirectories">
 /// The directories of corrupt stores that were moved aside. An operator can delete them when they are no longer needed.
 /// </param>
@@ -77,13 +77,32 @@ internal sealed record StoreStatus(
     IReadOnlyList<string> MovedAsideDirectories
 )
 {
-    /// <summary>Gets the size of the store's table and blob files in bytes, or 0 for an in-memory store.</summary>
+    /// <summary>Gets the size of the store's table and blob files, or of its records in memory, in bytes.</summary>
     public long SizeBytes { get; init; }
 
     /// <summary>
     /// Gets the number of bytes that are waiting for compaction. An unusually high value means that the disk cannot keep up.
     /// </summary>
     public long PendingCompactionBytes { get; init; }
+
+    /// <summary>Gets the size at which an in-memory store is full, or null for a store on disk.</summary>
+    public long? MemoryLimitBytes { get; init; }
+
+    /// <summary>Returns the subject of a sentence about the store's space.</summary>
+    public string DescribeLocation() =>
+        MemoryLimitBytes is null ? $"The disk that contains {DataDirectory}" : "The in-memory store";
+
+    /// <summary>Returns the free disk space, or the used memory and its limit.</summary>
+    public string DescribeUsage() =>
+        MemoryLimitBytes is not { } limit ? $"{FreeBytes >> 20} MiB free"
+        : FreeBytes < 0 ? $"limit: {limit >> 20} MiB"
+        : $"{SizeBytes >> 20} of {limit >> 20} MiB used";
+
+    /// <summary>Returns the action that an operator should take if the store is short of space.</summary>
+    public string DescribeRemedy() =>
+        MemoryLimitBytes is null
+            ? "Free up disk space or move the data directory to a larger disk."
+            : "Delete keys, or give the process more memory and raise firecloud.storage.memory-limit if it is set.";
 }
 
 /// <summary>

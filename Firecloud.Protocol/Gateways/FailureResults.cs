@@ -100,13 +100,13 @@ internal static class FailureResults
     public static OperationResult DiskFull(PendingRequest pending, int votes, int requiredVotes)
     {
         var message =
-            $"Disks are full: the members with free space have only {votes} of the {requiredVotes} required votes. "
+            $"Storage is full: the members with free space have only {votes} of the {requiredVotes} required votes. "
             + (
                 pending.Operation.IsRead
-                    ? "The key is moving to these disks and cannot be read yet. "
+                    ? "The key is moving to these members and cannot be read yet. "
                     : "Gets and deletes still work. "
             )
-            + "Run 'firecloud status' to find the full disks, and free some space.";
+            + "Run 'firecloud status' to find the full disks or in-memory stores, and delete keys or add capacity.";
         return Create(pending, RefusalCode.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
     }
 }

@@ -2,15 +2,15 @@ using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>The disk space that is available to a store.</summary>
+/// <summary>The space that is available to a store. The memory limit of an in-memory store takes the place of a disk.</summary>
 /// <param name="IsFull">
 /// True if there is no space for new values. Essential writes, such as promises and tombstones, are still possible.
 /// </param>
 /// <param name="IsExhausted">True if there is no space even for promises and tombstones.</param>
-/// <param name="FreeBytes">The free disk space in bytes, or -1 if the store does not use a disk.</param>
+/// <param name="FreeBytes">The free space in bytes, or -1 if it has not been measured.</param>
 internal readonly record struct DiskSpaceStatus(bool IsFull, bool IsExhausted, long FreeBytes)
 {
-    /// <summary>Gets the status of a store that does not use a disk.</summary>
+    /// <summary>Gets the status of a store whose space has not been measured.</summary>
     public static DiskSpaceStatus NoDisk { get; } = new(false, false, -1);
 
     /// <summary>

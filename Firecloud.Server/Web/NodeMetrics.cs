@@ -70,13 +70,13 @@ internal sealed class NodeMetrics : IDisposable
             "The number of records that were missing or outdated on this node at the last anti-entropy comparison.",
             s => s.Counters["behind"]
         );
-        AddGauge("firecloud.store.free", "By", "The free disk space in bytes, or -1 for in-memory storage.", s =>
+        AddGauge("firecloud.store.free", "By", "The free space on the disk or below the memory limit, in bytes.", s =>
             s.Store?.FreeBytes ?? -1
         );
-        AddGauge("firecloud.store.full", "{node}", "1 if the disk is too full to store new values, otherwise 0.", s =>
+        AddGauge("firecloud.store.full", "{node}", "1 if the store is too full to accept new values, otherwise 0.", s =>
             s.Store is { Full: true } ? 1 : 0
         );
-        AddGauge("firecloud.store.size", "By", "The size of the data files on disk, in bytes.", s => s.Store?.SizeBytes ?? 0);
+        AddGauge("firecloud.store.size", "By", "The size of the stored data, in bytes.", s => s.Store?.SizeBytes ?? 0);
         AddGauge(
             "firecloud.store.pending_compaction",
             "By",

@@ -117,7 +117,7 @@ internal static class StatusChanges
             yield return after.Change is null ? ("The membership change ended.", false) : (after.Change, false);
         if (before.Store?.Full != after.Store?.Full)
             yield return after.Store is { Full: true }
-                ? ("The disk is full, so the node cannot store new values.", true)
-                : ("The disk has free space again.", false);
+                ? ("The store is full, so the node cannot accept new values.", true)
+                : ("The store has free space again.", false);
     }
 }

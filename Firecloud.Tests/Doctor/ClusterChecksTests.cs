@@ -57,8 +57,10 @@ public sealed class ClusterChecksTests
                 }
             },
             { "The disk that contains /data is full", Healthy with { Store = new StoreStatus("disk", "/data", 0, true, []) } },
+            { "The in-memory store is full (100 of 100 MiB used)", WithMemoryStore(100) },
+            { "The in-memory store is nearly full (91 of 100 MiB used)", WithMemoryStore(91) },
             {
-                "The disk that contains /data has only 1 MiB of free space",
+                "The disk that contains /data is nearly full (1 MiB free)",
                 Healthy with
                 {
                     Store = new StoreStatus("disk", "/data", 1 << 20, false, []),
@@ -163,6 +165,16 @@ public sealed class ClusterChecksTests
     }
 
     private static NodeProbeResult CreateProbeResult(string node, NodeStatus? status) => new(node, status, Now, Now + 10);
+
+    private static NodeStatus WithMemoryStore(int usedMiB) =>
+        Healthy with
+        {
+            Store = new StoreStatus("memory", null, (100 - usedMiB) << 20, usedMiB == 100, [])
+            {
+                SizeBytes = usedMiB << 20,
+                MemoryLimitBytes = 100 << 20,
+            },
+        };
 
     private static NodeStatus WithSecondMember(MemberStatus second) => Healthy with { Members = [Healthy.Members[0], second] };
 

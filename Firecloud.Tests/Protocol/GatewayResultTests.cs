@@ -206,7 +206,7 @@ public class GatewayResultTests
         GatewayHarness.AssertRefused(call, RefusalCode.DiskFull);
         Assert.Equal((2, 3), (GatewayHarness.GetResult(call).VotesReachable, GatewayHarness.GetResult(call).VotesNeeded));
         Assert.Contains(
-            "Disks are full: the members with free space have only 2 of the 3",
+            "Storage is full: the members with free space have only 2 of the 3",
             GatewayHarness.GetResult(call).Message,
             StringComparison.Ordinal
         );

@@ -142,7 +142,7 @@ public sealed class InformationLeakTests : IAsyncLifetime
         var user = new Principal("app", AccessLevel.Read, []);
         Assert.Equal(store, StatusFilter.Restrict(status, user).Store);
         var restricted = StatusFilter.Restrict(status, user with { Prefixes = ["app:"u8.ToArray()] }).Store;
-        Assert.Equal(store with { SizeBytes = 0, PendingCompactionBytes = 0 }, restricted);
+        Assert.Equal(store with { SizeBytes = 0, PendingCompactionBytes = 0, FreeBytes = -1 }, restricted);
     }
 
     [Fact]

@@ -14,7 +14,7 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
 {
     private const int KeyCount = 2000;
 
-    private readonly MemoryRecordStore _store = new(StoreFixture.Shards, StoreFixture.Members);
+    private readonly MemoryRecordStore _store = new(StoreFixture.Shards, StoreFixture.Members) { LimitBytes = 1_000_000 };
     private readonly Dictionary<Key, StoredRecord> _model = [];
     private ulong _sequence;
 
@@ -33,6 +33,36 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
                 Put(key, RandomRecord(random));
             if (step % 10_000 == 9_999)
                 AssertMatchesModel();
+        }
+    }
+
+    [Fact]
+    public void MemoryRecordStore_counts_no_size_for_replaced_records()
+    {
+        var (random, key) = (new Random(1), StoreFixture.KeyOf(0));
+        Put(key, CreateRecord(new byte[10_000]));
+        var size = _store.GetSize();
+        for (var i = 0; i < 1000; i++)
+            Put(key, RandomRecord(random));
+        Put(key, CreateRecord(new byte[10_000]));
+        Assert.Equal(size, _store.GetSize());
+    }
+
+    [Fact]
+    public void MemoryRecordStore_is_full_from_its_limit_until_it_has_shrunk_but_lets_a_recovery_exceed_it()
+    {
+        Assert.True(IsFullWith(1_500_000));
+        Assert.False(IsFullWith(1_400_000));
+        _store.Identity = new StoreIdentity(1) { ClusterId = 1 };
+        Assert.False(IsFullWith(990_000));
+        Assert.True(IsFullWith(1_000_000));
+        Assert.True(IsFullWith(960_000));
+        Assert.False(IsFullWith(940_000));
+
+        bool IsFullWith(int bytes)
+        {
+            Put(StoreFixture.KeyOf(0), CreateRecord(new byte[bytes]));
+            return _store.Poll().IsFull;
         }
     }
 

@@ -47,7 +47,7 @@ public sealed class StatusChangesTests
             { "d:1 joined the cluster. b:1 was removed from the cluster.", WithSecondMember(CreateMember(1, "d:1")) },
             { "replacing", Healthy with { Change = "replacing" } },
             {
-                "The disk is full, so the node cannot store new values.!",
+                "The store is full, so the node cannot accept new values.!",
                 Healthy with
                 {
                     Store = new StoreStatus("disk", "/", 0, Full: true, []),

@@ -68,7 +68,7 @@ internal static class RespErrors
             "NOTREADY",
             "The node has not joined a cluster yet, or is shutting down. The command was not applied. Try another node."
         ),
-        ("DISKFULL", "Too many members have full disks. The command was not applied. Reads and deletes still work."),
+        ("DISKFULL", "Too many members lack disk space or memory. The command was not applied. Reads and deletes still work."),
         (
             "UNKNOWN",
             "The outcome of a write is unknown. It may have been applied, or may still be applied later. Read the key before you retry the write."

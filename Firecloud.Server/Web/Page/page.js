@@ -98,7 +98,7 @@ function describeNode({ status }) {
     if (!status) return { severity: "bad", text: "not responding" };
     if (status.suspensionReason) return { severity: "bad", text: "suspended" };
     if (status.serving && status.state === "voting")
-        return status.store?.full ? { severity: "warn", text: "serving, disk full" } : { severity: "good", text: "serving" };
+        return status.store?.full ? { severity: "warn", text: "serving, store full" } : { severity: "good", text: "serving" };
     if (status.votesReachable < status.votesNeeded) return { severity: "bad", text: "without a quorum" };
     if (status.state === "recovering") return { severity: "warn", text: "recovering" };
     return { severity: "bad", text: status.serving ? "not voting" : "not serving" };
@@ -145,7 +145,7 @@ function summarize(routes) {
         degraded.length && `Some members of ${formatList(degraded.map(c => "cell " + c.id))} are not responding.`,
         risk,
         down.length && pluralize(down.length, "link is", "links are") + " down" + relayed,
-        full && `${pluralize(full, "disk is", "disks are")} full.`,
+        full && `${pluralize(full, "store is", "stores are")} full.`,
         changing && "A membership change is in progress."].filter(Boolean).join(" ");
     return { severity: risk || degraded.length || down.length || full || changing ? "warn" : "good", text };
 }
@@ -304,7 +304,7 @@ function showNodes() {
                 detailRow("Keys", c.keys?.toLocaleString("en")),
                 detailRow("Records behind", c.behind?.toLocaleString("en"), c.behind > 0),
                 detailRow("Memory", s?.memoryBytes ? formatBytes(s.memoryBytes) : null),
-                detailRow("Disk free", s?.store && (s.store.kind === "memory" ? "in memory" : s.store.freeBytes < 0 ? "unknown"
+                detailRow(s?.store?.kind === "memory" ? "Memory free" : "Disk free", s?.store && (s.store.freeBytes < 0 ? "unknown"
                     : formatBytes(s.store.freeBytes) + (s.store.full ? ", full" : "")), s?.store?.full),
                 detailRow("Uptime", s?.uptimeMs ? formatDuration(s.uptimeMs) : null)));
     }));
