@@ -91,13 +91,13 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// <inheritdoc/>
     public void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after)
     {
-        Invariant.That(AllowsBallotAbovePromise || after.Record.Version.Ballot <= _promised[shard]);
         Invariant.That(after.Record.Exists || before.IsTombstone);
         ApplyChange(shard, key, before, after);
     }
 
     /// <inheritdoc/>
-    public void DiscardRecord(int shard, Key key) => ApplyChange(shard, key, GetMetadata(shard, key), StoredRecord.None);
+    public void ReplaceUncached(int shard, Key key, in RecordMetadata before, in StoredRecord after) =>
+        ApplyChange(shard, key, before, after);
 
     /// <inheritdoc/>
     public Ballot GetPromised(int shard) => _promised[shard];
@@ -115,13 +115,6 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// <inheritdoc/>
     public void RaisePurgeWatermark(int shard, RecordVersion version) =>
         _purgeWatermarks[shard] = RecordVersion.Max(_purgeWatermarks[shard], version);
-
-    /// <inheritdoc/>
-    public IReadOnlyList<Key> GetKeys(int shard) =>
-        [.. Enumerable.Range(0, MerkleTree.LeafCount).SelectMany(leaf => GetKeys(shard, leaf))];
-
-    /// <inheritdoc/>
-    public IReadOnlyList<Key> GetKeys(int shard, int leaf) => [.. EnumerateKeys(shard, leaf)];
 
     /// <inheritdoc/>
     public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount)
@@ -200,6 +193,7 @@ internal sealed class MemoryRecordStore : IOpenStore
 
     private void ApplyChange(int shard, Key key, in RecordMetadata before, in StoredRecord after)
     {
+        Invariant.That(AllowsBallotAbovePromise || after.Record.Version.Ballot <= _promised[shard]);
         Invariant.That(key.Shard(_promised.Length) == shard);
         var leaf = At(shard, key.Leaf) ??= new LeafIndex(_heap);
         var slot = leaf.Find(key);
@@ -263,9 +257,6 @@ internal sealed class MemoryRecordStore : IOpenStore
         At(shard, key.Leaf) is { } leaf && leaf.Find(key) is var slot and >= 0 ? leaf[slot] : 0;
 
     private Key ReadKey(long address) => new(_heap.KeyAt(address).ToArray());
-
-    // Sort the keys, because the hash index's order differs between processes, which would make simulations nondeterministic.
-    private IEnumerable<Key> EnumerateKeys(int shard, int leaf) => At(shard, leaf)?.Addresses.Order().Select(ReadKey) ?? [];
 
     private static int Compare((long At, Key Key) left, (long At, Key Key) right)
     {

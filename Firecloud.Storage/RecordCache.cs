@@ -78,8 +78,7 @@ internal sealed class RecordCache(int bytes)
             RecordCodec.Write(_writer, stored);
         if (_writer.Length > 2 * maxBytes) // The key itself is too long.
         {
-            if (slot.Hash == key.Hash)
-                slot = default;
+            Remove(key);
             return;
         }
         var entrySize = GetEntrySize(_writer.Length);
@@ -87,6 +86,13 @@ internal sealed class RecordCache(int bytes)
             slot = new Slot(key.Hash, Allocate(entrySize));
         BinaryPrimitives.WriteInt32LittleEndian(GetSpan(slot.Position), _writer.Length);
         _writer.WrittenSpan.CopyTo(GetSpan(slot.Position)[HeaderBytes..]);
+    }
+
+    public void Remove(Key key)
+    {
+        ref var slot = ref FindSlot(key);
+        if (slot.Hash == key.Hash)
+            slot = default;
     }
 
     private void WriteMetadata(in RecordMetadata metadata)

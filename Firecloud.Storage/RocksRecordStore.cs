@@ -180,17 +180,14 @@ internal sealed class RocksRecordStore : IOpenStore
     public void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after)
     {
         Invariant.That(after.Record.Exists || before.IsTombstone);
-        Invariant.That(after.Record.Version.Ballot <= EnsureUsable(_promised)[shard]);
-        ApplyChange(shard, key, before, after);
+        _cache.Set(key, after, ApplyChange(shard, key, before, after));
     }
 
     /// <inheritdoc/>
-    /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
-    public void DiscardRecord(int shard, Key key)
+    public void ReplaceUncached(int shard, Key key, in RecordMetadata before, in StoredRecord after)
     {
-        var before = GetMetadata(shard, key);
-        if (before.Exists)
-            ApplyChange(shard, key, before, StoredRecord.None);
+        ApplyChange(shard, key, before, after);
+        _cache.Remove(key);
     }
 
     /// <inheritdoc/>
@@ -212,13 +209,6 @@ internal sealed class RocksRecordStore : IOpenStore
         if (version > EnsureUsable(_purgeWatermarks)[shard])
             _pending.PurgeWatermarks[shard] = _purgeWatermarks[shard] = version;
     }
-
-    /// <inheritdoc/>
-    public IReadOnlyList<Key> GetKeys(int shard) =>
-        [.. Enumerable.Range(0, MerkleTree.LeafCount).SelectMany(leaf => GetKeys(shard, leaf))];
-
-    /// <inheritdoc/>
-    public IReadOnlyList<Key> GetKeys(int shard, int leaf) => GetKeys(shard, leaf, null, int.MaxValue);
 
     /// <inheritdoc/>
     public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount) =>
@@ -377,8 +367,9 @@ internal sealed class RocksRecordStore : IOpenStore
         }
     }
 
-    private void ApplyChange(int shard, Key key, in RecordMetadata before, in StoredRecord after)
+    private RecordMetadata ApplyChange(int shard, Key key, in RecordMetadata before, in StoredRecord after)
     {
+        Invariant.That(after.Record.Version.Ballot <= EnsureUsable(_promised)[shard]);
         Invariant.That(key.Shard(_shards) == shard);
         var leafIndex = GetLeafIndex(shard, key.Leaf);
         var countDelta = (after.Record.Exists ? 1 : 0) - (before.Exists ? 1 : 0);
@@ -407,7 +398,7 @@ internal sealed class RocksRecordStore : IOpenStore
             _tombstones.Put(shard, key, after.Record.Version);
         else if (wasTombstone)
             _tombstones.Remove(key);
-        _cache.Set(key, after, metadata);
+        return metadata;
     }
 
     private void Write(RocksChanges changes)

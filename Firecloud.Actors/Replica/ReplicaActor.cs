@@ -143,12 +143,16 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             case RangePageRequest local:
                 _replica.OnRangePageRequest(local);
                 break;
-            case Flush:
-                OnFlush();
+            case RangePage local:
+                _replica.TryHandle(local);
+                break;
+            case Flush or FlushWithBulkStep:
+                _isFlushScheduled = false;
+                OnFlush(mayRunBulkStep: message is FlushWithBulkStep);
                 break; // Further page requests may need another flush.
             case SyncCompleted synced:
                 OnSynced(synced);
-                return;
+                break;
             case ScrubFailed scrubFailure:
                 OnScrubFailed(scrubFailure);
                 return;
@@ -176,14 +180,12 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 Unhandled(message);
                 return;
         }
-        if (_replica.Recovery is { } recovery)
-            ReportRecoveryProgress(recovery);
         if (_replica.HasBackgroundWork)
             _ticker.IsBusy = true;
         if (_isFlushScheduled || !_replica.HasOutput)
             return;
         _isFlushScheduled = true;
-        Self.Tell(Flush.Instance, ActorRefs.NoSender);
+        Self.Tell(_replica.HasDueBulkStep ? new FlushWithBulkStep() : Flush.Instance, ActorRefs.NoSender);
     }
 
     // A failed write or sync is never retried, because the written data may be lost. The node stops voting, and responses that
@@ -268,6 +270,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         _replica.OnTick(now, _node.Time.UnixMs());
         if (_replica.CanVote)
             ReportAntiEntropy(_replica.AntiEntropy);
+        if (_replica.Recovery is { } recovery)
+            ReportRecoveryProgress(recovery);
+        _node.Counters.StreamProgress = _replica.Stream?.Progress ?? double.NaN;
         // Tick frequently only while the replica is recovering or repairing data. All other periodic work can run at the idle
         // interval.
         _ticker.IsBusy = !_replica.CanVote || _replica.AntiEntropy.MissingRecords > 0 || _replica.HasBackgroundWork;
@@ -296,6 +301,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private void ReportRecoveryProgress(Recovery recovery)
     {
         _node.Counters.RecordsRecovered = recovery.RecordsCopied;
+        _node.Counters.RecordsBehind = recovery.Stream.RemainingRecords;
         var progress = new RecoveryProgress(recovery.DescribeProgress(_node.GetMemberAddress));
         if (progress != _lastProgress)
             _parent.Tell(_lastProgress = progress, Self);
@@ -316,10 +322,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         );
     }
 
-    private void OnFlush()
+    private void OnFlush(bool mayRunBulkStep = false)
     {
-        _isFlushScheduled = false;
-        var output = _replica.Flush();
+        var output = _replica.Flush(mayRunBulkStep);
         foreach (var outgoing in output.Immediate)
         {
             // Update the node context before sending, because the remaining messages must be encoded with the new epoch.
@@ -407,6 +412,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         switch (notification)
         {
             case RecoveryCompleted recovered:
+                _node.Counters.RecordsRecovered = recovered.Records;
                 _log.Info(
                     "F215 Recovery is complete: {RecordCount} records recovered, incarnation {Incarnation}.",
                     recovered.Records,
@@ -425,6 +431,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     private static void Send((IActorRef Recipient, object Message) outgoing) =>
         outgoing.Recipient.Tell(outgoing.Message, ActorRefs.NoSender);
+
+    private sealed record FlushWithBulkStep;
 
     private sealed record ScrubFailed(IOpenStore Store, Exception Error);
 

@@ -11,6 +11,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Cluster;
 
@@ -100,7 +101,7 @@ internal sealed class ReReplication(Configuration configuration, int self, Rando
             RangePageContent.Keys
         )
         {
-            IsForReReplication = true,
+            Reader = PageReader.Reconfigurator,
         };
         return new RangeRound(request, configuration, rules ?? Rules.Protocol) { StartedMs = _nowMs, RetryAtMs = _nowMs };
     }

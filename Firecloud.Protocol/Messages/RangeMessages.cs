@@ -34,6 +34,9 @@ internal sealed record RangeRequest(KeyInterval Interval, int Limit, int Timeout
     /// <summary>Gets the shards whose keys and cells a partial backup omits. A client needs admin rights for this.</summary>
     public ShardSet MissingShards { get; init; }
 
+    /// <summary>Gets a value indicating whether the replicas pace the read as bulk work, which suits a backup.</summary>
+    public bool IsBulk { get; init; }
+
     /// <summary>Creates a request that returns only statistics. Its interval contains only the empty key.</summary>
     public static RangeRequest ForStatistics(int timeoutMs) => new(new([], [0]), 1, timeoutMs) { WithStatistics = true };
 }
@@ -115,8 +118,30 @@ internal sealed record RangePageRequest(
     /// <summary>Gets a value indicating whether keys and bounds are ordered by hash bucket (<see cref="LeafOrder"/>).</summary>
     public bool InLeafOrder { get; init; }
 
-    /// <summary>Gets a value indicating whether the page is for re-replication after a membership change.</summary>
-    public bool IsForReReplication { get; init; }
+    /// <summary>Gets the component that receives the page.</summary>
+    public PageReader Reader { get; init; } = PageReader.Client;
+
+    /// <summary>Gets the shards whose records count towards the limits of the page, but are omitted from it.</summary>
+    public ShardSet SkippedShards { get; init; }
+
+    /// <summary>Gets the <see cref="RangePage.Hash"/> of the records that the reader already has, or null.</summary>
+    public UInt128? LeadHash { get; init; }
+}
+
+/// <summary>The component that requests a page. The pages of all readers except <see cref="Client"/> are paced.</summary>
+internal enum PageReader : byte
+{
+    /// <summary>The range read of a client.</summary>
+    Client = 1,
+
+    /// <summary>A range read with <see cref="RangeRequest.IsBulk"/>.</summary>
+    BulkClient = 2,
+
+    /// <summary>A recovery or a repair pass.</summary>
+    Replica = 3,
+
+    /// <summary>A re-replication.</summary>
+    Reconfigurator = 4,
 }
 
 /// <summary>Specifies what a replica includes in a <see cref="RangePage"/>.</summary>
@@ -130,6 +155,9 @@ internal enum RangePageContent : byte
 
     /// <summary>The page contains no values, but ends at the same key as a page with values.</summary>
     KeysOfValuePage = 3,
+
+    /// <summary>The page contains whole records and their hash, for streaming.</summary>
+    Records = 4,
 }
 
 /// <summary>The first records that one replica stored in an interval at one moment.</summary>
@@ -138,7 +166,7 @@ internal enum RangePageContent : byte
 /// <param name="Nonce">The nonce of the request.</param>
 /// <param name="CrashVector">The responder's crash vector.</param>
 /// <param name="Entries">The records in the requested order, including tombstones.</param>
-/// <param name="HasMore">True if the replica stores further records after the last entry.</param>
+/// <param name="HasMore">True if the page covers the interval only up to <see cref="End"/>.</param>
 internal sealed record RangePage(
     int From,
     uint Epoch,
@@ -150,6 +178,21 @@ internal sealed record RangePage(
 {
     /// <summary>Gets the totals of the responder's store at the same moment.</summary>
     public KeyTotals Totals { get; init; }
+
+    /// <summary>Gets the hash of the entries if they are whole records, otherwise null.</summary>
+    public UInt128? Hash { get; init; }
+
+    /// <summary>Gets a value indicating whether the entries are omitted because the reader already has them.</summary>
+    public bool IsSame { get; init; }
+
+    /// <summary>Gets the number of examined records that belong to <see cref="RangePageRequest.SkippedShards"/>.</summary>
+    public int SkippedRecords { get; init; }
+
+    /// <summary>Gets the last examined key if it was skipped, otherwise null.</summary>
+    public Key? LastSkipped { get; init; }
+
+    /// <summary>Gets the last key that the page covers, or null if it covers the whole interval.</summary>
+    public Key? End => !HasMore ? null : LastSkipped ?? (Entries is [.., var last] ? last.Key : null);
 }
 
 /// <summary>The record of one key in a <see cref="RangePage"/>.</summary>
@@ -165,7 +208,8 @@ internal sealed record RangePage(
 /// <param name="IsTombstone">True if the record marks the key as deleted.</param>
 /// <param name="ExpiresAt">The expiration time of the value in Unix milliseconds, or 0 if the value never expires.</param>
 /// <param name="Value">The value, or null if the record is a tombstone or values were not requested.</param>
-internal readonly record struct PageEntry(
+// A class, because an array of 1,024 such structs would be allocated on the large object heap.
+internal sealed record PageEntry(
     Key Key,
     RecordVersion Version,
     RecordVersion Modified,
@@ -180,4 +224,17 @@ internal readonly record struct PageEntry(
 
     /// <summary>Gets the data type of the value, which is known even if the value was not requested.</summary>
     public ValueKind ValueKind { get; init; }
+
+    /// <summary>Gets the whole record in a page of <see cref="RangePageContent.Records"/>, otherwise null.</summary>
+    public Record? Record { get; private init; }
+
+    /// <summary>Creates an entry that contains a whole record.</summary>
+    public static PageEntry FromRecord(Key key, in StoredRecord stored)
+    {
+        var (record, isUnaccepted) = stored;
+        return new(key, record.Version, record.Modified, isUnaccepted, record.IsTombstone, record.ExpiresAt, record.Value)
+        {
+            Record = record,
+        };
+    }
 }

@@ -35,44 +35,17 @@ internal sealed record IncarnationResponse(int From, ulong Nonce, CrashVector Cr
 internal sealed record RegisterIncarnation(int From, ulong Nonce, long Incarnation);
 
 /// <summary>
-/// Confirms that a new incarnation number has been synced to disk, and contains the responder's promised ballots.
+/// Confirms that a new incarnation number has been synced to disk, and contains the state of the responder's shards.
 /// </summary>
 /// <param name="From">The member index of the responding replica.</param>
 /// <param name="Nonce">The nonce of the <see cref="RegisterIncarnation"/>.</param>
 /// <param name="CrashVector">The responder's crash vector, including the newly registered incarnation number.</param>
 /// <param name="Promised">The ballots that the responder has promised, indexed by shard.</param>
-internal sealed record RegisterIncarnationAck(int From, ulong Nonce, CrashVector CrashVector, IReadOnlyList<Ballot> Promised);
-
-/// <summary>Requests the next chunk of a shard's records during recovery.</summary>
-/// <param name="From">The member index of the recovering replica.</param>
-/// <param name="Nonce">The random ID of this recovery attempt.</param>
-/// <param name="Shard">The index of the shard to transfer.</param>
-/// <param name="Position">
-/// The position to continue from. This is 0 for the first chunk of a shard, and otherwise the <see cref="StateChunk.Next"/> value
-/// of the previous chunk.
-/// </param>
-internal sealed record StateTransferRequest(int From, ulong Nonce, int Shard, int Position);
-
-/// <summary>A chunk of a shard's records that is sent to a recovering replica.</summary>
-/// <param name="From">The member index of the responding replica.</param>
-/// <param name="Nonce">The nonce of the request.</param>
-/// <param name="CrashVector">
-/// The responder's crash vector. All chunks from one member must come from the same incarnation of that member.
-/// </param>
-/// <param name="Shard">The index of the shard that the records belong to.</param>
-/// <param name="Position">The position from the request, or 0 if the responder had to restart the transfer of the shard.</param>
-/// <param name="Next">The position of the next chunk, or -1 if this is the last chunk of the shard.</param>
-/// <param name="Records">The records in this chunk.</param>
-/// <param name="PurgeWatermark">
-/// The highest version of any tombstone that the responder had purged in the shard after it read the records of this chunk.
-/// </param>
-internal sealed record StateChunk(
+/// <param name="PurgeWatermarks">The responder's purge watermarks, indexed by shard.</param>
+internal sealed record RegisterIncarnationAck(
     int From,
     ulong Nonce,
     CrashVector CrashVector,
-    int Shard,
-    int Position,
-    int Next,
-    IReadOnlyList<KeyedRecord> Records,
-    RecordVersion PurgeWatermark
+    IReadOnlyList<Ballot> Promised,
+    IReadOnlyList<RecordVersion> PurgeWatermarks
 );

@@ -3,6 +3,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Ranges;
 
@@ -108,12 +109,16 @@ internal sealed class RangeRead(
         var maxRecords = (int)Math.Min(wanted, Math.Min(_maxPageRecords, MaxRecords - _requestedRecords));
         var content = request.WithValues ? RangePageContent.Values : RangePageContent.Keys;
         var interval = GetFirstPart(_remaining, request, scope, shards)!;
-        return new(self, nonce, interval, request.IsReverse, maxRecords, content) { InLeafOrder = request.InLeafOrder };
+        return new(self, nonce, interval, request.IsReverse, maxRecords, content)
+        {
+            InLeafOrder = request.InLeafOrder,
+            Reader = request.IsBulk ? PageReader.BulkClient : PageReader.Client,
+        };
     }
 
     /// <summary>Takes the keys of a round that has a quorum. Call <see cref="CompleteRound"/> after all gets.</summary>
     /// <param name="round">The round.</param>
-    /// <param name="merged">The result of <see cref="RangeRound.Merge"/>.</param>
+    /// <param name="merged">The result of <see cref="RangeRound.Merge()"/>.</param>
     /// <param name="rules">The protocol rules.</param>
     /// <param name="wallMs">The node's wall-clock time, in Unix milliseconds.</param>
     /// <returns>The keys that must be read with a get, each with the index to pass to <see cref="OnGetDone"/>.</returns>

@@ -14,6 +14,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Ranges;
 

@@ -39,6 +39,9 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     /// <summary>Gets the callback that is invoked for each newly accepted record. See <see cref="ChangeLog.Add"/>.</summary>
     internal Action<Key, Record, RecordMetadata>? OnAccepted { get; init; }
 
+    /// <summary>Gets the callback that is invoked for each purged key.</summary>
+    internal Action<Key>? OnPurged { get; init; }
+
     /// <summary>
     /// Splits a batch into the operations that can complete now and those that must wait for the store's next sync.
     /// </summary>
@@ -103,6 +106,23 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
         return new ReplicaResponse(self, epoch, request.Boot, store.CrashVector, items);
     }
 
+    /// <summary>Registers a recovering member's new incarnation. The response must wait for the next sync.</summary>
+    public RegisterIncarnationAck Handle(RegisterIncarnation registration, int shardCount)
+    {
+        // From now on, the responses that the member sent before it lost its state no longer count towards quorums.
+        var crashVector = store.CrashVector.WithIncarnation(registration.From, registration.Incarnation);
+        if (store.CrashVector[registration.From] < registration.Incarnation)
+            store.CrashVector = crashVector;
+        var shards = Enumerable.Range(0, shardCount);
+        return new(
+            self,
+            registration.Nonce,
+            crashVector,
+            [.. shards.Select(store.GetPromised)],
+            [.. shards.Select(store.GetPurgeWatermark)]
+        );
+    }
+
     private ReplicaResponseItem Handle(in ReplicaItem item)
     {
         var promised = store.GetPromised(item.Shard);
@@ -147,6 +167,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
             return;
         store.RaisePurgeWatermark(item.Shard, version);
         store.Replace(item.Shard, item.Key, local, StoredRecord.None);
+        OnPurged?.Invoke(item.Key);
     }
 
     private ReplicaResponseItem Read(in ReplicaItem item, int from)

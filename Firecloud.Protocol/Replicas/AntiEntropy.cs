@@ -6,11 +6,15 @@
 // otherwise pauses. Every response is bounded in size, so that anti-entropy neither floods a link nor delays voting for long.
 // Messages may be delayed, duplicated or lost.
 //
-// Copied records do not count towards a quorum. A record for a missing key is rejected and reported to the shard owner if it is
-// not newer than every purged tombstone of the shard, because copying it could restore a deleted value.
+// A comparison also yields a sample from which the replica estimates how many records it lacks. If there are many, it runs a
+// repair pass, because reading a record in key order is some 30 times cheaper than reading it by leaf.
+//
+// A record that is not known to be decided does not count towards a quorum. If its key is missing and it is not above the purge
+// watermark, it is rejected and reported to the shard owner, because copying it could restore a deleted value.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -18,7 +22,14 @@ namespace Firecloud.Protocol.Replicas;
 /// <param name="PauseMs">The pause after a comparison that found no records to copy, in milliseconds.</param>
 /// <param name="BusyPauseMs">The pause after a comparison that copied records, in milliseconds.</param>
 /// <param name="MessageSize">The approximate maximum size of one response, in bytes.</param>
-internal sealed record AntiEntropyLimits(int PauseMs, int BusyPauseMs, int MessageSize);
+internal sealed record AntiEntropyLimits(int PauseMs, int BusyPauseMs, int MessageSize)
+{
+    /// <summary>Gets the number of missing records below which no repair pass starts.</summary>
+    public int MinRecordsForPass { get; init; } = 64;
+
+    /// <summary>Gets how long records must stay missing to cause a repair pass, in milliseconds.</summary>
+    public int PassDelayMs { get; init; } = 250;
+}
 
 /// <summary>Compares the local replica with other replicas and copies the records that it lacks.</summary>
 internal sealed class AntiEntropy(
@@ -26,8 +37,9 @@ internal sealed class AntiEntropy(
     int self,
     IRecordStore store,
     AntiEntropyLimits limits,
+    Random random,
     Rules? rules = null
-)
+) : IBulkTask
 {
     // The maximum number of shards whose leaf hashes are sent in one response (8 KiB in total).
     private const int MaxShards = 16;
@@ -38,6 +50,14 @@ internal sealed class AntiEntropy(
     private const int MaxLeafBytes = 1 << 20;
     private const int BytesPerVersion = 48; // The estimated size of one version entry, excluding the key.
     private const long TimeoutMs = 1000;
+
+    // A repair pass is cheaper than comparisons if one in this many records is missing, or if as many records are missing as
+    // the second number states. Both costs grow with the size of the store, because the number of leaves is fixed.
+    private const int RecordsPerMissingRecord = 64;
+    private const int MaxRecordsForComparisons = 512;
+
+    // After a pass that has repaired little, the next one waits for this many times its duration.
+    private const int PassBackoffFactor = 4;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
 
@@ -52,6 +72,25 @@ internal sealed class AntiEntropy(
     private long _nowMs;
     private long _nextComparisonMs;
     private long _comparisonStartedMs;
+    private (int Shard, int Leaf)[] _requestedLeaves = [];
+    private double _differingLeaves; // The estimated number of leaves that differ in the current comparison.
+    private (VersionsResponse Sample, long DueMs)? _recheck;
+    private (long StartedMs, long CopiedRecords) _passStart;
+    private long _nextPassMs;
+
+    /// <summary>Gets the limits of the stream of a repair pass.</summary>
+    public StreamLimits StreamLimits { get; init; } = new();
+
+    /// <summary>Gets the running repair pass, or null. The caller sends its requests and passes it pages and purges.</summary>
+    public RepairPass? Pass { get; private set; }
+
+    /// <inheritdoc/>
+    public bool HasWork => Pass is { HasWork: true } && TooOldKeys.Count < StreamLimits.PageRecords;
+
+    private long MinRecordsForPass =>
+        Math.Max(limits.MinRecordsForPass, Math.Min(store.Count / RecordsPerMissingRecord, MaxRecordsForComparisons));
+
+    private bool HasQuorum => !_reachable.IsEmpty && configuration.Votes.IsQuorum(_reachable.With(self));
 
     /// <summary>
     /// Gets the callback that is invoked for each record that anti-entropy or read repair stores. See
@@ -75,8 +114,8 @@ internal sealed class AntiEntropy(
     public IReadOnlyList<int> DifferingShards => _differingShards;
 
     /// <summary>
-    /// Gets an estimate of how many records this replica is missing. The estimate is the largest number that the latest
-    /// comparison with any one member found.
+    /// Gets an estimate of how many records this replica lacks or has in an outdated version. It is the largest estimate of the
+    /// latest comparisons with the other members, less the records that were copied since.
     /// </summary>
     public long MissingRecords => _missingRecords.Max();
 
@@ -103,6 +142,8 @@ internal sealed class AntiEntropy(
         members = members.Without(self);
         if (!(members - _reachable).IsEmpty)
             _nextComparisonMs = 0;
+        foreach (var lost in _reachable - members)
+            _missingRecords[lost] = 0;
         _reachable = members;
         if (_currentPeer >= 0 && !members.Contains(_currentPeer))
             FinishComparison(limits.PauseMs);
@@ -111,10 +152,35 @@ internal sealed class AntiEntropy(
     public void OnTick(long nowMs)
     {
         _nowMs = nowMs;
+        Pass?.Stream.OnTick(nowMs, _reachable.With(self));
+        if (_recheck is var (sample, dueMs) && nowMs >= dueMs)
+        {
+            (_recheck, _comparisonStartedMs) = (null, nowMs);
+            Compare(sample, isRecheck: true);
+        }
         if (_currentPeer >= 0 && nowMs - _comparisonStartedMs > TimeoutMs)
             FinishComparison(limits.PauseMs);
         if (_currentPeer < 0 && nowMs >= _nextComparisonMs)
             StartComparison(SelectNextPeer());
+    }
+
+    /// <summary>Stores the next records of the repair pass.</summary>
+    public void Step()
+    {
+        foreach (var ((key, record, isDecided), stored) in Pass!.Next())
+        {
+            var local = RecordMetadata.From(key, stored);
+            if (isDecided || CanStoreUnaccepted(local, record.Version, key))
+                Store(key, local, new StoredRecord(record, IsUnaccepted: !isDecided));
+            else if (!record.IsTombstone)
+                TooOldKeys.Add(key);
+        }
+        if (!Pass.IsDone)
+            return;
+        if (CopiedRecords - _passStart.CopiedRecords < MinRecordsForPass)
+            _nextPassMs = _nowMs + PassBackoffFactor * (_nowMs - _passStart.StartedMs);
+        Array.Clear(_missingRecords);
+        (Pass, _nextComparisonMs) = (null, 0);
     }
 
     // ---- Handling requests from other replicas ----
@@ -158,7 +224,7 @@ internal sealed class AntiEntropy(
         foreach (var key in keys)
         {
             var local = store.GetMetadata(shard, key);
-            versions.Add(new KeyVersion(key, local.Version, local.Digest));
+            versions.Add(new KeyVersion(key, local.Version, local.Digest, local.IsTombstone));
             bytes += key.Length + BytesPerVersion;
             if (bytes < MaxLeafBytes)
                 continue;
@@ -193,44 +259,23 @@ internal sealed class AntiEntropy(
             return;
         _differingShards[response.From] = response.DifferingShardCount;
         var leaves = response.Shards.SelectMany(FindDifferingLeaves).Take(MaxLeaves).ToArray();
-        // Start each request at a different Merkle tree leaf. Otherwise, one large leaf could fill every response.
-        if (leaves.Length > 1)
-            leaves = [.. leaves[(int)(_nonce % (ulong)leaves.Length)..], .. leaves[..(int)(_nonce % (ulong)leaves.Length)]];
+        // The response covers only the first leaves, which must be a fair sample of all.
+        random.Shuffle(leaves);
         if (leaves.Length == 0)
         {
             _missingRecords[response.From] = 0;
             FinishComparison(limits.PauseMs);
             return;
         }
+        _requestedLeaves = leaves;
+        _differingLeaves = (double)leaves.Length * response.DifferingShardCount / response.Shards.Count;
         Outbox.Add((_currentPeer, new VersionsRequest(self, _nonce, leaves)));
     }
 
     public void OnResponse(VersionsResponse response)
     {
-        if (!IsCurrent(response.From, response.Nonce))
-            return;
-        var keysToFetch = new List<Key>();
-        foreach (var remote in response.Versions)
-        {
-            var local = store.GetMetadata(remote.Key.Shard(configuration.Shards), remote.Key);
-            if (local.Version < remote.Version)
-            {
-                if (CanStoreUnaccepted(local, remote.Version, remote.Key))
-                    keysToFetch.Add(remote.Key);
-                else
-                    TooOldKeys.Add(remote.Key);
-            }
-            else if (local.Version == remote.Version && local.Digest != remote.Digest)
-            {
-                DivergenceCount++;
-                LastDivergentKey = remote.Key;
-            }
-        }
-        _missingRecords[response.From] = keysToFetch.Count + TooOldKeys.Count;
-        if (keysToFetch.Count == 0)
-            FinishComparison(limits.PauseMs);
-        else
-            Outbox.Add((_currentPeer, new RecordsRequest(self, _nonce, keysToFetch)));
+        if (IsCurrent(response.From, response.Nonce))
+            Compare(response, isRecheck: false);
     }
 
     public void OnResponse(RecordsResponse response)
@@ -254,11 +299,7 @@ internal sealed class AntiEntropy(
         var local = store.GetMetadata(shard, key);
         if (record.Version <= local.Version || !IsStored(shard) || !CanStoreUnaccepted(local, record.Version, key))
             return false;
-        // Raise the promised ballot, or the replica could acknowledge a write under a lower ballot without storing it.
-        store.RaisePromised(shard, record.Version.Ballot);
-        store.Replace(shard, key, local, new StoredRecord(record, IsUnaccepted: true));
-        CopiedRecords++;
-        OnCopied?.Invoke(key, record, local);
+        Store(key, local, new StoredRecord(record, IsUnaccepted: true));
         return true;
     }
 
@@ -273,6 +314,84 @@ internal sealed class AntiEntropy(
         return hash;
     }
 
+    private void Compare(VersionsResponse sample, bool isRecheck)
+    {
+        var (keysToFetch, tooOld) = (new List<Key>(), new List<Key>());
+        foreach (var remote in sample.Versions)
+        {
+            var local = store.GetMetadata(remote.Key.Shard(configuration.Shards), remote.Key);
+            if (local.Version < remote.Version)
+            {
+                if (CanStoreUnaccepted(local, remote.Version, remote.Key))
+                    keysToFetch.Add(remote.Key);
+                else if (!remote.IsTombstone) // The other replica reports its own tombstones for purging.
+                    tooOld.Add(remote.Key);
+            }
+            else if (local.Version == remote.Version && local.Digest != remote.Digest && !isRecheck)
+            {
+                DivergenceCount++;
+                LastDivergentKey = remote.Key;
+            }
+        }
+        var missing = (long)((keysToFetch.Count + tooOld.Count) * _differingLeaves / CountSampledLeaves(sample));
+        _missingRecords[sample.From] = missing;
+        if (Pass is null && missing >= MinRecordsForPass && _nowMs >= _nextPassMs && HasQuorum)
+        {
+            // Under load, the records may only be in flight.
+            if (!isRecheck)
+            {
+                (_recheck, _comparisonStartedMs) = ((sample, _nowMs + limits.PassDelayMs), _nowMs);
+                return;
+            }
+            StartPass();
+        }
+        if (Pass is not null && HasQuorum)
+        {
+            FinishComparison(limits.PauseMs);
+            return;
+        }
+        TooOldKeys.AddRange(tooOld);
+        if (keysToFetch.Count > 0)
+            Outbox.Add((_currentPeer, new RecordsRequest(self, _nonce, keysToFetch)));
+        else
+            FinishComparison(tooOld.Count > 0 && missing > tooOld.Count && HasQuorum ? limits.BusyPauseMs : limits.PauseMs);
+    }
+
+    private int CountSampledLeaves(VersionsResponse sample)
+    {
+        if (
+            sample.Versions is not [.., var last]
+            || sample.Versions.Sum(v => v.Key.Length + BytesPerVersion) < limits.MessageSize
+        )
+            return Math.Max(1, _requestedLeaves.Length);
+        return Math.Max(1, 1 + Array.IndexOf(_requestedLeaves, (last.Key.Shard(configuration.Shards), last.Key.Leaf)));
+    }
+
+    private void StartPass()
+    {
+        var stream = new RecordStream(configuration, self, PageReader.Replica, StreamLimits, random, _rules)
+        {
+            SkippedShards = configuration.GetShardsNotStored(),
+        };
+        Pass = new RepairPass(new StreamJoin(stream, store, StreamLimits), _rules);
+        _passStart = (_nowMs, CopiedRecords);
+        stream.OnTick(_nowMs, _reachable.With(self));
+    }
+
+    private void Store(Key key, in RecordMetadata local, in StoredRecord stored)
+    {
+        var (shard, record) = (key.Shard(configuration.Shards), stored.Record);
+        // Raise the promised ballot, or the replica could acknowledge a write under a lower ballot without storing it.
+        store.RaisePromised(shard, record.Version.Ballot);
+        store.ReplaceUncached(shard, key, local, stored);
+        if (record.Version == local.Version)
+            return;
+        CopiedRecords++;
+        foreach (ref var missing in _missingRecords.AsSpan())
+            missing = Math.Max(0, missing - 1);
+        OnCopied?.Invoke(key, record, local);
+    }
+
     // The replicas erase a shard that has moved away at different times, so they must not copy its records from each other.
     private bool IsStored(int shard) => configuration.Placement.Stores(shard);
 
@@ -285,7 +404,7 @@ internal sealed class AntiEntropy(
             return;
         _currentPeer = _previousPeer = member;
         _comparisonStartedMs = _nowMs;
-        _nonce++;
+        _nonce = (ulong)random.NextInt64();
         var hashes = new ulong[configuration.Shards];
         for (var shard = 0; shard < hashes.Length; shard++)
             hashes[shard] = ComputeShardHash(store, shard);
@@ -297,7 +416,7 @@ internal sealed class AntiEntropy(
         // If records were copied from this member, more may be missing, so compare with the same member again next time.
         if (pauseMs == limits.BusyPauseMs)
             _previousPeer = (_currentPeer + configuration.Members.Count - 1) % configuration.Members.Count;
-        _currentPeer = -1;
+        (_currentPeer, _recheck) = (-1, null);
         _nextComparisonMs = _nowMs + pauseMs;
     }
 

@@ -94,21 +94,11 @@ internal interface IRecordStore
     void RaisePurgeWatermark(int shard, RecordVersion version);
 
     /// <summary>
-    /// Removes a key's record, even if it holds a value. This is allowed only during a recovery, and for the
-    /// records that <see cref="ShardEraser"/> finds obsolete.
+    /// Replaces or removes a record for bulk work. Unlike <see cref="Replace"/>, it does not displace cached records and can
+    /// remove a value, which only a recovery and <see cref="ShardEraser"/> may do.
     /// </summary>
-    /// <param name="shard">The shard that contains the key.</param>
-    /// <param name="key">The key to remove.</param>
-    void DiscardRecord(int shard, Key key);
-
-    /// <summary>Returns a snapshot of the keys of a shard, ordered by Merkle tree leaf.</summary>
-    /// <param name="shard">The shard index.</param>
-    IReadOnlyList<Key> GetKeys(int shard);
-
-    /// <summary>Returns a snapshot of the keys in one leaf of a shard's Merkle tree.</summary>
-    /// <param name="shard">The shard index.</param>
-    /// <param name="leaf">The leaf index, from 0 to <see cref="MerkleTree.LeafCount"/> - 1.</param>
-    IReadOnlyList<Key> GetKeys(int shard, int leaf);
+    /// <inheritdoc cref="Replace" path="/param"/>
+    void ReplaceUncached(int shard, Key key, in RecordMetadata before, in StoredRecord after);
 
     /// <summary>
     /// Returns one page of the keys in a Merkle tree leaf, in byte order. The cost must not depend on the size of the leaf,

@@ -6,17 +6,18 @@ namespace Firecloud.Protocol.Replicas;
 /// Queues the range page requests that a replica has not served yet. Pages are expensive, and readers retry or abandon late
 /// requests. A slow replica that served every request would therefore increasingly delay its consensus responses.
 /// </summary>
-internal sealed class RangePageQueue
+/// <param name="serve">The callback that serves a request.</param>
+internal sealed class RangePageQueue(Action<RangePageRequest> serve) : IBulkTask
 {
     /// <summary>
-    /// The maximum number of queued requests per reader, beyond which the oldest is dropped. The limit exceeds the number of
+    /// The maximum number of queued requests per reader, beyond which the oldest is dropped. The limit covers the number of
     /// requests that a reader has in flight.
     /// </summary>
     public const int MaxPerReader = 4;
 
     private readonly List<RangePageRequest> _requests = [];
 
-    public bool IsEmpty => _requests.Count == 0;
+    public bool HasWork => _requests.Count > 0;
 
     public void Add(RangePageRequest request)
     {
@@ -29,17 +30,14 @@ internal sealed class RangePageQueue
             _requests.RemoveAt(_requests.FindIndex(IsOfSameReader));
         _requests.Add(request);
 
-        // Re-replication counts as a separate reader, so that client reads from the same member cannot evict its request.
-        bool IsOfSameReader(RangePageRequest other) =>
-            other.From == request.From && other.IsForReReplication == request.IsForReReplication;
+        bool IsOfSameReader(RangePageRequest other) => other.From == request.From && other.Reader == request.Reader;
     }
 
-    /// <summary>Removes and returns the oldest request, or returns null if there is none.</summary>
-    public RangePageRequest? Take()
+    /// <summary>Serves the oldest request.</summary>
+    public void Step()
     {
-        if (_requests is not [var oldest, ..])
-            return null;
+        var oldest = _requests[0];
         _requests.RemoveAt(0);
-        return oldest;
+        serve(oldest);
     }
 }

@@ -1,10 +1,12 @@
+using System.Buffers.Binary;
+using System.Security.Cryptography;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>Reads pages of a replica's records for range reads. No state is kept between pages.</summary>
+/// <summary>Reads pages of a replica's records for range reads and streams. No state is kept between pages.</summary>
 internal static class RangePageServer
 {
     /// <summary>
@@ -23,6 +25,9 @@ internal static class RangePageServer
     private const int EntryOverheadBytes = 32;
     private const int KeyBatchSize = 32;
 
+    // No client waits for the page of a stream, so it may have this many times the bytes of another page.
+    private const int StreamPageFactor = 3;
+
     /// <summary>Reads the first records of an interval.</summary>
     /// <param name="store">The replica's record store.</param>
     /// <param name="configuration">The cluster configuration.</param>
@@ -39,6 +44,8 @@ internal static class RangePageServer
         Rules? rules = null
     )
     {
+        if (request.Content == RangePageContent.Records)
+            return ReadRecords(store, configuration, self, request, StreamPageFactor * maxBytes);
         var entries = new List<PageEntry>();
         var maxRecords = Math.Clamp(request.MaxRecords, 1, request.InLeafOrder ? MaxLeafOrderEntries : MaxEntries);
         var (keyBytes, valueBytes, hasMore) = (0, 0, false);
@@ -65,6 +72,59 @@ internal static class RangePageServer
         {
             Totals = store.Totals,
         };
+    }
+
+    private static RangePage ReadRecords(
+        IRecordStore store,
+        Configuration configuration,
+        int self,
+        RangePageRequest request,
+        long maxBytes
+    )
+    {
+        var maxRecords = Math.Clamp(request.MaxRecords, 1, MaxEntries);
+        // The margin lets a member with a few more records than the lead page cover the same interval.
+        if (request.LeadHash is not null)
+            (maxRecords, maxBytes) = (maxRecords + maxRecords / 4, maxBytes + maxBytes / 4);
+        var entries = new List<PageEntry>();
+        var (skipped, lastSkipped, bytes, hasMore) = (0, default(Key?), 0L, false);
+        foreach (var (key, stored) in store.GetRange(request.Interval, isReverse: false, maxRecords))
+        {
+            lastSkipped = request.SkippedShards.Contains(key, configuration.Shards) ? key : null;
+            if (lastSkipped is null)
+                entries.Add(PageEntry.FromRecord(key, stored));
+            else
+                skipped++;
+            bytes += key.Length + stored.Record.SizeInBytes;
+            if (entries.Count + skipped < maxRecords && bytes < maxBytes)
+                continue;
+            hasMore = request.Interval.After(key.Span, isReverse: false) is not null;
+            break;
+        }
+        var hash = ComputeHash(entries);
+        var isSame = !hasMore && hash == request.LeadHash;
+        return new RangePage(self, configuration.Epoch, request.Nonce, store.CrashVector, isSame ? [] : entries, hasMore)
+        {
+            Totals = store.Totals,
+            Hash = hash,
+            IsSame = isSame,
+            SkippedRecords = skipped,
+            LastSkipped = lastSkipped,
+        };
+    }
+
+    // A version identifies its record, so the values are not hashed. The hash is cryptographic because clients choose the keys,
+    // and a collision would make a record appear to be decided.
+    private static UInt128 ComputeHash(List<PageEntry> entries)
+    {
+        var writer = new ByteWriter(Votes.MaxMembers, 0);
+        foreach (var entry in entries)
+        {
+            writer.WriteKey(entry.Key);
+            writer.WriteVersion(entry.Version);
+            writer.WriteByte(entry.IsUnaccepted ? (byte)1 : (byte)0);
+        }
+        return BinaryPrimitives.ReadUInt128LittleEndian(SHA256.HashData(writer.WrittenSpan));
     }
 
     // Fetches keys in small batches to bound memory usage, because a malicious client can craft many keys that hash to the same

@@ -5,69 +5,49 @@
 // highest number plus one.
 //
 // 2. The replica registers the new incarnation. A member that has synced the registration no longer counts votes of earlier
-// incarnations, and starts to send its state.
+// incarnations, and responds with its promises.
 //
-// 3. The replica merges the state of a quorum of other members, a few shards at a time, keeping the newest version of everything.
-// It votes once all shards are complete.
+// 3. The replica streams the records of a quorum of those members, and makes its store equal to the result.
+//
+// 4. The replica repeats the registration. The purge watermarks in the responses cover the tombstones that were purged before the
+// stream reached them.
 //
 // Steps 1 and 2 must be separate round trips, because two incarnations could otherwise get the same number. Responses may be
-// delayed, duplicated or lost, so OnTick retries requests. If a source member loses its own state during the recovery, its data
-// becomes invalid and the transfer restarts.
-//
-// The data that is requested or buffered is limited in bytes. The hosting actor sends the outbox only after the next sync, which
-// limits the unsynced data to the responses to one batch of requests.
+// delayed, duplicated or lost, so OnTick retries requests.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Replicas;
 
 /// <summary>The state machine for one recovery attempt of a replica that has lost its state.</summary>
-internal sealed class Recovery
+internal sealed class Recovery : IBulkTask
 {
-    /// <summary>
-    /// The maximum size in bytes of the records that are requested or buffered. An oversized Merkle tree leaf can raise the usage
-    /// to twice this limit.
-    /// </summary>
-    public const long MaxBufferedBytes = 8 << 20;
-
     private const long RetryIntervalMs = 400;
 
-    // The time without a response after which a member counts as unresponsive. The recovery then requests the data from other
-    // members.
+    // The time without a response after which a forced recovery continues without a member.
     private const long UnresponsiveAfterMs = 2000;
-
-    // The maximum number of times that the retry interval for state transfer requests is doubled.
-    private const int MaxBackoffDoublings = 3;
-    private const int MaxConcurrentShards = 16;
 
     private readonly Configuration _configuration;
     private readonly int _self;
-    private readonly ulong _nonce;
+    private readonly Random _random;
     private readonly IRecordStore _store;
     private readonly Rules _rules;
-    private readonly long _maxBufferedBytes;
+    private readonly StreamLimits _limits;
 
     // The crash vector from each member's <see cref="IncarnationResponse"/>, or null if the member has not responded.
     private readonly CrashVector?[] _incarnationResponses;
 
     // For each member, the incarnation number that it had when it agreed to send its state, or null if it has not agreed.
     private readonly long?[] _sourceIncarnations;
-    private readonly bool[] _hasMergedStateFrom; // For each member, true if any of its state has been merged.
-
-    // For each member, the time of its last response. The time is reset to the current time while a responsive member has no
-    // pending request, so that an idle member does not appear to have timed out.
     private readonly long[] _lastResponseMs;
-    private readonly long[] _lastRetryMs; // For each member, the time of the last retry.
-    private readonly int[] _retryCounts; // For each member, the number of retried state transfer requests.
-    private readonly List<ShardMerge> _activeShards = []; // The shards that are being transferred, in ascending order.
+    private readonly long[] _lastRequestMs;
     private CrashVector _knownCrashVector; // The highest incarnation of each member that any response has reported.
-    private int _startedShards; // The number of shards whose transfer has started, which is also the index of the next shard.
-    private ulong _nonceCounter;
-
-    // The expected size of the next chunk: the size of the largest recent chunk, reduced over time.
-    private long _estimatedChunkBytes;
-    private long _recordsInCompletedShards;
+    private StreamJoin _join;
+    private MemberSet _pageSenders; // The members that have contributed to the stream.
+    private MemberSet _watermarkSenders; // The members that have responded after the end of the stream.
+    private ulong _nonce;
     private long _nowMs;
 
     /// <param name="configuration">The cluster configuration.</param>
@@ -77,30 +57,24 @@ internal sealed class Recovery
     /// </param>
     /// <param name="store">The store that receives the recovered state.</param>
     /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
-    /// <param name="maxBufferedBytes">
-    /// The buffer limit in bytes. Tests use a smaller value than the default, <see cref="MaxBufferedBytes"/>.
-    /// </param>
+    /// <param name="limits">The limits of the stream, or null for the defaults.</param>
     public Recovery(
         Configuration configuration,
         int self,
         Random random,
         IRecordStore store,
         Rules? rules = null,
-        long maxBufferedBytes = MaxBufferedBytes
+        StreamLimits? limits = null
     )
     {
-        (_configuration, _self, _store, _maxBufferedBytes) = (configuration, self, store, maxBufferedBytes);
-        _nonce = unchecked((ulong)random.NextInt64(long.MinValue, long.MaxValue));
-        _rules = rules ?? Rules.Protocol;
+        (_configuration, _self, _random, _store) = (configuration, self, random, store);
+        (_rules, _limits) = (rules ?? Rules.Protocol, limits ?? new());
+        _nonce = (ulong)random.NextInt64();
         var members = configuration.Members.Count;
-        (_incarnationResponses, _sourceIncarnations, _hasMergedStateFrom) = (
-            new CrashVector?[members],
-            new long?[members],
-            new bool[members]
-        );
-        (_lastResponseMs, _lastRetryMs, _retryCounts) = (new long[members], new long[members], new int[members]);
+        (_incarnationResponses, _sourceIncarnations) = (new CrashVector?[members], new long?[members]);
+        (_lastResponseMs, _lastRequestMs) = (new long[members], new long[members]);
         _knownCrashVector = new CrashVector(members);
-        _estimatedChunkBytes = maxBufferedBytes / 8;
+        _join = CreateJoin();
     }
 
     /// <summary>Gets the messages to send to the other members' replicas after the next sync.</summary>
@@ -114,14 +88,19 @@ internal sealed class Recovery
     /// <summary>Gets a value indicating whether <see cref="Force"/> was called, in which case data may be lost.</summary>
     public bool IsForced { get; private set; }
 
-    /// <summary>Gets the number of records written to the store so far.</summary>
-    public long RecordsCopied => _recordsInCompletedShards + _activeShards.Sum(s => s.RecordsWritten);
+    /// <summary>Gets the number of records that the current stream has delivered.</summary>
+    public long RecordsCopied { get; private set; }
 
-    /// <summary>
-    /// Gets the approximate size in bytes of the records that were received but not written yet. A record is buffered until
-    /// enough members have sent all their records in the same Merkle tree leaf.
-    /// </summary>
-    public long BufferedBytes => _activeShards.Sum(s => s.BufferedBytes);
+    /// <summary>Gets the current stream, whose requests the caller must send.</summary>
+    public RecordStream Stream => _join.Stream;
+
+    /// <inheritdoc/>
+    public bool HasWork => _join.HasWork;
+
+    /// <summary>Gets the other members that have responded recently.</summary>
+    public MemberSet RespondingMembers => OtherMembersWhere(i => _nowMs - _lastResponseMs[i] < UnresponsiveAfterMs);
+
+    private MemberSet Sources => OtherMembersWhere(i => _sourceIncarnations[i] is not null);
 
     /// <summary>Starts the recovery by sending an incarnation request to every other member.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
@@ -132,29 +111,15 @@ internal sealed class Recovery
         SendRequests(_ => true);
     }
 
-    /// <summary>Retries the requests that have timed out and advances the state transfer.</summary>
+    /// <summary>Retries the requests that have timed out.</summary>
     public void OnTick(long nowMs)
     {
         _nowMs = nowMs;
         if (IsDone)
             return;
-        for (var member = 0; member < _sourceIncarnations.Length; member++)
-        {
-            // A member counts as unresponsive if it has not responded since a request to it was last retried. This holds even if
-            // the request is no longer pending.
-            var isUnresponsive = _lastResponseMs[member] < _lastRetryMs[member];
-            if (
-                _sourceIncarnations[member] is not null
-                && !isUnresponsive
-                && !_activeShards.Exists(s => s.Transfers[member].IsRequestInFlight)
-            )
-                _lastResponseMs[member] = nowMs;
-        }
-        SendRequests(member =>
-            nowMs - Math.Max(_lastResponseMs[member], _lastRetryMs[member]) >= RetryIntervalMs << _retryCounts[member]
-        );
-        if (Incarnation > 0)
-            Advance();
+        // A silent member is asked even if it has registered the incarnation. The response shows that it is still alive.
+        SendRequests(member => nowMs - Math.Max(_lastResponseMs[member], _lastRequestMs[member]) >= RetryIntervalMs);
+        Advance();
     }
 
     public void OnResponse(IncarnationResponse response)
@@ -177,48 +142,57 @@ internal sealed class Recovery
     {
         if (ack.Nonce != _nonce || IsDone || Incarnation == 0 || ack.From == _self || ack.Promised.Count != _configuration.Shards)
             return;
-        if (ObserveCrashVector(ack.From, ack.CrashVector))
-            Advance();
-        if (
-            ack.CrashVector[_self] < Incarnation
-            || _sourceIncarnations[ack.From] is not null
-            || IsOutdated(ack.From, ack.CrashVector[ack.From])
-        )
-            return;
-        _sourceIncarnations[ack.From] = ack.CrashVector[ack.From];
-        for (var shard = 0; shard < ack.Promised.Count; shard++)
-            _store.RaisePromised(shard, ack.Promised[shard]);
+        ObserveCrashVector(ack.From, ack.CrashVector);
+        if (ack.CrashVector[_self] >= Incarnation && !IsOutdated(ack.From, ack.CrashVector[ack.From]))
+        {
+            _sourceIncarnations[ack.From] = ack.CrashVector[ack.From];
+            for (var shard = 0; shard < ack.Promised.Count; shard++)
+            {
+                _store.RaisePromised(shard, ack.Promised[shard]);
+                _store.RaisePurgeWatermark(shard, ack.PurgeWatermarks[shard]);
+            }
+            if (_join.IsDone)
+                _watermarkSenders = _watermarkSenders.With(ack.From);
+        }
         Advance();
     }
 
-    public void OnChunk(StateChunk chunk)
+    public void OnPage(RangePage page)
     {
-        // Use the chunk's crash vector even if the chunk is a late response. Incarnation numbers only increase, so an old vector
-        // does no harm.
-        if (IsDone || Incarnation == 0 || chunk.From == _self)
+        if (IsDone || Incarnation == 0 || page.From == _self)
             return;
-        if (ObserveCrashVector(chunk.From, chunk.CrashVector))
-            Advance();
-        if (
-            _sourceIncarnations[chunk.From] != chunk.CrashVector[chunk.From]
-            || _activeShards.Find(s => s.Shard == chunk.Shard) is not { } shard
-        )
-            return;
-        ref var progress = ref shard.Transfers[chunk.From];
-        if (!progress.IsRequestInFlight || chunk.Nonce != progress.Nonce)
-            return;
-        if (chunk.Position == 0 && progress.Position != 0)
+        // The crash vector of a late page does no harm, because incarnation numbers only increase.
+        ObserveCrashVector(page.From, page.CrashVector);
+        if (_sourceIncarnations[page.From] == page.CrashVector[page.From] && IsAfterRegistration(page))
         {
-            // The sender has restarted and lost the key list to which the position refers. Request the shard from the start.
-            progress = default;
+            _pageSenders = _pageSenders.With(page.From);
+            Stream.OnPage(page);
         }
-        else if (chunk.Position == progress.Position && shard.IsValidChunk(chunk))
+        Advance();
+    }
+
+    /// <summary>Stores the next run of the stream.</summary>
+    /// <remarks>
+    /// Any other record in the interval is removed, even a newer one. It stems from an abandoned stream, and may since have been
+    /// deleted and purged.
+    /// </remarks>
+    public void Step()
+    {
+        foreach (var ((key, record, isDecided), local) in _join.Next())
         {
-            progress.IsRequestInFlight = false;
-            _hasMergedStateFrom[chunk.From] = true;
-            _estimatedChunkBytes = Math.Max(chunk.Records.Sum(r => r.Stored.Record.SizeInBytes), _estimatedChunkBytes * 7 / 8);
-            shard.AddChunk(chunk, canBuffer: BufferedBytes < 2 * _maxBufferedBytes);
+            RecordsCopied += record.Exists ? 1 : 0;
+            var stored = new StoredRecord(record, IsUnaccepted: record.Exists && !isDecided);
+            if (local.Record.Version == record.Version && local.IsUnaccepted == stored.IsUnaccepted)
+                continue;
+            var shard = key.Shard(_configuration.Shards);
+            // Raise the promised ballot, or the replica could acknowledge a write under a lower ballot without storing it.
+            _store.RaisePromised(shard, stored.Record.Version.Ballot);
+            _store.ReplaceUncached(shard, key, RecordMetadata.From(key, local), stored);
         }
+        if (!_join.IsDone)
+            return;
+        _nonce++; // The responses to earlier registrations may have outdated purge watermarks.
+        SendRequests(_ => true);
         Advance();
     }
 
@@ -236,9 +210,6 @@ internal sealed class Recovery
         Advance();
     }
 
-    /// <summary>Gets the other members that have responded recently.</summary>
-    public MemberSet RespondingMembers => OtherMembersWhere(i => _nowMs - _lastResponseMs[i] < UnresponsiveAfterMs);
-
     /// <summary>
     /// Returns a human-readable description of the progress and of the members that the recovery is waiting for.
     /// </summary>
@@ -253,8 +224,7 @@ internal sealed class Recovery
             ", ",
             Enumerable.Range(0, votes.Members).Where(i => i != _self && !ready.Contains(i)).Select(getMemberName)
         );
-        var state =
-            $"Recovering: {RecordsCopied} records copied, {_startedShards - _activeShards.Count} of {_configuration.Shards} shards complete.";
+        var state = $"Recovering: {RecordsCopied} records copied, {(int)(100 * Stream.Progress)}% complete.";
         var missing = missingMembers.Length > 0 ? missingMembers : "none";
         return IsForced || votes.IsQuorum(ready)
             ? state
@@ -268,14 +238,14 @@ internal sealed class Recovery
         SendRequests(_ => true);
     }
 
-    // Merges a received crash vector and returns true if the state transfer must restart. There are two reasons for a restart.
+    // Merges a received crash vector and restarts the stream if necessary, for which there are two reasons.
     //
     // First, a member may have lost its state after it sent data. That data may contain a value that the other members have since
     // deleted and purged.
     //
     // Second, an abandoned recovery of this replica may have registered a higher incarnation number than the current one. The
     // replica must then register a new number with a quorum, or a later recovery could reuse the number with which it votes.
-    private bool ObserveCrashVector(int from, CrashVector crashVector)
+    private void ObserveCrashVector(int from, CrashVector crashVector)
     {
         _lastResponseMs[from] = _nowMs;
         _knownCrashVector = _knownCrashVector.Merge(crashVector);
@@ -285,19 +255,26 @@ internal sealed class Recovery
             if (_sourceIncarnations[i] is not { } incarnation || !(isSuperseded || IsOutdated(i, incarnation)))
                 continue;
             _sourceIncarnations[i] = null;
-            foreach (var shard in _activeShards)
-                shard.Transfers[i] = default;
-            mustRestart |= _hasMergedStateFrom[i];
+            _watermarkSenders = _watermarkSenders.Without(i);
+            mustRestart |= _pageSenders.Contains(i);
         }
         if (isSuperseded)
             RegisterNewIncarnation();
-        if (!mustRestart)
-            return false;
-        _activeShards.Clear();
-        (_startedShards, _recordsInCompletedShards) = (0, 0);
-        Array.Clear(_hasMergedStateFrom);
-        return true;
+        if (mustRestart)
+            (_join, _pageSenders, _watermarkSenders, RecordsCopied) = (CreateJoin(), [], [], 0);
     }
+
+    private StreamJoin CreateJoin()
+    {
+        var stream = new RecordStream(_configuration, _self, PageReader.Replica, _limits, _random, _rules)
+        {
+            SkippedShards = _configuration.GetShardsNotStored(),
+            IsSufficient = AreSourcesSufficient,
+        };
+        return new StreamJoin(stream, _store, _limits);
+    }
+
+    private bool IsAfterRegistration(RangePage page) => page.CrashVector[_self] >= Incarnation;
 
     private bool IsOutdated(int member, long incarnation) => _rules.Quorums.IsOutdated(_knownCrashVector[member], incarnation);
 
@@ -307,95 +284,19 @@ internal sealed class Recovery
         {
             if (member == _self || !shouldSend(member))
                 continue;
-            _lastRetryMs[member] = _nowMs;
+            _lastRequestMs[member] = _nowMs;
             if (Incarnation == 0)
                 Outbox.Add((member, new IncarnationRequest(_self, _nonce)));
-            else if (_sourceIncarnations[member] is null)
-                Outbox.Add((member, new RegisterIncarnation(_self, _nonce, Incarnation)));
             else
-                RetryStateRequests(member);
+                Outbox.Add((member, new RegisterIncarnation(_self, _nonce, Incarnation)));
         }
     }
 
-    // Resends the pending chunk requests and doubles the retry interval. Without the backoff, a slow member's responses could
-    // always arrive after a retry had replaced the request.
-    private void RetryStateRequests(int member)
-    {
-        _retryCounts[member] = Math.Min(_retryCounts[member] + 1, MaxBackoffDoublings);
-        foreach (var shard in _activeShards.Where(s => s.Transfers[member].IsRequestInFlight))
-            RequestChunk(member, shard);
-    }
-
-    // Stores the records of the fully received Merkle tree leaves and requests more data. Several shards are transferred
-    // concurrently, because each request waits for a network round trip and a disk sync.
     private void Advance()
     {
-        do
-        {
-            while (_activeShards.Count < MaxConcurrentShards && _startedShards < _configuration.Shards)
-                _activeShards.Add(new ShardMerge(_startedShards++, _configuration, _store, _rules));
-            foreach (var shard in _activeShards)
-                shard.WriteCompletedLeaves(AreSourcesSufficient);
-            _recordsInCompletedShards += _activeShards.Where(s => s.IsComplete).Sum(s => s.RecordsWritten);
-        } while (_activeShards.RemoveAll(s => s.IsComplete) > 0);
-        if (_activeShards.Count == 0)
+        Stream.OnTick(_nowMs, Sources & RespondingMembers);
+        if (_join.IsDone && AreSourcesSufficient(_watermarkSenders))
             Finish();
-        else
-            RequestMoreChunks();
-    }
-
-    // Requests chunks of records until the buffer limit is reached. A chunk that the first unfinished shard needs is requested
-    // even when the buffer is full, so that the recovery cannot stall.
-    private void RequestMoreChunks()
-    {
-        var bytes = BufferedBytes + _activeShards.Sum(s => s.Transfers.Count(p => p.IsRequestInFlight)) * _estimatedChunkBytes;
-        foreach (var shard in _activeShards)
-        {
-            var senders = SelectSenders(shard.Shard);
-            for (var member = 0; member < _sourceIncarnations.Length; member++)
-            {
-                ref var progress = ref shard.Transfers[member];
-                if (!senders.Contains(member) || progress.IsRequestInFlight || progress.Leaf == MerkleTree.LeafCount)
-                    continue;
-                if (
-                    bytes + _estimatedChunkBytes > _maxBufferedBytes
-                    && !(shard == _activeShards[0] && shard.NeedsDataFrom(member))
-                )
-                    continue;
-                progress.IsRequestInFlight = true;
-                bytes += _estimatedChunkBytes;
-                RequestChunk(member, shard);
-            }
-        }
-    }
-
-    // Selects the members that send a shard: a minimal quorum that varies by shard to spread the load. An unresponsive member is
-    // replaced only after a delay, because its replacement must send the shard from the start.
-    private MemberSet SelectSenders(int shard)
-    {
-        var all = OtherMembersWhere(i => _sourceIncarnations[i] is not null);
-        var selected =
-            all
-            & OtherMembersWhere(i => _lastResponseMs[i] >= _lastRetryMs[i] || _nowMs - _lastResponseMs[i] < UnresponsiveAfterMs);
-        if (!_rules.Quorums.IsQuorum(_configuration.Votes, selected))
-            return all;
-        for (var i = 0; i < _sourceIncarnations.Length; i++)
-        {
-            var without = selected.Without((shard + i) % _sourceIncarnations.Length);
-            if (_rules.Quorums.IsQuorum(_configuration.Votes, without))
-                selected = without;
-        }
-        return selected;
-    }
-
-    // A request for position 0 makes the responding member take a new snapshot of the shard's keys. Such a request uses a new
-    // nonce, so that chunks from different snapshots are not mixed.
-    private void RequestChunk(int member, ShardMerge shard)
-    {
-        ref var progress = ref shard.Transfers[member];
-        if (progress.Position == 0)
-            progress.Nonce = _nonce + ++_nonceCounter;
-        Outbox.Add((member, new StateTransferRequest(_self, progress.Nonce, shard.Shard, progress.Position)));
     }
 
     private bool AreSourcesSufficient(MemberSet members) =>

@@ -1,5 +1,5 @@
-// Combines the parts of a replica: the acceptor, recovery after a loss of state, anti-entropy for missed writes, and state
-// transfer to recovering members. The class decides which requests are served, which writes a full disk still accepts, when the
+// Combines the parts of a replica: the acceptor, recovery after a loss of state, anti-entropy for missed writes, and the
+// pages that other members read. The class decides which requests are served, which writes a full disk still accepts, when the
 // store is complete, and which responses must wait for a sync. It is hosted by ReplicaActor in production and by SimReplica in
 // the simulator.
 //
@@ -11,6 +11,7 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -20,6 +21,9 @@ internal sealed class Replica
     // Erasing a record can cost a disk seek, which delays requests. Large batches are used only while the replica cannot vote.
     private const int ErasedKeysPerTick = 32;
     private const int ErasedKeysPerTickWithoutVote = 1024;
+
+    // Bulk work waits for a slow disk after this many steps, which bounds the memory for unsynced changes.
+    private const int MaxBulkStepsPerSync = 4;
 
     private readonly int _self;
     private Member _member; // The member that this replica represents, even if it has since been removed.
@@ -35,8 +39,7 @@ internal sealed class Replica
     private Configuration _configuration;
     private Acceptor _acceptor = null!;
     private AntiEntropy _antiEntropy = null!;
-    private StateTransferServer _stateServer = null!;
-    private StateTransferQueue _stateQueue = null!;
+    private RangePageQueue _bulkPageQueue = null!;
     private RangePageQueue _pageQueue = null!;
     private ReplicaOutbox _immediate = null!; // The messages that do not depend on unsynced state.
     private ReplicaOutbox _afterSync = null!; // The messages that must wait for the next sync.
@@ -50,7 +53,9 @@ internal sealed class Replica
     // node's address means that the node was removed, not that it restarted at a new address.
     private bool _hasVoted;
     private bool _isSyncing;
-    private bool _hadRequestsSinceTick; // True if a coordinator has sent a request since the last tick.
+    private bool _hasRunBulkStep; // True if a step of bulk work has run since the latest sync started.
+    private int _bulkStepsDuringSync;
+    private int _nextBulkTask;
     private long _nowMs;
 
     /// <param name="configuration">The cluster configuration.</param>
@@ -74,6 +79,7 @@ internal sealed class Replica
     {
         (_configuration, _self, _store) = (configuration, self, store);
         (_limits, _random, _rules) = (limits, random, rules ?? Rules.Protocol);
+        Pacer = new Pacer(limits.NowMicros);
         _refreshScanner = new RefreshScanner(store, self, limits.KeysPerScan);
         _changeLog = new ChangeLog(random, self, limits.ChangeLog);
         StartEpoch(configuration);
@@ -103,8 +109,18 @@ internal sealed class Replica
     /// <summary>Gets the epoch of the installed configuration.</summary>
     public uint Epoch => _configuration.Epoch;
 
-    /// <summary>Gets a value indicating whether a state transfer or the erasing of records needs frequent ticks.</summary>
-    public bool HasBackgroundWork => _stateQueue.HasPendingRequests || _eraser is { IsDone: false };
+    /// <summary>Gets a value indicating whether bulk work is in progress, which needs frequent ticks.</summary>
+    public bool HasBackgroundWork => Stream is not null || FindBulkTask(out _) is not null || _eraser is { IsDone: false };
+
+    /// <summary>Gets a value indicating whether <see cref="Flush"/> can run a step of bulk work now.</summary>
+    public bool HasDueBulkStep =>
+        FindBulkTask(out _) is not null && _bulkStepsDuringSync < MaxBulkStepsPerSync && Pacer.DelayMicros == 0;
+
+    /// <summary>Gets the pacer of all bulk work on this replica's store.</summary>
+    public Pacer Pacer { get; }
+
+    /// <summary>Gets the stream of the running recovery or repair pass, or null.</summary>
+    public RecordStream? Stream => Recovery?.Stream ?? _antiEntropy.Pass?.Stream;
 
     /// <summary>Gets the recovery in progress, or null if the replica is not recovering.</summary>
     public Recovery? Recovery { get; private set; }
@@ -113,7 +129,7 @@ internal sealed class Replica
     public AntiEntropy AntiEntropy => _antiEntropy;
 
     /// <summary>Gets a value indicating whether <see cref="Flush"/> has messages to return or a sync to request.</summary>
-    public bool HasOutput => !_immediate.IsEmpty || (!_pageQueue.IsEmpty && CanVote) || (!_isSyncing && MustSync);
+    public bool HasOutput => !_immediate.IsEmpty || _pageQueue.HasWork || (!_isSyncing && MustSync) || HasDueBulkStep;
 
     private bool MustSync =>
         !_afterSync.IsEmpty
@@ -123,8 +139,8 @@ internal sealed class Replica
 
     private Member SlotOccupant => _self < _configuration.Members.Count ? _configuration.Members[_self] : Member.Vacant;
 
-    // Recovered and erased records are synced while that work is still running, because the changes may not fit into memory.
-    private bool HasUnsyncedBulkChanges => (Recovery is not null || _eraser is not null) && _store.IsDirty;
+    // No response waits for bulk changes, but they may not fit into memory.
+    private bool HasUnsyncedBulkChanges => (_hasRunBulkStep || _eraser is not null) && _store.IsDirty;
 
     /// <summary>Handles a batch of operations from the local coordinator or from another member's coordinator.</summary>
     public void OnRequest(ReplicaRequest request)
@@ -133,7 +149,7 @@ internal sealed class Replica
         // docs/internals/protocol.md.
         if (!CanVote)
             return;
-        _hadRequestsSinceTick = true;
+        Pacer.OnClientRequest();
         if (DiskSpace.IsFull)
             request = DiskSpace.Filter(request, _configuration.Votes.IsQuorum(_view.Usable.Without(_self) - _view.DiskFull));
         var (immediate, afterSync) = _acceptor.SplitBySyncRequirement(request);
@@ -158,28 +174,26 @@ internal sealed class Replica
             case RegisterIncarnationAck m when m.From != self:
                 Recovery?.OnIncarnationRegistered(m);
                 break;
-            case StateChunk m when m.From != self:
-                if (!DiskSpace.IsFull)
-                    Recovery?.OnChunk(m);
-                break; // If the disk is full, the chunk is dropped and the recovery requests it again.
+            case RangePage m: // A repair pass also reads the local replica.
+                Recovery?.OnPage(m);
+                _antiEntropy.Pass?.Stream.OnPage(m);
+                break;
             case IncarnationRequest m when m.From != self:
                 if (CanVote)
-                    SendToReplica(m.From, _stateServer.OnRequest(m));
+                    SendToReplica(m.From, new IncarnationResponse(self, m.Nonce, _store.CrashVector));
                 break;
             case RegisterIncarnation m when m.From != self:
                 if (CanVote && !DiskSpace.IsExhausted)
-                    SendToReplica(m.From, _stateServer.OnRegisterIncarnation(m));
-                break;
-            case StateTransferRequest m when m.From != self:
-                _stateQueue.Add(m);
-                ServeStateRequests();
+                    SendToReplica(m.From, _acceptor.Handle(m, _configuration.Shards));
                 break;
             case TreeRequest m when m.From != self:
                 if (CanVote)
                     SendToReplica(m.From, _antiEntropy.OnRequest(m));
                 break;
             case VersionsRequest m when m.From != self:
-                if (CanVote)
+                if (!CanVote)
+                    break;
+                using (Pacer.Measure())
                     SendToReplica(m.From, _antiEntropy.OnRequest(m));
                 break;
             case RecordsRequest m when m.From != self:
@@ -196,7 +210,8 @@ internal sealed class Replica
                 _antiEntropy.OnResponse(m);
                 break;
             case VersionsResponse m when m.From != self:
-                _antiEntropy.OnResponse(m);
+                using (Pacer.Measure())
+                    _antiEntropy.OnResponse(m);
                 break;
             case RecordsResponse m when m.From != self:
                 _antiEntropy.OnResponse(m);
@@ -212,16 +227,21 @@ internal sealed class Replica
     public void OnChangesRequest(ChangesRequest request) => _changeLog.OnRequest(request);
 
     /// <summary>Queues any member's request for a page of a range. Each <see cref="Flush"/> serves one request.</summary>
-    public void OnRangePageRequest(RangePageRequest request) => _pageQueue.Add(request);
+    public void OnRangePageRequest(RangePageRequest request) =>
+        (request.Reader == PageReader.Client ? _pageQueue : _bulkPageQueue).Add(request);
 
-    private void ServeRangePage()
+    private void ServeRangePage(RangePageRequest request)
     {
-        if (_pageQueue.Take() is not { } request || !CanVote)
+        if (!CanVote)
             return;
+        if (request.Reader == PageReader.Client)
+            Pacer.OnClientRequest();
         var page = RangePageServer.ReadPage(_store, _configuration, _self, request, 2 * _limits.FrameSize, _rules);
-        if (request.IsForReReplication)
+        if (request.Reader is PageReader.Replica or PageReader.Reconfigurator)
         {
-            _afterSync.Add(ReplicaReceiver.Reconfigurator, request.From, page);
+            // A stream also relies on the absence of a key, so its page must wait for the sync of any purge.
+            var receiver = request.Reader == PageReader.Replica ? ReplicaReceiver.Replica : ReplicaReceiver.Reconfigurator;
+            _afterSync.Add(receiver, request.From, page);
             return;
         }
         var mustWait =
@@ -260,7 +280,6 @@ internal sealed class Replica
         if (!couldVote && CanVote)
             SendPromisesToCoordinator();
         _antiEntropy.SetReachable(CanVote && !DiskSpace.IsFull ? view.Usable : []);
-        _stateServer.ReleaseTransfers(view.Voting);
         if (view.State == NodeState.Joining && !_store.Identity.IsComplete)
         {
             MarkStoreComplete(new ClusterIdentitySynced());
@@ -290,9 +309,6 @@ internal sealed class Replica
         _nowMs = nowMs;
         _changeLog.OnTick(nowMs);
         Recovery?.OnTick(nowMs);
-        _stateQueue.OnTick(nowMs, _hadRequestsSinceTick);
-        _hadRequestsSinceTick = false;
-        ServeStateRequests();
         Erase();
         if (CanVote)
         {
@@ -313,17 +329,21 @@ internal sealed class Replica
     }
 
     /// <summary>Returns the messages produced since the last call, and whether the store must be synced.</summary>
+    /// <param name="mayRunBulkStep">False if the caller's thread must not be used for a step of bulk work.</param>
     /// <returns>The output, which is the same reused instance on every call.</returns>
-    public ReplicaOutput Flush()
+    public ReplicaOutput Flush(bool mayRunBulkStep = true)
     {
-        ServeRangePage();
+        if (_pageQueue.HasWork)
+            _pageQueue.Step();
+        if (mayRunBulkStep && HasDueBulkStep)
+            RunBulkStep();
         _output.Immediate.Clear();
         _output.AfterSync.Clear();
         _immediate.MoveTo(_output.Immediate);
         _output.MustSync = !_isSyncing && MustSync;
         if (!_output.MustSync)
             return _output;
-        _isSyncing = true;
+        (_isSyncing, _hasRunBulkStep) = (true, false);
         (_syncingConfiguration, _pendingConfiguration) = (_pendingConfiguration, null);
         if (_changeLog.HasDueResponses && CanVote)
             _changeLog.SendDueResponses(_afterSync, Epoch);
@@ -336,7 +356,7 @@ internal sealed class Replica
     /// </summary>
     public void OnSynced()
     {
-        _isSyncing = false;
+        (_isSyncing, _bulkStepsDuringSync) = (false, 0);
         if (_syncingConfiguration is { } record)
             InstallConfiguration(record);
         _syncingConfiguration = null;
@@ -372,17 +392,21 @@ internal sealed class Replica
     {
         _configuration = configuration;
         _changeLog.StartEpoch(configuration.Placement);
-        _antiEntropy = new AntiEntropy(configuration, _self, _store, _limits.AntiEntropy, _rules) { OnCopied = _changeLog.Add };
+        _antiEntropy = new AntiEntropy(configuration, _self, _store, _limits.AntiEntropy, _random, _rules)
+        {
+            OnCopied = _changeLog.Add,
+            StreamLimits = _limits.Stream,
+        };
         _acceptor = new Acceptor(_store, _self, configuration.Epoch)
         {
             Rules = _rules,
             StoreUnaccepted = _antiEntropy.StoreUnaccepted,
             OnAccepted = _changeLog.Add,
+            OnPurged = key => _antiEntropy.Pass?.OnPurged(key),
             MaxRemoteReadBytes = _limits.MaxRemoteReadBytes,
             Placement = configuration.Placement,
         };
-        _stateServer = new StateTransferServer(_store, configuration, _self, _limits.FrameSize);
-        (_stateQueue, _pageQueue) = (new StateTransferQueue(), new RangePageQueue());
+        (_pageQueue, _bulkPageQueue) = (new RangePageQueue(ServeRangePage), new RangePageQueue(ServeRangePage));
         _immediate = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
         _afterSync = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
         StartErasing();
@@ -415,20 +439,31 @@ internal sealed class Replica
         Recovery = null;
         if (!IsMember)
             return;
-        Recovery = new Recovery(_configuration, _self, _random, _store, _rules, _limits.MaxRecoveryBufferBytes);
+        Recovery = new Recovery(_configuration, _self, _random, _store, _rules, _limits.Stream);
         Recovery.Start(_nowMs);
     }
 
-    private void ServeStateRequests()
+    // Returns the bulk task whose turn it is, or null if no task has work.
+    private IBulkTask? FindBulkTask(out int index)
     {
-        if (!CanVote)
-            _stateQueue.Clear(); // The recovering members will retry their requests.
-        while (_stateQueue.TryDequeue(out var request))
+        var canStore = !DiskSpace.IsFull;
+        ReadOnlySpan<IBulkTask?> tasks = [_bulkPageQueue, canStore ? Recovery : null, canStore ? _antiEntropy : null];
+        for (index = _nextBulkTask % tasks.Length; index < 2 * tasks.Length; index++)
         {
-            var startedMicros = _limits.NowMicros();
-            SendToReplica(request.From, _stateServer.OnRequest(request));
-            _stateQueue.ChargeTime(_limits.NowMicros() - startedMicros);
+            if (tasks[index % tasks.Length] is { HasWork: true } task)
+                return task;
         }
+        return null;
+    }
+
+    private void RunBulkStep()
+    {
+        var task = FindBulkTask(out var index)!;
+        using (Pacer.Measure())
+            task.Step();
+        (_nextBulkTask, _hasRunBulkStep) = (index + 1, true);
+        _bulkStepsDuringSync += _isSyncing ? 1 : 0;
+        CollectOutput();
     }
 
     private void ExecuteAndRespond(ReplicaRequest? request, ReplicaOutbox outbox)
@@ -467,8 +502,12 @@ internal sealed class Replica
 
     private void CollectOutput()
     {
-        // Recovery requests are sent only after the received data is synced, so that data does not arrive faster than the disk
-        // can write it.
+        if (Stream is { Requests: var requests })
+        {
+            foreach (var (member, request) in requests)
+                _immediate.Add(ReplicaReceiver.Replica, member, request);
+            requests.Clear();
+        }
         if (Recovery is not null)
             DrainOutbox(Recovery.Outbox);
         DrainOutbox(_antiEntropy.Outbox);

@@ -2,6 +2,7 @@
 // those that leave the node, and syncs the store.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -22,17 +23,13 @@ internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntrop
     /// </summary>
     public int MaxRemoteReadBytes { get; init; } = 4096;
 
-    /// <summary>
-    /// Gets the maximum size in bytes of the records that a recovery buffers. See <see cref="Recovery.MaxBufferedBytes"/>.
-    /// </summary>
-    public long MaxRecoveryBufferBytes { get; init; } = Recovery.MaxBufferedBytes;
+    /// <summary>Gets the limits of the streams of recovery and anti-entropy.</summary>
+    public StreamLimits Stream { get; init; } = new();
 
     /// <summary>Gets the size limits of the change log and of its responses.</summary>
     public ChangeLogLimits ChangeLog { get; init; } = new();
 
-    /// <summary>
-    /// Gets the clock, in microseconds, with which the replica measures the time spent on state transfers to recovering members.
-    /// </summary>
+    /// <summary>Gets the clock of the <see cref="Pacer"/>, in microseconds.</summary>
     public Func<long> NowMicros { get; init; } = () => 0;
 }
 

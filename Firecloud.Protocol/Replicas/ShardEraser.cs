@@ -57,7 +57,7 @@ internal sealed class ShardEraser(IRecordStore store, Placement placement, Rules
                 !BlocksVoting
                 || rules.Moves.IsFromEarlierMove(store.GetMetadata(shard, key).Version, placement.GetArrivalEpoch(shard))
             )
-                store.DiscardRecord(shard, key);
+                store.ReplaceUncached(shard, key, store.GetMetadata(shard, key), StoredRecord.None);
         }
         (_leaf, _lastKey) = keys.Count < KeysPerPage ? (_leaf + 1, default(Key?)) : (_leaf, keys[^1]);
         return keys.Count;

@@ -22,6 +22,13 @@ internal class PurgingRules
         stored.IsNone && version <= purgeWatermark;
 
     /// <summary>
+    /// Returns true if a repair pass may store a decided value regardless of the purge watermark. A purge needs the Accept of
+    /// every member, so no quorum can report a value that was purged before the round began. Mutation tests cover this rule with
+    /// the mutant RepairAfterPurge.
+    /// </summary>
+    public virtual bool MayStoreDecided(bool wasPurgedDuringRound) => !wasPurgedDuringRound;
+
+    /// <summary>
     /// Returns true if a tombstone can be purged, which requires every member to have accepted it. A member without the tombstone
     /// could restore the old value. Mutation tests cover this rule with the mutant PurgeTombstoneAfterQuorum.
     /// </summary>

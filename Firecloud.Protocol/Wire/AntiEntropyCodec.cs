@@ -73,6 +73,7 @@ internal static class AntiEntropyCodec
             writer.WriteKey(item.Key);
             writer.WriteVersion(item.Version);
             writer.WriteFixed64(item.Digest);
+            writer.WriteByte(item.IsTombstone ? (byte)1 : (byte)0);
         }
     }
 
@@ -81,7 +82,7 @@ internal static class AntiEntropyCodec
         var (from, nonce) = (reader.ReadMember(), reader.ReadFixed64());
         var versions = new KeyVersion[reader.ReadCount(11)];
         for (var i = 0; i < versions.Length; i++)
-            versions[i] = new KeyVersion(reader.ReadKey(), reader.ReadVersion(), reader.ReadFixed64());
+            versions[i] = new KeyVersion(reader.ReadKey(), reader.ReadVersion(), reader.ReadFixed64(), reader.ReadFlags(1) != 0);
         return new VersionsResponse(from, nonce, versions);
     }
 

@@ -248,14 +248,6 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.RegisterIncarnationAck);
                 RecoveryCodec.Write(writer, m);
                 break;
-            case StateTransferRequest m:
-                WriteHeader(MessageKind.StateTransferRequest);
-                RecoveryCodec.Write(writer, m);
-                break;
-            case StateChunk m:
-                WriteHeader(MessageKind.StateChunk);
-                RecoveryCodec.Write(writer, m);
-                break;
             case TreeRequest m:
                 WriteHeader(MessageKind.TreeRequest);
                 AntiEntropyCodec.Write(writer, m);
@@ -422,8 +414,6 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.IncarnationResponse => RecoveryCodec.ReadIncarnationResponse(ref reader),
             MessageKind.RegisterIncarnation => RecoveryCodec.ReadRegisterIncarnation(ref reader),
             MessageKind.RegisterIncarnationAck => RecoveryCodec.ReadRegisterIncarnationAck(ref reader),
-            MessageKind.StateTransferRequest => RecoveryCodec.ReadStateTransferRequest(ref reader),
-            MessageKind.StateChunk => RecoveryCodec.ReadStateChunk(ref reader),
             MessageKind.TreeRequest => AntiEntropyCodec.ReadTreeRequest(ref reader),
             MessageKind.TreeResponse => AntiEntropyCodec.ReadTreeResponse(ref reader),
             MessageKind.VersionsRequest => AntiEntropyCodec.ReadVersionsRequest(ref reader),

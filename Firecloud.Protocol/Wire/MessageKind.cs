@@ -66,17 +66,6 @@ internal enum MessageKind : byte
     RegisterIncarnationAck = 15,
 
     /// <summary>
-    /// A recovering replica's request for the next chunk of a shard. See
-    /// <see cref="Firecloud.Protocol.Messages.StateTransferRequest"/>.
-    /// </summary>
-    StateTransferRequest = 16,
-
-    /// <summary>
-    /// A chunk of a shard's records, sent to a recovering replica. See <see cref="Firecloud.Protocol.Messages.StateChunk"/>.
-    /// </summary>
-    StateChunk = 17,
-
-    /// <summary>
     /// An anti-entropy request that contains the root hash of each shard. See
     /// <see cref="Firecloud.Protocol.Messages.TreeRequest"/>.
     /// </summary>

@@ -15,7 +15,14 @@ internal static class RangeCodec
     private const byte ReadsReservedKeys = 8;
     private const byte HasMissingShards = 16;
     private const byte InLeafOrder = 32;
-    private const byte IsForReReplication = 64;
+    private const byte IsBulk = 64;
+    private const byte HasLeadHash = 128;
+
+    // The flags of a page.
+    private const byte HasMore = 1;
+    private const byte HasRecords = 2;
+    private const byte IsSame = 4;
+    private const byte HasLastSkipped = 8;
 
     // The flags of a response.
     private const byte HasRemaining = 1;
@@ -40,7 +47,8 @@ internal static class RangeCodec
             | (request.WithStatistics ? WithStatistics : 0)
             | (request.ReadsReservedKeys ? ReadsReservedKeys : 0)
             | (request.MissingShards.IsEmpty ? 0 : HasMissingShards)
-            | (request.InLeafOrder ? InLeafOrder : 0);
+            | (request.InLeafOrder ? InLeafOrder : 0)
+            | (request.IsBulk ? IsBulk : 0);
         writer.WriteByte((byte)flags);
         if (request.MissingShards.Bits is { } bits)
             writer.WriteBytes(bits);
@@ -50,12 +58,13 @@ internal static class RangeCodec
     {
         var request = new RangeRequest(ReadInterval(ref reader), reader.ReadInt32(), reader.ReadInt32());
         var flags = reader.ReadFlags(
-            IsReverse | WithValues | WithStatistics | ReadsReservedKeys | HasMissingShards | InLeafOrder
+            IsReverse | WithValues | WithStatistics | ReadsReservedKeys | HasMissingShards | InLeafOrder | IsBulk
         );
         return request with
         {
             IsReverse = (flags & IsReverse) != 0,
             InLeafOrder = (flags & InLeafOrder) != 0,
+            IsBulk = (flags & IsBulk) != 0,
             WithValues = (flags & WithValues) != 0,
             WithStatistics = (flags & WithStatistics) != 0,
             ReadsReservedKeys = (flags & ReadsReservedKeys) != 0,
@@ -183,21 +192,27 @@ internal static class RangeCodec
         var flags =
             (request.IsReverse ? IsReverse : 0)
             | (request.InLeafOrder ? InLeafOrder : 0)
-            | (request.IsForReReplication ? IsForReReplication : 0);
+            | (request.LeadHash is null ? 0 : HasLeadHash);
         writer.WriteByte((byte)flags);
         writer.WriteInt32(request.MaxRecords);
         writer.WriteByte((byte)request.Content);
+        writer.WriteByte((byte)request.Reader);
+        writer.WriteOptionalBytes(request.SkippedShards.Bits);
+        if (request.LeadHash is { } hash)
+            WriteHash(writer, hash);
     }
 
     public static RangePageRequest ReadPageRequest(ref ByteReader reader)
     {
         var (from, nonce, interval) = (reader.ReadMember(), reader.ReadFixed64(), ReadInterval(ref reader));
-        var (flags, maxRecords) = (reader.ReadFlags(IsReverse | InLeafOrder | IsForReReplication), reader.ReadInt32());
-        var content = (RangePageContent)reader.ReadEnum((byte)RangePageContent.KeysOfValuePage);
+        var (flags, maxRecords) = (reader.ReadFlags(IsReverse | InLeafOrder | HasLeadHash), reader.ReadInt32());
+        var content = (RangePageContent)reader.ReadEnum((byte)RangePageContent.Records);
         return new RangePageRequest(from, nonce, interval, (flags & IsReverse) != 0, maxRecords, content)
         {
             InLeafOrder = (flags & InLeafOrder) != 0,
-            IsForReReplication = (flags & IsForReReplication) != 0,
+            Reader = (PageReader)reader.ReadEnum((byte)PageReader.Reconfigurator),
+            SkippedShards = new ShardSet(reader.ReadOptionalBytes()),
+            LeadHash = (flags & HasLeadHash) != 0 ? ReadHash(ref reader) : null,
         };
     }
 
@@ -207,23 +222,51 @@ internal static class RangeCodec
         writer.WriteVarint(page.Epoch);
         writer.WriteFixed64(page.Nonce);
         ReplicaCodec.Write(writer, page.CrashVector);
-        Write(writer, page.Entries);
-        writer.WriteByte(page.HasMore ? (byte)1 : (byte)0);
+        var flags =
+            (page.HasMore ? HasMore : 0)
+            | (page.Hash is null ? 0 : HasRecords)
+            | (page.IsSame ? IsSame : 0)
+            | (page.LastSkipped is null ? 0 : HasLastSkipped);
+        writer.WriteByte((byte)flags);
+        if (page.Hash is { } hash)
+        {
+            RecoveryCodec.Write(writer, [.. page.Entries.Select(e => new KeyedRecord(e.Key, new(e.Record!, e.IsUnaccepted)))]);
+            WriteHash(writer, hash);
+        }
+        else
+            Write(writer, page.Entries);
+        writer.WriteInt32(page.SkippedRecords);
+        if (page.LastSkipped is { } key)
+            writer.WriteKey(key);
         page.Totals.Write(writer);
     }
 
-    public static RangePage ReadPage(ref ByteReader reader) =>
-        new(
-            reader.ReadMember(),
-            reader.ReadEpoch(),
-            reader.ReadFixed64(),
-            ReplicaCodec.ReadCrashVector(ref reader),
-            ReadEntries(ref reader),
-            reader.ReadFlags(1) != 0
-        )
+    public static RangePage ReadPage(ref ByteReader reader)
+    {
+        var (from, epoch, nonce) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadFixed64());
+        var crashVector = ReplicaCodec.ReadCrashVector(ref reader);
+        var flags = reader.ReadFlags(HasMore | HasRecords | IsSame | HasLastSkipped);
+        var entries =
+            (flags & HasRecords) != 0
+                ? Array.ConvertAll(RecoveryCodec.ReadRecords(ref reader), r => PageEntry.FromRecord(r.Key, r.Stored))
+                : ReadEntries(ref reader);
+        return new RangePage(from, epoch, nonce, crashVector, entries, (flags & HasMore) != 0)
         {
+            IsSame = (flags & IsSame) != 0,
+            Hash = (flags & HasRecords) != 0 ? ReadHash(ref reader) : null,
+            SkippedRecords = reader.ReadInt32(),
+            LastSkipped = (flags & HasLastSkipped) != 0 ? reader.ReadKey() : null,
             Totals = KeyTotals.Read(ref reader),
         };
+    }
+
+    private static void WriteHash(ByteWriter writer, UInt128 hash)
+    {
+        writer.WriteFixed64((ulong)(hash >> 64));
+        writer.WriteFixed64((ulong)(hash & ulong.MaxValue));
+    }
+
+    private static UInt128 ReadHash(ref ByteReader reader) => new(reader.ReadFixed64(), reader.ReadFixed64());
 
     private static void Write(ByteWriter writer, IReadOnlyList<PageEntry> entries)
     {
@@ -240,7 +283,7 @@ internal static class RangeCodec
         return entries;
     }
 
-    private static void Write(ByteWriter writer, in PageEntry entry)
+    private static void Write(ByteWriter writer, PageEntry entry)
     {
         var modifiedDiffers = entry.Modified != entry.Version;
         var flags =

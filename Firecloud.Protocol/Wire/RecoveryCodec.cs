@@ -34,46 +34,21 @@ internal static class RecoveryCodec
         WriteHeader(writer, message.From, message.Nonce);
         ReplicaCodec.Write(writer, message.CrashVector);
         writer.WriteInt32(message.Promised.Count);
-        foreach (var ballot in message.Promised)
-            writer.WriteBallot(ballot);
+        for (var i = 0; i < message.Promised.Count; i++)
+        {
+            writer.WriteBallot(message.Promised[i]);
+            writer.WriteVersion(message.PurgeWatermarks[i]);
+        }
     }
 
     public static RegisterIncarnationAck ReadRegisterIncarnationAck(ref ByteReader reader)
     {
         var (from, nonce, crashVector) = (reader.ReadMember(), reader.ReadFixed64(), ReplicaCodec.ReadCrashVector(ref reader));
-        var promised = new Ballot[reader.ReadCount(1)];
+        var promised = new Ballot[reader.ReadCount(2)];
+        var watermarks = new RecordVersion[promised.Length];
         for (var i = 0; i < promised.Length; i++)
-            promised[i] = reader.ReadBallot();
-        return new RegisterIncarnationAck(from, nonce, crashVector, promised);
-    }
-
-    public static void Write(ByteWriter writer, StateTransferRequest message)
-    {
-        WriteHeader(writer, message.From, message.Nonce);
-        writer.WriteShard(message.Shard);
-        writer.WriteInt32(message.Position);
-    }
-
-    public static StateTransferRequest ReadStateTransferRequest(ref ByteReader reader) =>
-        new(reader.ReadMember(), reader.ReadFixed64(), reader.ReadShard(), reader.ReadInt32());
-
-    public static void Write(ByteWriter writer, StateChunk message)
-    {
-        WriteHeader(writer, message.From, message.Nonce);
-        ReplicaCodec.Write(writer, message.CrashVector);
-        writer.WriteShard(message.Shard);
-        writer.WriteInt32(message.Position);
-        writer.WriteInt32(message.Next + 1);
-        Write(writer, message.Records);
-        writer.WriteVersion(message.PurgeWatermark);
-    }
-
-    public static StateChunk ReadStateChunk(ref ByteReader reader)
-    {
-        var (from, nonce, crashVector) = (reader.ReadMember(), reader.ReadFixed64(), ReplicaCodec.ReadCrashVector(ref reader));
-        var (shard, position, next) = (reader.ReadShard(), reader.ReadInt32(), reader.ReadInt32() - 1);
-        var records = ReadRecords(ref reader);
-        return new StateChunk(from, nonce, crashVector, shard, position, next, records, reader.ReadVersion());
+            (promised[i], watermarks[i]) = (reader.ReadBallot(), reader.ReadVersion());
+        return new RegisterIncarnationAck(from, nonce, crashVector, promised, watermarks);
     }
 
     public static void Write(ByteWriter writer, IReadOnlyList<KeyedRecord> records)

@@ -13,6 +13,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
 using Firecloud.Protocol.Wire;
 using Firecloud.Tests.Protocol;
 using Firecloud.TestSupport.Data;

@@ -95,10 +95,10 @@ public sealed class HashFloodingTests
                 new Key($"other {i}"),
                 new StoredRecord(Make.BlindWriteRecord(Make.Version(1, 1), "v"), IsUnaccepted: false)
             );
-        var limits = new AntiEntropyLimits(1, 0, 48 << 10);
+        var limits = new AntiEntropyLimits(1, 0, 48 << 10) { MinRecordsForPass = int.MaxValue };
         var (requester, responder) = (
-            new AntiEntropy(configuration, 0, empty, limits),
-            new AntiEntropy(configuration, 1, full, limits)
+            new AntiEntropy(configuration, 0, empty, limits, new Random(1)),
+            new AntiEntropy(configuration, 1, full, limits, new Random(1))
         );
         requester.SetReachable([0, 1]);
         var maxResponseBytes = 0L;

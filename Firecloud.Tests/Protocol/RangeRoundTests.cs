@@ -6,6 +6,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Ranges;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
 using Firecloud.Simulator.Mutation;
 using Firecloud.TestSupport.Data;
 using Xunit;

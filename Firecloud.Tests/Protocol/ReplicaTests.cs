@@ -62,7 +62,12 @@ public class ReplicaTests
     public void Page_of_a_re_replication_waits_for_a_sync_and_is_not_displaced_by_range_reads()
     {
         for (var nonce = 0ul; nonce < 10; nonce++)
-            _replica.OnRangePageRequest(PageRequest(nonce, KeyInterval.All) with { IsForReReplication = nonce == 0 });
+            _replica.OnRangePageRequest(
+                PageRequest(nonce, KeyInterval.All) with
+                {
+                    Reader = nonce == 0 ? PageReader.Reconfigurator : PageReader.Client,
+                }
+            );
         var sent = Assert.Single(_replica.Flush().AfterSync);
         Assert.Equal((ReplicaReceiver.Reconfigurator, 0ul), (sent.To, Assert.IsType<RangePage>(sent.Message).Nonce));
     }
@@ -158,7 +163,7 @@ public class ReplicaTests
     }
 
     [Fact]
-    public void Recovering_replica_ignores_reads_and_state_transfer_requests()
+    public void Recovering_replica_ignores_reads_and_page_requests()
     {
         var store = new SimStore(1, 4, Rules.Protocol);
         var replica = CreateReplica(store);
@@ -166,8 +171,9 @@ public class ReplicaTests
         Assert.All(replica.Flush().AfterSync, m => Assert.IsType<IncarnationRequest>(m.Message));
         replica.OnSynced();
         replica.OnRequest(new ReplicaRequest(0, 1, Boot, [new(ReplicaOperation.Read, 1, 0, Ballot.None, Make.Key, null)]));
-        Assert.True(replica.TryHandle(new StateTransferRequest(1, 1, 0, 0)));
+        Assert.True(replica.TryHandle(PageRequest(1, KeyInterval.All) with { Reader = PageReader.Replica }));
         Assert.True(replica.TryHandle(PageRequest(1, KeyInterval.All)));
+        Assert.True(replica.Flush() is { Immediate: [], AfterSync: [] });
         Assert.False(replica.HasOutput);
         Assert.True(store.Identity.IsRecovering);
     }

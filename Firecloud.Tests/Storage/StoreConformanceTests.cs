@@ -104,7 +104,7 @@ public sealed class StoreConformanceTests : IDisposable
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public async Task DiscardRecord_removes_both_the_value_and_the_expiration_of_a_key(string kind)
+    public async Task ReplaceUncached_removes_both_the_value_and_the_expiration_of_a_key(string kind)
     {
         var store = _fixture.Open(kind);
         var shard = StoreFixture.ShardOf(TestKey);

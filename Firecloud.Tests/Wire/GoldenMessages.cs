@@ -275,25 +275,8 @@ internal static class GoldenMessages
         ("register incarnation", new RegisterIncarnation(1, Boot, 2), "010E000000000000000001010203040506070802"),
         (
             "register incarnation ack",
-            new RegisterIncarnationAck(1, Boot, new CrashVector([0, 1, 0, 200]), [Ballot, default]),
-            "010F0000000000000000010102030405060708000100C8010201AC0202010203040506070800"
-        ),
-        ("state transfer request", new StateTransferRequest(1, Boot, 200, 3), "01100000000000000000010102030405060708C80103"),
-        (
-            "state chunk",
-            new StateChunk(
-                1,
-                Boot,
-                new CrashVector([0, 1, 0, 0]),
-                200,
-                3,
-                -1,
-                [new(Key, new StoredRecord(Record, true))],
-                Version
-            ),
-            "0111000000000000000001010203040506070800010000C80103000102676F7F01AC02020102030405060708"
-                + "0501AC020201020304050607080402AABB0601CC01AC02020102030405060708030281111213141516171809"
-                + "0503031112131415161718090101000102030405060708070001AC0202010203040506070805"
+            new RegisterIncarnationAck(1, Boot, new CrashVector([0, 1, 0, 200]), [Ballot, default], [default, default]),
+            "010F0000000000000000010102030405060708000100C8010201AC02020102030405060708000000"
         ),
         (
             "tree request",
@@ -309,7 +292,7 @@ internal static class GoldenMessages
         (
             "versions response",
             new VersionsResponse(1, Boot, [new KeyVersion(Key, Version, 7)]),
-            "011500000000000000000101020304050607080102676F01AC02020102030405060708050700000000000000"
+            "011500000000000000000101020304050607080102676F01AC0202010203040506070805070000000000000000"
         ),
         ("records request", new RecordsRequest(1, Boot, [Key]), "011600000000000000000101020304050607080102676F"),
         (

@@ -56,7 +56,7 @@ internal static class GoldenRangeMessages
             (
                 "range page request",
                 new RangePageRequest(2, 7, new([0x61], [0x62]), true, 256, RangePageContent.KeysOfValuePage),
-                "012B 0000000000000000 02 0700000000000000 0161 0262 01 8002 03"
+                "012B 0000000000000000 02 0700000000000000 0161 0262 01 8002 03 01 00"
             ),
             (
                 "range request: leaf order",
@@ -66,17 +66,22 @@ internal static class GoldenRangeMessages
             (
                 "range page request: leaf order",
                 new RangePageRequest(2, 7, KeyInterval.All, false, 1, RangePageContent.Keys) { InLeafOrder = true },
-                "012B 0000000000000000 02 0700000000000000 0000 20 01 01"
+                "012B 0000000000000000 02 0700000000000000 0000 20 01 01 01 00"
             ),
             (
                 "range page request: re-replication",
-                new RangePageRequest(2, 7, KeyInterval.All, false, 1, RangePageContent.Keys) { IsForReReplication = true },
-                "012B 0000000000000000 02 0700000000000000 0000 40 01 01"
+                new RangePageRequest(2, 7, KeyInterval.All, false, 1, RangePageContent.Records)
+                {
+                    Reader = PageReader.Reconfigurator,
+                    SkippedShards = ShardSet.Of([0, 2]),
+                    LeadHash = new UInt128(1, 2),
+                },
+                "012B 0000000000000000 02 0700000000000000 0000 80 01 04 04 0205 0100000000000000 0200000000000000"
             ),
             (
                 "range page: rewritten record",
                 new RangePage(2, 1, 7, new CrashVector(4), [new(key, version, default, true, true, 0, null)], false),
-                $"012C 0000000000000000 02 01 0700000000000000 00000000 01 02676F0E{Version}00 00 00 00 00 0000000000000000"
+                $"012C 0000000000000000 02 01 0700000000000000 00000000 00 01 02676F0E{Version}00 00 00 00 00 0000000000000000"
             ),
             (
                 "range page",
@@ -84,7 +89,7 @@ internal static class GoldenRangeMessages
                 {
                     Totals = new(3, 2, 1, 9),
                 },
-                $"012C 0000000000000000 02 01 0700000000000000 00010000 01 02676F06{Version} 01 06 04 02 0900000000000000"
+                $"012C 0000000000000000 02 01 0700000000000000 00010000 01 01 02676F06{Version} 00 06 04 02 0900000000000000"
             ),
         ];
 }

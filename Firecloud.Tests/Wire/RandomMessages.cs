@@ -48,18 +48,8 @@ internal sealed class RandomMessages(Random random)
                 Member(),
                 NextUInt64(),
                 CrashVector(),
-                RandomArray(Ballot)
-            ),
-            MessageKind.StateTransferRequest => new StateTransferRequest(Member(), NextUInt64(), Shard(), random.Next()),
-            MessageKind.StateChunk => new StateChunk(
-                Member(),
-                NextUInt64(),
-                CrashVector(),
-                Shard(),
-                random.Next(),
-                random.Next(-1, 100),
-                RandomArray(RandomKeyedRecord),
-                Version()
+                [Ballot(), Ballot()],
+                [Version(), Version()]
             ),
             MessageKind.TreeRequest => new TreeRequest(Member(), NextUInt64(), RandomArray(NextUInt64)),
             MessageKind.TreeResponse => new TreeResponse(
@@ -131,7 +121,24 @@ internal sealed class RandomMessages(Random random)
             )
             {
                 InLeafOrder = NextBool(),
-                IsForReReplication = NextBool(),
+                Reader = (PageReader)random.Next(1, 5),
+                LeadHash = NextBool() ? new UInt128(NextUInt64(), NextUInt64()) : null,
+            },
+            MessageKind.RangePage when NextBool() => new RangePage(
+                Member(),
+                Epoch(),
+                NextUInt64(),
+                CrashVector(),
+                RandomArray(RandomKeyedRecord)
+                    .Select(r => Firecloud.Protocol.Messages.PageEntry.FromRecord(r.Key, r.Stored))
+                    .ToArray(),
+                NextBool()
+            )
+            {
+                Hash = NextUInt64(),
+                IsSame = NextBool(),
+                SkippedRecords = random.Next(),
+                LastSkipped = NextBool() ? RandomKeyedRecord().Key : null,
             },
             MessageKind.RangePage => new RangePage(
                 Member(),

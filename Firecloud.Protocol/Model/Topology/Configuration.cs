@@ -99,6 +99,10 @@ internal sealed class Configuration
     /// <summary>Returns what these members do with a shard.</summary>
     public ShardRole GetRole(int shard) => Placement.GetRole(shard);
 
+    /// <summary>Returns the shards that only other cells store.</summary>
+    public ShardSet GetShardsNotStored() =>
+        ShardSet.Of([.. Enumerable.Range(0, Shards).Where(shard => !Placement.Stores(shard))]);
+
     /// <summary>Returns a copy with the given placement. See <c>MapChange</c> for when this needs a new epoch.</summary>
     /// <param name="placement">The placement, or null for the default.</param>
     public Configuration WithPlacement(Placement? placement) =>

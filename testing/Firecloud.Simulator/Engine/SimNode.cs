@@ -261,9 +261,10 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             OnConfigurationInstalled(installed.Record);
             return;
         }
-        if (Master.TryHandle(from, message) || Ranges?.TryHandle(from, message) == true)
+        var isReplicaPage = _replica.IsOwnPage(message);
+        if (!isReplicaPage && (Master.TryHandle(from, message) || Ranges?.TryHandle(from, message) == true))
             return;
-        if (message is RangePage)
+        if (!isReplicaPage && message is RangePage)
             return; // The page was requested before the node restarted.
         if (Links?.IsFromOtherCell(from, message) == true)
         {
@@ -272,7 +273,7 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             Scheduler.AfterInput();
             return;
         }
-        var localEpoch = Packet.IsForReplica(message) ? _replica.Epoch : Coordinator!.Epoch;
+        var localEpoch = isReplicaPage || Packet.IsForReplica(message) ? _replica.Epoch : Coordinator!.Epoch;
         if (
             !simulation.Rules.Reconfiguration.IsSameEpoch(epoch, localEpoch)
             && !simulation.Rules.Reconfiguration.CanCrossEpochs(message)

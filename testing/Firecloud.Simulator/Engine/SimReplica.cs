@@ -13,6 +13,7 @@ internal sealed class SimReplica
     private readonly Simulation _simulation;
     private readonly SimNode _node;
     private readonly Replica _replica;
+    private readonly HashSet<ulong> _pageNonces = [];
     private long _micros;
     private ReplicaMessage[] _awaitingSync = []; // The messages that wait for the current sync to complete.
 
@@ -23,13 +24,18 @@ internal sealed class SimReplica
         var limits = new ReplicaLimits(
             options.FrameSize,
             new AntiEntropyLimits(options.AntiEntropyIntervalMs, 10, options.FrameSize)
+            {
+                MinRecordsForPass = options.MinRecordsForRepairPass,
+                PassDelayMs = 0,
+            }
         )
         {
             KeysPerScan = 100,
             MaxRemoteReadBytes = options.LargeValueThreshold,
-            MaxRecoveryBufferBytes = options.MaxRecoveryBufferBytes,
+            Stream = options.Stream,
             ChangeLog = options.ChangeLog,
-            NowMicros = () => _micros += 2000, // Each call advances the clock by 2 ms to simulate processing time.
+            // Each call adds 1 ms of processing time.
+            NowMicros = () => 1000 * node.ClockMs + (_micros += 1000),
         };
         _replica = new Replica(configuration, node.Slot, node.Store, limits, simulation.Random, simulation.Rules);
         Hub = options.HasWatcher ? new SimHub(simulation, node, _replica) : null;
@@ -54,6 +60,9 @@ internal sealed class SimReplica
 
     /// <summary>Gets the number of keys for which two replicas stored different values under the same version.</summary>
     public long DivergentKeyCount => _replica.AntiEntropy.DivergenceCount;
+
+    /// <summary>Returns true for a page that this replica has requested. Packets do not name the receiving actor.</summary>
+    public bool IsOwnPage(object message) => message is RangePage page && _pageNonces.Contains(page.Nonce);
 
     /// <returns>False if the message is not addressed to the replica.</returns>
     public bool TryHandle(object message)
@@ -104,9 +113,13 @@ internal sealed class SimReplica
     public void OnTick(long clockMs)
     {
         Hub?.OnTick();
-        var mustErase = _simulation.Cells is not null && _replica.HasBackgroundWork;
-        if (_node.HasCompleteState && _simulation.Options.AntiEntropyIntervalMs == 0 && !mustErase)
-            return;
+        if (_node.HasCompleteState && _simulation.Options.AntiEntropyIntervalMs == 0)
+        {
+            if (_replica.HasDueBulkStep)
+                Flush();
+            if (_simulation.Cells is null || !_replica.HasBackgroundWork)
+                return;
+        }
         _replica.DiskSpace = _node.DiskSpace;
         _replica.OnTick(clockMs, _node.WallMs);
         Flush();
@@ -128,11 +141,9 @@ internal sealed class SimReplica
         // Copy the output, because sending a message can trigger another flush that reuses the same output object.
         var (immediate, afterSync, mustSync) = (output.Immediate.ToArray(), output.AfterSync.ToArray(), output.MustSync);
         Send(immediate);
-        if (!mustSync)
-            return;
-        if (_node.Store is SimStore { IsDirty: true } disk)
+        if (mustSync && _node.Store is SimStore { IsDirty: true } disk)
             BeginSync(disk, afterSync);
-        else
+        else if (mustSync)
             FinishSync(afterSync);
         if (_replica.HasOutput)
             Flush();
@@ -167,6 +178,8 @@ internal sealed class SimReplica
 
     private void Send(in ReplicaMessage outgoing)
     {
+        if (outgoing.Message is RangePageRequest request)
+            _pageNonces.Add(request.Nonce);
         switch (outgoing.Message)
         {
             case RecoveryCompleted:

@@ -83,19 +83,8 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
             Write(new Entry { Shard = shard, PurgeWatermark = version });
     }
 
-    public void DiscardRecord(int shard, Key key) =>
-        Write(
-            new Entry
-            {
-                Shard = shard,
-                Key = key,
-                RemovesKey = true,
-            }
-        );
-
-    public IReadOnlyList<Key> GetKeys(int shard) => _store.GetKeys(shard);
-
-    public IReadOnlyList<Key> GetKeys(int shard, int leaf) => _store.GetKeys(shard, leaf);
+    public void ReplaceUncached(int shard, Key key, in RecordMetadata before, in StoredRecord after) =>
+        Write(new Entry(shard, key, before, after) { RemovesKey = !after.Record.Exists, OmitsIndexRow = OmitsIndexRow(after) });
 
     public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount) =>
         _store.GetKeys(shard, leaf, after, maxCount);
@@ -165,7 +154,7 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
         else if (!entry.PurgeWatermark.IsNone)
             _store.RaisePurgeWatermark(entry.Shard, entry.PurgeWatermark);
         else if (entry.RemovesKey)
-            _store.DiscardRecord(entry.Shard, entry.Key);
+            _store.ReplaceUncached(entry.Shard, entry.Key, entry.Before, entry.After);
         else if (entry.Key.Length == 0)
             _store.SetPromised(entry.Shard, entry.Promised);
         else

@@ -69,7 +69,7 @@ internal sealed partial class Simulation
                     .WithBatchWindows(seed)
                     .WithSuspicions(seed)
                     .WithLargeValues(seed)
-                    .WithSmallRecoveryBuffer(seed)
+                    .WithTinyPages(seed)
                     .WithHedges(seed)
                     .WithReclaims(seed),
                 seed

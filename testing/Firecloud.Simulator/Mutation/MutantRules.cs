@@ -195,6 +195,11 @@ internal static class MutantRules
         public override bool IsTooOldToCopy(RecordVersion stored, RecordVersion version, RecordVersion purgeWatermark) => false;
     }
 
+    internal sealed class RepairAfterPurge : PurgingRules
+    {
+        public override bool MayStoreDecided(bool wasPurgedDuringRound) => true;
+    }
+
     internal sealed class AbsentKeyOmitsDedupWatermark : PurgingRules
     {
         public override Record CreateAbsentRecord(RecordVersion purgeWatermark) => Record.None;
@@ -252,8 +257,8 @@ internal static class MutantRules
         public override bool CanCrossEpochs(object message) =>
             base.CanCrossEpochs(message)
             || message
-                is StateTransferRequest
-                    or StateChunk
+                is RangePageRequest
+                    or RangePage
                     or IncarnationRequest
                     or IncarnationResponse
                     or RegisterIncarnation

@@ -54,6 +54,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         {
             PreferredSwarm = Swarms.Deleting,
         },
+        new("RepairAfterPurge", () => new Rules { Purging = new RepairAfterPurge() }) { PreferredSwarm = Swarms.Deleting },
         new("AbsentKeyOmitsDedupWatermark", () => new Rules { Purging = new AbsentKeyOmitsDedupWatermark() })
         {
             PreferredSwarm = Swarms.Deleting,
@@ -82,10 +83,6 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         },
         new("TrustReplicaExpirationReport", () => new Rules { Expiration = new TrustReplicaExpirationReport() }),
         new("RejoinWithOldStore", () => new Rules { Reconfiguration = new RejoinWithOldStore() })
-        {
-            PreferredSwarm = Swarms.MembershipChanges,
-        },
-        new("StateTransferAcrossEpochs", () => new Rules { Reconfiguration = new StateTransferAcrossEpochs() })
         {
             PreferredSwarm = Swarms.MembershipChanges,
         },

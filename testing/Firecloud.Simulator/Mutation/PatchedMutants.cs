@@ -31,7 +31,7 @@ internal static class PatchedMutants
             "A replica copies a record without promising its ballot.",
             Swarms.StaleOwners,
             new Patch("[|store.RaisePromised(shard, record.Version.Ballot);|]", ""),
-            new Patch("[|store.RaisePromised(Shard, version.Ballot);|]", "")
+            new Patch("[|_store.RaisePromised(shard, stored.Record.Version.Ballot);|]", "")
         ) with
         {
             CreateRules = () => new Rules { Ballots = new MutantRules.UnacceptedRecordAbovePromise() },
@@ -103,14 +103,23 @@ internal static class PatchedMutants
             "SkipIncarnationRegistration",
             "A replica does not store a recovering member's new incarnation.",
             Swarms.Recovering,
-            new Patch("[|store.CrashVector = crashVector;|]", "")
+            new Patch("[|store.CrashVector = crashVector;|]", "{ }")
         ),
         Create(
             "RecoverStalePurgeWatermark",
-            "A recovering replica ignores the purge watermark of a chunk.",
+            "A recovering replica ignores the purge watermarks of the other members.",
             Swarms.Deleting,
-            new Patch("[|store.RaisePurgeWatermark(Shard, chunk.PurgeWatermark);|]", "")
+            new Patch("[|_store.RaisePurgeWatermark(shard, ack.PurgeWatermarks[shard]);|]", "")
         ),
+        Create(
+            "StateTransferAcrossEpochs",
+            "A replica recovers from members of another epoch.",
+            Swarms.MembershipChanges,
+            new Patch("_pageSenders.With(page.From); Stream.OnPage([|page|])", "page with { Epoch = _configuration.Epoch }")
+        ) with
+        {
+            CreateRules = () => new Rules { Reconfiguration = new MutantRules.StateTransferAcrossEpochs() },
+        },
         Create(
             "RewriteRejectedRecord",
             "An owner writes a rejected record over a newer one.",

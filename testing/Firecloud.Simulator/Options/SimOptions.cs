@@ -5,6 +5,7 @@
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Simulator.Options;
 
@@ -204,10 +205,11 @@ internal sealed record SimOptions
     /// </summary>
     public int LargeValueThreshold { get; init; } = 4096;
 
-    /// <summary>
-    /// Gets the maximum number of record bytes that a recovery buffers. See <see cref="Recovery.MaxBufferedBytes"/>.
-    /// </summary>
-    public long MaxRecoveryBufferBytes { get; init; } = Recovery.MaxBufferedBytes;
+    /// <summary>Gets the limits of all streams.</summary>
+    public StreamLimits Stream { get; init; } = new(RetryMs: 100);
+
+    /// <inheritdoc cref="AntiEntropyLimits.MinRecordsForPass"/>
+    public int MinRecordsForRepairPass { get; init; } = 64;
 
     /// <summary>
     /// Gets the maximum delay, in milliseconds, for which a node batches its output. If 0, the node flushes after every input.
@@ -375,18 +377,14 @@ internal sealed record SimOptions
         };
 
     /// <summary>
-    /// Returns a copy that uses a small recovery buffer for half of the seeds. The choice does not consume random numbers, so the
-    /// other options of a seed stay unchanged.
+    /// Returns a copy whose streams have pages of one to four records, and that repairs any difference with a pass for half of
+    /// the seeds. The choice does not consume random numbers, so the other options of a seed stay unchanged.
     /// </summary>
-    public SimOptions WithSmallRecoveryBuffer(ulong seed) =>
+    public SimOptions WithTinyPages(ulong seed) =>
         this with
         {
-            MaxRecoveryBufferBytes = ((seed >> 5) % 4) switch
-            {
-                1 => 1,
-                2 => 1000,
-                _ => MaxRecoveryBufferBytes,
-            },
+            Stream = Stream with { PageRecords = 1 + (int)((seed >> 5) % 4) },
+            MinRecordsForRepairPass = (seed >> 4) % 2 == 0 ? 1 : MinRecordsForRepairPass,
         };
 
     /// <summary>
@@ -424,5 +422,5 @@ internal sealed record SimOptions
         + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} ranges={RangeReadRate} healthy={FaultFreeLatencyLimitMs} "
         + $"transactions={TransactionRate} stops={TransactionStopRate} cleanups={SlotCleanupRate}/{CommitCleanupRate} lockTimeout={LockTimeoutMs} "
         + $"pipelines={PipelineRate}/{GroupTimeoutMs} ms scripts={ScriptRate} watching={WatchRate} "
-        + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} recoveryBuffer={MaxRecoveryBufferBytes} {Cells}";
+        + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} {Stream} pass={MinRecordsForRepairPass} {Cells}";
 }

@@ -376,8 +376,8 @@ internal static class PacketFilters
                 or IncarnationResponse
                 or RegisterIncarnation
                 or RegisterIncarnationAck
-                or StateTransferRequest
-                or StateChunk;
+                or RangePageRequest
+                or RangePage;
 
     public static bool IsBetween(this Packet packet, params ReadOnlySpan<int> nodes) =>
         nodes.Contains(packet.From) && nodes.Contains(packet.To);

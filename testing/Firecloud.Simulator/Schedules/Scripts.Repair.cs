@@ -33,7 +33,7 @@ internal static partial class Scripts
     {
         MakeNode0Owner(s);
         s.At(2).LoseState();
-        s.Deliver(p => p.IsRecoveryMessage() && p.Message is not StateTransferRequest);
+        s.Deliver(p => p.IsRecoveryMessage() && p.Message is not RangePageRequest);
         PutOnNode3Only(s);
         s.Deliver(p => p.IsBetween(0, 2) && p.IsRecoveryMessage());
         s.Deliver(p => p.IsBetween(2, 3) && p.IsRecoveryMessage());

@@ -2,7 +2,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
-namespace Firecloud.Protocol.Ranges;
+namespace Firecloud.Protocol.Streaming;
 
 /// <summary>Applies the quorum read rule to the entries that the members' pages contain for one key.</summary>
 /// <remarks>
@@ -14,16 +14,16 @@ namespace Firecloud.Protocol.Ranges;
 /// <param name="rules">The protocol rules.</param>
 internal struct KeyMerge(Rules rules)
 {
-    private PageEntry _newest;
+    private PageEntry? _newest;
     private MemberSet _acceptedBy;
     private byte[]? _value;
 
     /// <param name="member">The member whose page contains the entry.</param>
     /// <param name="entry">The member's record of the key.</param>
     /// <param name="isCounted">True if the member's page counts towards a quorum.</param>
-    public void Add(int member, in PageEntry entry, bool isCounted)
+    public void Add(int member, PageEntry entry, bool isCounted)
     {
-        if (entry.Version > _newest.Version)
+        if (_newest is null || entry.Version > _newest.Version)
             (_newest, _acceptedBy, _value) = (entry, MemberSet.Empty, null);
         if (entry.Version != _newest.Version)
             return;
@@ -32,11 +32,15 @@ internal struct KeyMerge(Rules rules)
             _acceptedBy = _acceptedBy.With(member);
     }
 
+    /// <summary>Returns the newest record of the key. The pages must contain whole records.</summary>
+    public readonly StreamedRecord GetRecord(Key key, Votes votes) =>
+        new(key, _newest!.Record!, rules.Quorums.ScanProvesChosen(votes, _acceptedBy));
+
     /// <summary>Returns the newest state of the key, or null if the key is known to be deleted.</summary>
     public readonly MergedKey? GetResult(Key key, Votes votes)
     {
         var isDecided = rules.Quorums.ScanProvesChosen(votes, _acceptedBy);
-        return isDecided && _newest.IsTombstone
+        return _newest!.IsTombstone && isDecided
             ? null
             : new MergedKey(key, _newest.Modified, _newest.ExpiresAt, _value, isDecided)
             {

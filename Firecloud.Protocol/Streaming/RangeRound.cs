@@ -2,9 +2,9 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
-namespace Firecloud.Protocol.Ranges;
+namespace Firecloud.Protocol.Streaming;
 
-/// <summary>Collects one page from each member of a quorum and merges the pages, for a range read or a re-replication.</summary>
+/// <summary>Collects one page from each member of a quorum and merges the pages, for a range read or a stream.</summary>
 /// <param name="request">The request that the members receive.</param>
 /// <param name="configuration">The cluster configuration.</param>
 /// <param name="rules">The protocol rules.</param>
@@ -41,43 +41,28 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
 
     public bool HasQuorum => rules.Quorums.IsQuorum(configuration.Votes, Counted);
 
-    /// <summary>Adds a member's page. A page from another epoch and a malformed page are ignored.</summary>
-    public void Add(RangePage page)
+    /// <summary>Adds a member's page, or returns false if the page is malformed or from another epoch.</summary>
+    public bool Add(RangePage page)
     {
         if (!rules.Reconfiguration.IsSameEpoch(page.Epoch, configuration.Epoch) || !IsWellFormed(page))
-            return;
+            return false;
         _pages[page.From] = page;
         _tally.Add(page.From, page.CrashVector);
         Counted = _tally.GetCountedMembers(configuration.Votes, rules);
+        return true;
     }
+
+    public RangePage[] GetCountedPages() => [.. Counted.Select(member => _pages[member]!)];
 
     /// <summary>Merges the pages, and omits the keys that are known to be deleted. The pages must form a quorum.</summary>
     /// <returns>The keys in read order, and the last key that all pages cover, or null if no page is incomplete.</returns>
-    public (List<MergedKey> Keys, Key? Last) Merge()
-    {
-        var members = Counted;
-        var (last, capacity) = (default(Key?), 0);
-        foreach (var member in members)
-        {
-            capacity = Math.Max(capacity, _pages[member]!.Entries.Count);
-            if (_pages[member] is { HasMore: true, Entries: [.., var end] } && EndsEarlier(end.Key, last))
-                last = end.Key;
-        }
-        var (keys, next) = (new List<MergedKey>(capacity), new int[_pages.Length]);
-        while (GetFirstKey(members, next) is { } key && !(last is { } bound && Precedes(bound, key)))
-        {
-            var merge = new KeyMerge(rules);
-            foreach (var member in members)
-            {
-                var entries = _pages[member]!.Entries;
-                if (next[member] < entries.Count && entries[next[member]].Key == key)
-                    merge.Add(member, entries[next[member]++], Counted.Contains(member));
-            }
-            if (merge.GetResult(key, configuration.Votes) is { } merged)
-                keys.Add(merged);
-        }
-        return (keys, last);
-    }
+    public (List<MergedKey> Keys, Key? Last) Merge() =>
+        Merge<MergedKey>((merge, key) => merge.GetResult(key, configuration.Votes));
+
+    /// <summary>Merges pages of whole records, including the tombstones.</summary>
+    /// <inheritdoc cref="Merge()" path="/returns"/>
+    public (List<StreamedRecord> Records, Key? Last) MergeRecords() =>
+        Merge<StreamedRecord>((merge, key) => merge.GetRecord(key, configuration.Votes));
 
     /// <summary>Returns the statistics of the cell. The pages must form a quorum.</summary>
     public RangeStatistics GetStatistics()
@@ -87,6 +72,33 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
         // A replica that is far behind has usually missed more new keys than deletes.
         var largest = totals.MaxBy(other => other.Keys);
         return new RangeStatistics(configuration.Epoch, configuration.Epoch, largest.Keys, largest.Expiring, isCurrent);
+    }
+
+    private (List<T> Keys, Key? Last) Merge<T>(Func<KeyMerge, Key, T?> getResult)
+        where T : struct
+    {
+        var members = Counted;
+        var (last, capacity) = (default(Key?), 0);
+        foreach (var member in members)
+        {
+            capacity = Math.Max(capacity, _pages[member]!.Entries.Count);
+            if (_pages[member]!.End is { } end && EndsEarlier(end, last))
+                last = end;
+        }
+        var (keys, next) = (new List<T>(capacity), new int[_pages.Length]);
+        while (GetFirstKey(members, next) is { } key && !(last is { } bound && Precedes(bound, key)))
+        {
+            var merge = new KeyMerge(rules);
+            foreach (var member in members)
+            {
+                var entries = _pages[member]!.Entries;
+                if (next[member] < entries.Count && entries[next[member]].Key == key)
+                    merge.Add(member, entries[next[member]++], Counted.Contains(member));
+            }
+            if (getResult(merge, key) is { } merged)
+                keys.Add(merged);
+        }
+        return (keys, last);
     }
 
     // The merge ends with the shortest page, because fewer members than a quorum have reported on the later keys.
@@ -109,10 +121,12 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     private bool IsWellFormed(RangePage page)
     {
         var entries = page.Entries;
-        if (page.From >= _pages.Length)
+        if (page.From >= _pages.Length || page.Hash.HasValue != (request.Content == RangePageContent.Records))
+            return false;
+        if (page.HasMore && !(page.End is { } end && _order.Contains(request.Interval, end)))
             return false;
         if (entries.Count == 0)
-            return !page.HasMore;
+            return true;
         for (var i = 1; i < entries.Count; i++)
         {
             if (!Precedes(entries[i - 1].Key, entries[i].Key))

@@ -1,0 +1,62 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>Streams all records of a quorum and finds those that a voting replica lacks.</summary>
+/// <param name="join">The stream, paired with the local records.</param>
+/// <param name="rules">The protocol rules.</param>
+internal sealed class RepairPass(StreamJoin join, Rules rules)
+{
+    private const int MaxPurgedKeyBytes = 8 << 20;
+    private const int BytesPerPurgedKey = 64;
+
+    // The keys that the replica has purged during the pass, each with the number of the last round that had started by then.
+    private readonly Queue<(Key Key, long Round)> _purged = new();
+    private long _purgedKeyBytes;
+    private long _lastRoundWithForgottenPurge = -1;
+
+    public RecordStream Stream => join.Stream;
+
+    public bool HasWork => join.HasWork;
+
+    public bool IsDone => join.IsDone;
+
+    /// <summary>Notes that the replica has purged a key, whose earlier value may still be in a page.</summary>
+    public void OnPurged(Key key)
+    {
+        _purged.Enqueue((key, Stream.StartedRounds));
+        _purgedKeyBytes += key.Length + BytesPerPurgedKey;
+        while (_purgedKeyBytes > MaxPurgedKeyBytes)
+            ForgetOldestPurge();
+    }
+
+    /// <summary>
+    /// Returns the next records that the replica should store. Only those that it may store as accepted, regardless of its purge
+    /// watermark, are marked as decided.
+    /// </summary>
+    public IEnumerable<(StreamedRecord Remote, StoredRecord Local)> Next()
+    {
+        var pairs = join.Next();
+        while (_purged.TryPeek(out var oldest) && oldest.Round < join.Round)
+            ForgetOldestPurge();
+        HashSet<Key> purged = pairs.Count == 0 ? [] : [.. _purged.Select(purge => purge.Key)];
+        foreach (var (remote, local) in pairs)
+        {
+            var order = remote.Record.Version.CompareTo(local.Record.Version);
+            if (order < 0 || (order == 0 && !local.IsUnaccepted))
+                continue;
+            var wasPurged = join.Round <= _lastRoundWithForgottenPurge || purged.Contains(remote.Key);
+            var isDecided = remote.IsDecided && !remote.Record.IsTombstone && rules.Purging.MayStoreDecided(wasPurged);
+            if (order > 0 || isDecided)
+                yield return (remote with { IsDecided = isDecided }, local);
+        }
+    }
+
+    private void ForgetOldestPurge()
+    {
+        (var key, _lastRoundWithForgottenPurge) = _purged.Dequeue();
+        _purgedKeyBytes -= key.Length + BytesPerPurgedKey;
+    }
+}

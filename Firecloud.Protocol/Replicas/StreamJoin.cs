@@ -1,0 +1,58 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Streaming;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>
+/// Pairs the records of a stream with the local records of the same keys. It reads the store sequentially, which costs a small
+/// fraction of one lookup per key.
+/// </summary>
+/// <param name="stream">The stream whose runs are consumed.</param>
+/// <param name="store">The replica's record store.</param>
+/// <param name="limits">The limits of the stream.</param>
+internal sealed class StreamJoin(RecordStream stream, IRecordStore store, StreamLimits limits)
+{
+    private const int MaxLocalBytesPerStep = 1 << 20;
+
+    // The part of a run that remains if the store has many more records in its interval.
+    private StreamRun? _unfinished;
+
+    public RecordStream Stream => stream;
+
+    public bool HasWork => _unfinished is not null || stream.HasRun;
+
+    public bool IsDone => _unfinished is null && stream.IsDone;
+
+    /// <summary>Gets the <see cref="StreamRun.Round"/> of the records that <see cref="Next"/> has last returned.</summary>
+    public long Round { get; private set; }
+
+    /// <summary>Returns the next keys in order. A side that lacks a key has <see cref="Record.None"/>.</summary>
+    public List<(StreamedRecord Remote, StoredRecord Local)> Next()
+    {
+        var run = _unfinished;
+        _unfinished = null;
+        if (run is null && !stream.TryTake(out run))
+            return [];
+        Round = run.Round;
+        if (run.MatchesLocalPage)
+            return [];
+        var (remote, next) = (run.Records, 0);
+        var (localRecords, localBytes) = (0, 0L);
+        var pairs = new List<(StreamedRecord, StoredRecord)>(remote.Count);
+        foreach (var (key, local) in store.GetRange(run.Interval, isReverse: false, int.MaxValue))
+        {
+            while (next < remote.Count && Key.ByBytes.Compare(remote[next].Key, key) < 0)
+                pairs.Add((remote[next++], StoredRecord.None));
+            pairs.Add((next < remote.Count && remote[next].Key == key ? remote[next++] : new(key, Record.None, false), local));
+            localBytes += key.Length + local.Record.SizeInBytes;
+            if (++localRecords <= limits.PageRecords && localBytes < MaxLocalBytesPerStep)
+                continue;
+            if (run.Interval.After(key.Span, isReverse: false) is { } rest)
+                _unfinished = run with { Interval = rest, Records = remote[next..] };
+            return pairs;
+        }
+        while (next < remote.Count)
+            pairs.Add((remote[next++], StoredRecord.None));
+        return pairs;
+    }
+}

@@ -1,0 +1,199 @@
+// Reads all records of a cell from a quorum, in key order (see streaming in docs/internals/protocol.md). Recovery, anti-entropy
+// and re-replication consume the result.
+//
+// Each round reads a lead page from one member, and sends the interval and the hash of that page to the others. A member that has
+// the same records only confirms the hash, so most records cross the network at most once. The members keep no state, and pages
+// may be delayed, duplicated or lost.
+using System.Diagnostics.CodeAnalysis;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Protocol.Streaming;
+
+/// <summary>The size and timing limits of a <see cref="RecordStream"/>.</summary>
+/// <param name="PageRecords">The maximum number of records that a member examines for a lead page.</param>
+/// <param name="RetryMs">The time after which a request is first repeated, in milliseconds.</param>
+internal sealed record StreamLimits(int PageRecords = 800, int RetryMs = 500);
+
+/// <summary>One pass over the records of a quorum, from the first key to the last.</summary>
+/// <param name="configuration">The configuration. Pages of other epochs are ignored.</param>
+/// <param name="self">The index of the local member.</param>
+/// <param name="reader">The component that receives the pages.</param>
+/// <param name="limits">The size and timing limits.</param>
+/// <param name="random">The source of the first nonce, which keeps the late pages of an earlier pass from matching.</param>
+/// <param name="rules">The protocol rules.</param>
+internal sealed class RecordStream(
+    Configuration configuration,
+    int self,
+    PageReader reader,
+    StreamLimits limits,
+    Random random,
+    Rules rules
+)
+{
+    /// <summary>The maximum number of rounds that have started and whose runs have not been taken.</summary>
+    public const int MaxRounds = 4;
+
+    private const int MaxRetryFactor = 8;
+
+    // The members together may store more keys than any one of them reports, so the estimate alone must not signal completion.
+    private const double MaxEstimatedProgress = 0.99;
+
+    private readonly Queue<Round> _rounds = new(); // The rounds that have their lead page, in key order.
+    private RangeRound? _leadRead; // The request for the next lead page.
+    private KeyInterval? _unread = KeyInterval.All; // The keys that no lead page covers.
+    private MemberSet _members;
+    private MemberSet _late; // The members that have sent no page since a request to them timed out.
+    private int? _lead; // The member that is asked for the lead pages, or null for the local member.
+    private ulong _nonce = (ulong)random.NextInt64();
+    private long _examinedRecords;
+    private long _totalRecords;
+    private long _nowMs;
+
+    /// <summary>Gets the shards whose records are omitted.</summary>
+    public ShardSet SkippedShards { get; init; }
+
+    /// <summary>Gets the test for the members whose pages complete a round. The default requires a quorum.</summary>
+    public Func<MemberSet, bool> IsSufficient { get; init; } = members => rules.Quorums.IsQuorum(configuration.Votes, members);
+
+    /// <summary>Gets the requests that the caller must send to the members' replicas. The caller clears the list.</summary>
+    public List<(int Member, RangePageRequest Request)> Requests { get; } = [];
+
+    public long StartedRounds { get; private set; }
+
+    /// <summary>Gets a value indicating whether <see cref="TryTake"/> will return a run.</summary>
+    /// <remarks>A round waits for all members that respond in time, because more pages decide more records.</remarks>
+    public bool HasRun =>
+        _rounds.TryPeek(out var round) && (_members - _late - round.Pages.Responded).IsEmpty && IsSufficient(round.Pages.Counted);
+
+    /// <summary>Gets a value indicating whether the last run has been taken.</summary>
+    public bool IsDone => _unread is null && _rounds.Count == 0;
+
+    /// <summary>Gets the estimated fraction of the pass that is complete, from 0 to 1. It never decreases.</summary>
+    public double Progress { get; private set; }
+
+    /// <summary>Gets the estimated number of records that remain, including those of skipped shards.</summary>
+    public long RemainingRecords => IsDone ? 0 : Math.Max(0, _totalRecords - _examinedRecords);
+
+    /// <summary>Updates which members are asked for pages, and repeats the requests that are overdue.</summary>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <param name="members">The members that can serve pages, which may include the local member.</param>
+    public void OnTick(long nowMs, MemberSet members)
+    {
+        (_nowMs, _members) = (nowMs, members & configuration.Votes.AllMembers);
+        SendRequests();
+    }
+
+    public void OnPage(RangePage page)
+    {
+        _late = _late.Without(page.From);
+        if (page.Nonce == _leadRead?.Request.Nonce && !page.IsSame && _leadRead.Add(page))
+            AddRound(page);
+        else if (_rounds.FirstOrDefault(r => r.Pages.Request.Nonce == page.Nonce) is { Lead: { } lead } round)
+            round.Pages.Add(page.IsSame ? page with { Entries = lead.Entries } : page);
+        SendRequests();
+    }
+
+    /// <summary>Takes the next run if its round is complete. This can add <see cref="Requests"/>.</summary>
+    public bool TryTake([NotNullWhen(true)] out StreamRun? run)
+    {
+        run = null;
+        if (!HasRun)
+            return false;
+        var (number, lead, round) = _rounds.Dequeue();
+        var (records, last) = round.MergeRecords();
+        var interval = round.Request.Interval.Through(last);
+        var pages = round.GetCountedPages();
+        run = new StreamRun(interval, records)
+        {
+            Round = number,
+            MatchesLocalPage = round.Counted.Contains(self) && Array.TrueForAll(pages, p => p.Entries == lead!.Entries),
+        };
+        if (last is not null)
+        {
+            // A member has many more records than the lead page, so the later rounds would leave a gap.
+            _rounds.Clear();
+            (_leadRead, _unread) = (null, KeyInterval.All.After(interval, isReverse: false));
+        }
+        // The member with the most records leads, so that the other pages cover its interval. A local page needs no transfer.
+        if (pages.MaxBy(p => (p.HasMore, p.Entries.Count + p.SkippedRecords, p.From == self, p.From == _lead)) is { } longest)
+        {
+            _lead = longest.From;
+            _examinedRecords += longest.Entries.Count + longest.SkippedRecords;
+            _totalRecords = pages.Max(p => p.Totals.Keys);
+        }
+        var estimate = (double)_examinedRecords / Math.Max(1, _totalRecords);
+        Progress = IsDone ? 1 : Math.Clamp(estimate, Progress, MaxEstimatedProgress);
+        SendRequests();
+        return true;
+    }
+
+    private void AddRound(RangePage lead)
+    {
+        var request = _leadRead!.Request;
+        var interval = request.Interval.Through(lead.End);
+        var pages = CreateRound(request with { Nonce = ++_nonce, Interval = interval, LeadHash = lead.Hash });
+        pages.Add(lead with { HasMore = false, LastSkipped = null });
+        _rounds.Enqueue(new Round(StartedRounds, lead, pages));
+        (_leadRead, _unread) = (null, KeyInterval.All.After(interval, isReverse: false));
+    }
+
+    private void SendRequests()
+    {
+        if (!IsSufficient(_members))
+            return;
+        foreach (var round in _rounds)
+        {
+            CheckTimeout(round.Pages);
+            Send(round.Pages, _members - round.Pages.Counted);
+        }
+        if (_unread is not null && _rounds.Count < MaxRounds)
+            RequestLeadPage(_unread);
+    }
+
+    private void RequestLeadPage(KeyInterval interval)
+    {
+        if (_leadRead is null)
+        {
+            StartedRounds++;
+            var request = new RangePageRequest(self, ++_nonce, interval, false, limits.PageRecords, RangePageContent.Records);
+            _leadRead = CreateRound(request with { Reader = reader, SkippedShards = SkippedShards });
+        }
+        if (_members.IsEmpty)
+        {
+            // Only a forced recovery continues without any member. The rest of the pass is then empty.
+            _rounds.Enqueue(new Round(StartedRounds, null, _leadRead));
+            (_leadRead, _unread) = (null, null);
+            return;
+        }
+        CheckTimeout(_leadRead);
+        var punctual = _members - _late;
+        if (punctual.IsEmpty)
+            Send(_leadRead, _members);
+        else if ((_leadRead.Selected & _members).IsEmpty)
+            Send(_leadRead, [punctual.Contains(_lead ?? self) ? _lead ?? self : punctual.Last()]);
+    }
+
+    private RangeRound CreateRound(RangePageRequest request) =>
+        new(request, configuration, rules) { StartedMs = _nowMs, RetryAtMs = _nowMs + limits.RetryMs };
+
+    // A retry keeps the nonce, because a slow member's page could otherwise always arrive too late.
+    private void CheckTimeout(RangeRound round)
+    {
+        if (_nowMs < round.RetryAtMs)
+            return;
+        _late |= round.Selected - round.Responded;
+        round.Selected = [];
+        round.RetryAtMs = _nowMs + Math.Min(_nowMs - round.StartedMs, MaxRetryFactor * limits.RetryMs);
+    }
+
+    private void Send(RangeRound round, MemberSet members)
+    {
+        foreach (var member in members - round.Selected)
+            Requests.Add((member, round.Request));
+        round.Selected |= members;
+    }
+
+    private sealed record Round(long Number, RangePage? Lead, RangeRound Pages);
+}

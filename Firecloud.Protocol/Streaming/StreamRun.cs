@@ -1,0 +1,21 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Streaming;
+
+/// <summary>The result of one round of a <see cref="RecordStream"/>.</summary>
+/// <param name="Interval">The keys that the round covers. The intervals of consecutive runs adjoin.</param>
+/// <param name="Records">The records in key order, including tombstones and reserved keys.</param>
+internal sealed record StreamRun(KeyInterval Interval, List<StreamedRecord> Records)
+{
+    /// <summary>Gets the value of <see cref="RecordStream.StartedRounds"/> after the round's first request was created.</summary>
+    public long Round { get; init; }
+
+    /// <summary>Gets a value indicating whether all pages of the round were identical, including the local one.</summary>
+    public bool MatchesLocalPage { get; init; }
+}
+
+/// <summary>The newest record of a key in the pages of a quorum.</summary>
+/// <param name="Key">The key.</param>
+/// <param name="Record">The record with the highest version.</param>
+/// <param name="IsDecided">True if a quorum has accepted the record. It may nevertheless be locked or have expired.</param>
+internal readonly record struct StreamedRecord(Key Key, Record Record, bool IsDecided);

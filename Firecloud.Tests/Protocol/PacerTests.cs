@@ -1,0 +1,87 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol;
+
+public class PacerTests
+{
+    private const int TickMicros = 20_000;
+
+    private readonly Pacer _pacer;
+    private long _nowMicros;
+
+    public PacerTests() => _pacer = new Pacer(() => _nowMicros);
+
+    [Fact]
+    public void Bulk_work_is_not_limited_without_clients() => Assert.Equal(1, MeasureShare(requestsPerSecond: 0));
+
+    [Fact]
+    public void Occasional_requests_hardly_slow_down_bulk_work() => Assert.InRange(MeasureShare(requestsPerSecond: 1), 0.9, 1);
+
+    [Theory]
+    [InlineData(1000)]
+    [InlineData(50_000)]
+    public void Bulk_work_gets_a_fixed_share_of_the_time_under_load(int stepMicros) =>
+        Assert.Equal(Pacer.ShareUnderLoad, MeasureShare(requestsPerSecond: 5000, stepMicros), tolerance: 0.02);
+
+    [Fact]
+    public void Idle_period_is_not_followed_by_a_burst()
+    {
+        _nowMicros += 3_600_000_000;
+        Assert.InRange(MeasureShare(requestsPerSecond: 5000, seconds: 1), 0.1, 0.2);
+    }
+
+    [Fact]
+    public void Limit_is_lifted_soon_after_the_load_has_ended()
+    {
+        MeasureShare(requestsPerSecond: 100_000);
+        MeasureShare(requestsPerSecond: 0, seconds: 4);
+        Assert.InRange(MeasureShare(requestsPerSecond: 0, seconds: 1), 0.9, 1);
+    }
+
+    [Fact]
+    public void Replica_under_load_delays_bulk_pages_but_not_the_pages_of_clients()
+    {
+        var store = new MemoryRecordStore(1, 4) { Identity = new StoreIdentity(1) { ClusterId = 1 } };
+        var limits = new ReplicaLimits(1000, new AntiEntropyLimits(100, 10, 1000)) { NowMicros = () => _nowMicros += 10_000 };
+        var replica = new Replica(Make.Configuration(), 2, store, limits, new Random(7));
+        replica.SetView(new ReplicaView(NodeState.Voting, [0, 1, 2, 3], [0, 1, 2, 3], []) { ClusterId = 1 }, 0);
+        for (var i = 0; i < Pacer.FullLoadRequestsPerSecond; i++)
+            replica.OnRequest(new ReplicaRequest(0, 1, 7, [new(ReplicaOperation.Read, 1, 0, Ballot.None, Make.Key, null)]));
+
+        Assert.Equal([1ul], Request(1, PageReader.BulkClient));
+        Assert.Empty(Request(2, PageReader.BulkClient));
+        Assert.Equal([3ul], Request(3, PageReader.Client));
+        _nowMicros += 100_000;
+        Assert.Equal([4ul, 2ul], Request(4, PageReader.Client));
+
+        IEnumerable<ulong> Request(ulong nonce, PageReader reader)
+        {
+            replica.OnRangePageRequest(new(0, nonce, KeyInterval.All, false, 1, RangePageContent.Keys) { Reader = reader });
+            return replica.Flush().Immediate.Select(m => m.Message).OfType<RangePage>().Select(page => page.Nonce);
+        }
+    }
+
+    private double MeasureShare(int requestsPerSecond, int stepMicros = 1000, int seconds = 10)
+    {
+        var (start, busyMicros, requests) = (_nowMicros, 0.0, 0L);
+        while (_nowMicros - start < seconds * 1_000_000L)
+        {
+            for (; requests < (_nowMicros - start) * requestsPerSecond / 1_000_000; requests++)
+                _pacer.OnClientRequest();
+            if (_pacer.DelayMicros > 0)
+            {
+                _nowMicros += TickMicros;
+                continue;
+            }
+            using (_pacer.Measure())
+                _nowMicros += stepMicros;
+            busyMicros += stepMicros;
+        }
+        return busyMicros / (_nowMicros - start);
+    }
+}

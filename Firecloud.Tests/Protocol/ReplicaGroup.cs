@@ -1,0 +1,139 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Streaming;
+using Firecloud.Protocol.Wire;
+using Firecloud.Storage;
+using Firecloud.TestSupport.Data;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol;
+
+/// <summary>Four replicas without coordinators, which exchange encoded messages in steps. The tests observe member 3.</summary>
+internal sealed class ReplicaGroup
+{
+    private const int StepMs = 10;
+
+    private readonly Configuration _configuration;
+    private readonly ReplicaLimits _limits;
+    private readonly Random _random = new(7);
+    private readonly Replica[] _replicas = new Replica[4];
+    private long _nowMs;
+
+    public ReplicaGroup(int shards = 1, int pageRecords = 20)
+    {
+        _configuration = Make.Configuration(shards: shards);
+        _limits = new(16 << 10, new AntiEntropyLimits(1000, 60, 16 << 10)) { Stream = new StreamLimits(pageRecords) };
+        Stores = [.. _replicas.Select(_ => new MemoryRecordStore(shards, 4) { Identity = new(1) { ClusterId = 1 } })];
+        for (var member = 0; member < Stores.Length; member++)
+            Restart(member);
+    }
+
+    public MemoryRecordStore[] Stores { get; }
+
+    public Replica Observed => _replicas[3];
+
+    /// <summary>Gets or sets the members that receive no messages.</summary>
+    public MemberSet Unresponsive { get; set; }
+
+    /// <summary>Gets or sets a callback that returns false to drop a page for member 3.</summary>
+    public Func<RangePage, bool> PageFilter { get; set; } = _ => true;
+
+    /// <summary>Gets the pages that were sent to member 3.</summary>
+    public List<RangePage> Pages { get; } = [];
+
+    public static Key KeyOf(int number) => new($"key-{number:D6}");
+
+    /// <summary>Stores one version of some keys at some members. A null value stores tombstones.</summary>
+    public void Put(MemberSet members, IEnumerable<int> keys, ulong sequence = 1, string? value = "v", bool isUnaccepted = false)
+    {
+        var stored = new StoredRecord(Make.BlindWriteRecord(Make.Version(1, sequence), value), isUnaccepted);
+        foreach (var key in keys.Select(KeyOf))
+        {
+            foreach (var member in members)
+                Stores[member].StoreRecord(key.Shard(_configuration.Shards), key, stored);
+        }
+    }
+
+    /// <summary>Returns a record of member 3.</summary>
+    public StoredRecord Get(int number) => Stores[3].Get(KeyOf(number).Shard(_configuration.Shards), KeyOf(number));
+
+    /// <summary>Stores a tombstone at some members and makes them purge it.</summary>
+    public void DeleteAndPurge(MemberSet members, int number, ulong sequence)
+    {
+        Put(members, [number], sequence, value: null);
+        var (key, tombstone) = (KeyOf(number), Make.BlindWriteRecord(Make.Version(1, sequence), null));
+        var purge = new ReplicaItem(ReplicaOperation.Purge, 1, key.Shard(_configuration.Shards), Ballot.None, key, tombstone);
+        foreach (var member in members)
+            _replicas[member].OnRequest(new ReplicaRequest(0, _configuration.Epoch, 1, [purge]));
+    }
+
+    public void Restart(int member)
+    {
+        _replicas[member] = new Replica(_configuration, member, Stores[member], _limits, _random);
+        var state = Stores[member].Identity.IsComplete ? NodeState.Voting : NodeState.Recovering;
+        // Only member 3 runs anti-entropy, so that the other stores keep the differences that a test has created.
+        MemberSet reachable = member == 3 ? [0, 1, 2, 3] : [];
+        _replicas[member].SetView(new ReplicaView(state, reachable, reachable, []) { ClusterId = 1 }, _nowMs);
+    }
+
+    public Recovery StartRecovery()
+    {
+        Stores[3].Identity = new StoreIdentity(2);
+        Restart(3);
+        return Observed.Recovery!;
+    }
+
+    public void RunFor(int milliseconds)
+    {
+        var endMs = _nowMs + milliseconds;
+        RunUntil(() => _nowMs >= endMs);
+    }
+
+    public void RunUntil(Func<bool> condition, int timeoutMs = 60_000)
+    {
+        for (var endMs = _nowMs + timeoutMs; !condition(); Step())
+            Assert.True(_nowMs < endMs, $"The condition did not hold within {timeoutMs} ms of simulated time.");
+    }
+
+    /// <summary>Asserts that member 3 has the same records as member 0.</summary>
+    public void AssertConverged(bool isUnaccepted = false)
+    {
+        Assert.Equal((Stores[0].Count, Stores[0].Totals), (Stores[3].Count, Stores[3].Totals));
+        var records = Stores[3].GetRange(KeyInterval.All, isReverse: false, int.MaxValue);
+        Assert.All(records, row => Assert.Equal(isUnaccepted, row.Stored.IsUnaccepted));
+    }
+
+    private void Step()
+    {
+        Observed.OnTick(_nowMs += StepMs, wallMs: 0);
+        var sent = new List<ReplicaMessage>();
+        foreach (var replica in _replicas)
+        {
+            while (replica.HasOutput)
+            {
+                var output = replica.Flush();
+                sent.AddRange([.. output.Immediate, .. output.AfterSync]);
+                if (output.MustSync)
+                    replica.OnSynced();
+            }
+        }
+        var codec = new Codec(4, _configuration.Shards);
+        foreach (var (_, member, message) in sent.Where(m => m.To == ReplicaReceiver.Replica && !Unresponsive.Contains(m.Member)))
+            Deliver(_replicas[member], codec.Decode(codec.Encode(message)));
+    }
+
+    private void Deliver(Replica replica, object message)
+    {
+        if (message is RangePage page)
+        {
+            Pages.Add(page);
+            if (!PageFilter(page))
+                return;
+        }
+        if (message is RangePageRequest request)
+            replica.OnRangePageRequest(request);
+        else
+            Assert.True(replica.TryHandle(message));
+    }
+}
