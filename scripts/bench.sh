@@ -11,9 +11,10 @@ usage: scripts/bench.sh SUITE [--only ROW,ROW] [--rounds N] [--seconds S] [--war
 
   results           compare with etcd, Redis and Garnet, and update the README and docs/benchmarks/results.md
   versions COMMIT   compare this build with the build of another commit
+  bulk [COMMIT]     compare recovery, repair, shard moves, backup, restore and expiration with that commit and etcd
   abuse             measure a second user's latency under each known attack
 
-Other suites: overload, latency, growth, ranges, scripts, cells, replace, watch, telemetry, idle, loss, transport, store.
+Other suites: overload, latency, growth, ranges, scripts, cells, watch, telemetry, idle, loss, transport, store.
 'scripts/bench.sh SUITE --help' describes a suite and lists its rows and options. Run benchmarks on an otherwise idle machine.
 TEXT
 }
@@ -24,11 +25,13 @@ case "${1:-}" in
 esac
 
 require_sdk
-if [[ "$1" == versions && "${2:-}" != --help ]]; then
-    [[ $# -ge 2 && "$2" != -* ]] || { echo "Specify the commit to compare with: scripts/bench.sh versions COMMIT" >&2; exit 2; }
+if [[ ("$1" == versions || "$1" == bulk) && "${2:--}" != -* ]]; then
     FIRECLOUD_DLL_BEFORE="$(build_of_commit "$2")/Firecloud.Host.dll"
-    export FIRECLOUD_DLL_BEFORE
+    export FIRECLOUD_DLL_BEFORE FIRECLOUD_COMMIT_BEFORE="$2"
     set -- "$1" "${@:3}"
+elif [[ "$1" == versions && "${2:-}" != --help ]]; then
+    echo "Specify the commit to compare with: scripts/bench.sh versions COMMIT" >&2
+    exit 2
 fi
 build=$(dotnet build testing/Firecloud.Bench -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
 ensure_build
@@ -36,4 +39,8 @@ FIRECLOUD_COMMIT="$(git rev-parse --short HEAD 2>/dev/null || echo unknown)"
 export FIRECLOUD_COMMIT FIRECLOUD_DLL="$dll"
 # Disable tiered compilation, because recompilation in the first minutes of a process uses far more CPU than idle watchers do.
 if [[ "$1" == watch ]]; then export DOTNET_TieredCompilation=0 DOTNET_ReadyToRun=0; fi
-exec dotnet testing/Firecloud.Bench/bin/Release/net10.0/Firecloud.Bench.dll "$@"
+bench=(dotnet testing/Firecloud.Bench/bin/Release/net10.0/Firecloud.Bench.dll "$@")
+if [[ " $* " =~ \ --mtu[\ =]([0-9]+)\  ]]; then
+    exec unshare --map-root-user --net sh -c "ip link set lo mtu ${BASH_REMATCH[1]} up && exec \"\$@\"" sh "${bench[@]}"
+fi
+exec "${bench[@]}"

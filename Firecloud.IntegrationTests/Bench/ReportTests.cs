@@ -39,6 +39,20 @@ public sealed class ReportTests
         Assert.False(report.HasPassed);
     }
 
+    [Fact]
+    public void Report_marks_the_value_and_the_ratio_of_a_run_that_was_stopped_at_its_time_limit()
+    {
+        var samples = new Dictionary<Metric, List<Sample>>
+        {
+            [Ours] = [new() { [Sample.PerSecond] = 6 }],
+            [Theirs] = [new() { [Sample.PerSecond] = 2, IsPartial = true }],
+        };
+        var report = new Report([Row.Ratio("a", Ours, Theirs, min: 1, max: 2)], samples, "");
+
+        Assert.EndsWith("| 6 | etcd | ~2 | ~3 | 1 to 2: MISSED |\n", report.ToTable().ToMarkdown(), StringComparison.Ordinal);
+        Assert.Contains("extrapolated", report.Summary, StringComparison.Ordinal);
+    }
+
     [Theory]
     [InlineData(double.NaN)]
     [InlineData(0)]

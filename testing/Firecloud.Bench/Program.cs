@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Firecloud.Bench.Bulk;
 using Firecloud.Bench.Fairness;
 using Firecloud.Bench.Latency;
 using Firecloud.Bench.Runner;
@@ -9,6 +10,7 @@ Suite[] suites =
 [
     ResultsBench.Suite,
     VersionsBench.Suite,
+    BulkBench.Suite,
     AbuseBench.Suite,
     OverloadBench.Suite,
     LatencyBench.Suite,
@@ -16,7 +18,6 @@ Suite[] suites =
     RangesBench.Suite,
     ScriptsBench.Suite,
     CellsBench.Suite,
-    ReplaceBench.Suite,
     WatchBench.Suite,
     OverheadBench.Telemetry,
     OverheadBench.Idle,

@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Buffers.Text;
 using System.Globalization;
+using System.Runtime.InteropServices;
 using System.Text;
 
 namespace Firecloud.Bench.Load;
@@ -113,8 +114,23 @@ internal sealed class Dataset
     /// <summary>Gets the function that maps a key index to the number in the key, or null to use the index itself.</summary>
     public Func<int, int>? Numbering { get; init; }
 
-    /// <summary>Returns the fixed value of a key, which is one of at most 251 random byte arrays.</summary>
-    public byte[] Value(int key) => _values[key % _values.Length];
+    /// <summary>
+    /// Gets a value indicating whether each key has its own value, so that no file or message can be compressed. Otherwise, the
+    /// keys share at most 251 values, which need no allocation.
+    /// </summary>
+    public bool HasDistinctValues { get; init; }
+
+    /// <summary>Returns the fixed value of a key, which consists of random bytes.</summary>
+    public byte[] Value(int key)
+    {
+        var shared = _values[key % _values.Length];
+        if (!HasDistinctValues)
+            return shared;
+        byte[] value = [.. shared];
+        foreach (ref var word in MemoryMarshal.Cast<byte, int>(value.AsSpan()))
+            word = HashCode.Combine(word, key);
+        return value;
+    }
 
     /// <summary>Returns the 16-byte key for a key index.</summary>
     public byte[] Key(int key)

@@ -8,8 +8,12 @@ internal sealed class Sample : Dictionary<string, double>
     public const string PerSecond = "per second";
     public const string Failures = "failed requests";
 
+    /// <summary>Gets or sets a value indicating whether the run was stopped at a time limit.</summary>
+    public bool IsPartial { get; set; }
+
     public override string ToString() =>
-        Count == 0 ? "invalid" : string.Join("; ", this.Select(quantity => $"{quantity.Key}: {Spread.Format(quantity.Value)}"));
+        (IsPartial ? "STOPPED at the time limit, speed extrapolated; " : "")
+        + (Count == 0 ? "invalid" : string.Join("; ", this.Select(pair => $"{pair.Key}: {Spread.Format(pair.Value)}")));
 }
 
 /// <summary>

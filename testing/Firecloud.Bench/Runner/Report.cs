@@ -26,7 +26,8 @@ internal sealed class Report(IReadOnlyList<Row> rows, IReadOnlyDictionary<Metric
 
     public string Summary =>
         $"Targets and checks met: {rows.Count(row => Judge(row) == Verdict.Met)} "
-        + $"of {rows.Count(row => (row.Min ?? row.Max) is not null)}.";
+        + $"of {rows.Count(row => (row.Min ?? row.Max) is not null)}."
+        + (rows.Any(IsPartial) ? "\n~ marks a run that was stopped at its time limit. Its speed is extrapolated." : "");
 
     /// <summary>Returns the median and range of a quantity, or null if it was not measured or a run was invalid.</summary>
     public Spread? Summarize(Series series) => GetValues(series) is { } values ? Spread.FromValues(values) : null;
@@ -49,22 +50,18 @@ internal sealed class Report(IReadOnlyList<Row> rows, IReadOnlyDictionary<Metric
         foreach (var row in rows.Where(row => !row.IsCheck || Judge(row) != Verdict.Met))
         {
             var (metric, quantity) = row.Measured;
+            var result = Evaluate(row) is { } spread ? (IsPartial(row) ? "~" : "") + spread.DisplayText : "";
             string[] values = row.Reference is { } reference
-                ?
-                [
-                    FormatMedian(row.Measured),
-                    DescribeReference(metric, reference),
-                    FormatMedian(reference),
-                    Evaluate(row)?.DisplayText ?? "",
-                ]
-                : [Evaluate(row)?.DisplayText ?? "", "", "", ""];
+                ? [FormatMedian(row.Measured), DescribeReference(metric, reference), FormatMedian(reference), result]
+                : [result, "", "", ""];
             table.Add([$"{metric.Title}: {quantity}", metric.Contender.Title, .. values, DescribeTarget(row)]);
         }
         return table;
     }
 
     /// <summary>Returns the median of a quantity as text, which is empty if there is no valid result.</summary>
-    public string FormatMedian(Series series) => Summarize(series) is { } spread ? Spread.Format(spread.Median) : "";
+    public string FormatMedian(Series series) =>
+        Summarize(series) is { } spread ? (IsPartial(series.Metric) ? "~" : "") + Spread.Format(spread.Median) : "";
 
     // Labels the baseline of a comparison with the first property that differs: the contender, the metric or the quantity.
     private static string DescribeReference(Metric measured, Series reference) =>
@@ -72,9 +69,18 @@ internal sealed class Report(IReadOnlyList<Row> rows, IReadOnlyDictionary<Metric
         : reference.Metric != measured ? reference.Metric.Title
         : reference.Quantity;
 
+    private bool IsPartial(Row row) => row.Metrics.Any(IsPartial);
+
+    private bool IsPartial(Metric metric) => samples.GetValueOrDefault(metric)?.Exists(sample => sample.IsPartial) == true;
+
     private string DescribeTarget(Row row)
     {
-        var limit = row.Min is { } min ? $"at least {Spread.Format(min)}" : $"at most {Spread.Format(row.Max ?? 0)}";
+        var limit = (row.Min, row.Max) switch
+        {
+            ({ } min, { } max) => $"{Spread.Format(min)} to {Spread.Format(max)}",
+            ({ } min, null) => $"at least {Spread.Format(min)}",
+            _ => $"at most {Spread.Format(row.Max ?? 0)}",
+        };
         return Judge(row) switch
         {
             Verdict.Met => $"{limit}: met",

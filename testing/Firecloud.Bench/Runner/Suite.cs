@@ -1,3 +1,4 @@
+using System.CommandLine;
 using Firecloud.TestSupport.Processes;
 
 namespace Firecloud.Bench.Runner;
@@ -13,6 +14,9 @@ internal sealed record Plan(int Rounds, double Seconds, double WarmSeconds)
 
     /// <summary>Gets a value indicating whether nodes keep their data in memory, or null if the suite has no choice.</summary>
     public bool? InMemory { get; init; }
+
+    /// <summary>Gets the command line, which contains the values of <see cref="Suite.Options"/>.</summary>
+    public ParseResult? Arguments { get; init; }
 }
 
 /// <summary>A benchmark subcommand, which defines the report rows to measure.</summary>
@@ -23,6 +27,9 @@ internal sealed record Suite(string Name, string Description, Plan Defaults, Fun
     /// run directly after each other, but the background work of each cluster slows the others.
     /// </summary>
     public bool PausesIdleStores { get; init; }
+
+    /// <summary>Gets the command-line options that only this suite has.</summary>
+    public IReadOnlyList<Option> Options { get; init; } = [];
 
     /// <summary>Gets the action that writes a complete report to the documentation, or null if there is none.</summary>
     public Action<Report>? Publish { get; init; }

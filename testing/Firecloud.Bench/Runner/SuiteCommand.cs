@@ -15,8 +15,7 @@ internal static class SuiteCommand
     public static Command Create(Suite suite)
     {
         var defaults = suite.Defaults;
-        var ids = suite.CreateRows(defaults).Select(row => row.Id).Distinct();
-        var only = new Option<string?>("--only") { Description = $"Comma-separated rows: {string.Join(", ", ids)}." };
+        var only = new Option<string?>("--only");
         var rounds = CreateNumber("--rounds", "Number of rounds", defaults.Rounds, 1, 99);
         var seconds = CreateNumber("--seconds", "Duration of each run in seconds", defaults.Seconds, 0.1, 600);
         var warm = CreateNumber("--warm", "Duration of each cluster's warm-up in seconds", defaults.WarmSeconds, 0, 600);
@@ -27,6 +26,10 @@ internal static class SuiteCommand
             command.Add(keys);
         if (defaults.InMemory is not null)
             command.Add(memory);
+        foreach (var option in suite.Options)
+            command.Add(option);
+        var ids = suite.CreateRows(defaults with { Arguments = command.Parse("") }).Select(row => row.Id).Distinct();
+        only.Description = $"Comma-separated rows: {string.Join(", ", ids)}.";
         command.SetAction(
             async (parsed, stop) =>
             {
@@ -34,6 +37,7 @@ internal static class SuiteCommand
                 {
                     Keys = parsed.GetValue(keys),
                     InMemory = parsed.GetValue(memory),
+                    Arguments = parsed,
                 };
                 try
                 {
@@ -71,12 +75,19 @@ internal static class SuiteCommand
             Invariant($"--rounds {plan.Rounds} --seconds {plan.Seconds} --warm {plan.WarmSeconds}")
             + (plan.Keys == suite.Defaults.Keys ? "" : Invariant($" --keys {plan.Keys}"))
             + (plan.InMemory == true ? " --memory" : "");
+        foreach (var option in suite.Options)
+        {
+            if (plan.Arguments?.GetResult(option) is { Implicit: false } result)
+                options += $" {option.Name} {string.Join(' ', result.Tokens)}".TrimEnd();
+        }
+        if (Environment.GetEnvironmentVariable("FIRECLOUD_COMMIT_BEFORE") is { } baseline)
+            options = $"{baseline} {options}";
         return $"Measured with `scripts/bench.sh {suite.Name} {options}` at commit {commit}\n"
             + Invariant($"on {DateTime.UtcNow:yyyy-MM-dd}: {cpu}, {Environment.ProcessorCount} cores, ")
             + $"disk sync {DiskSync.Measure()}.";
     }
 
-    private static Option<T> CreateNumber<T>(string name, string description, T defaultValue, T min, T max)
+    public static Option<T> CreateNumber<T>(string name, string description, T defaultValue, T min, T max)
         where T : struct, INumber<T>
     {
         var option = new Option<T>(name)

@@ -107,23 +107,6 @@ internal sealed class FirecloudNodes : IAsyncDisposable
         }
     }
 
-    /// <summary>Kills the node with the highest index and does not restart it.</summary>
-    public async Task KillLastAsync()
-    {
-        await _servers[^1].DisposeAsync();
-        _servers.RemoveAt(_servers.Count - 1);
-    }
-
-    /// <summary>Starts a spare node. The node stays idle until a reconfiguration makes it a member.</summary>
-    /// <param name="slot">The index of the member that the spare node replaces.</param>
-    /// <param name="address">The address of the spare node.</param>
-    /// <param name="respPort">The Redis protocol port of the spare node.</param>
-    public ServerProcess StartSpare(int slot, string address, int respPort)
-    {
-        _servers.Add(_cluster.StartSpare(slot, address, respPort));
-        return _servers[^1];
-    }
-
     public async ValueTask DisposeAsync()
     {
         if (_monitoring is not null)

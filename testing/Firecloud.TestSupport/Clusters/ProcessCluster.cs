@@ -162,11 +162,10 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     /// with one vote.
     /// </param>
     /// <param name="address">The spare's UDP address.</param>
-    /// <param name="respPort">The spare's RESP port. Null disables RESP.</param>
-    public ServerProcess StartSpare(int slot, string address, int? respPort = null)
+    public ServerProcess StartSpare(int slot, string address)
     {
         var node = Count + Interlocked.Increment(ref _spares) - 1;
-        WriteConfig(node, slot, [.. Addresses.Take(slot), address, .. Addresses.Skip(slot + 1)], respPort);
+        WriteConfig(node, slot, [.. Addresses.Take(slot), address, .. Addresses.Skip(slot + 1)], respPort: null);
         return Start(node);
     }
 

@@ -70,16 +70,7 @@ internal sealed class ServerProcess : IAsyncDisposable
     }
 
     /// <summary>Gets the user and system CPU time of the process in seconds, with a resolution of 10 ms.</summary>
-    public double CpuSeconds
-    {
-        get
-        {
-            var stat = File.ReadAllText($"/proc/{Id}/stat");
-            // Skip the process name, which may contain spaces and parentheses.
-            var fields = stat[(stat.LastIndexOf(')') + 2)..].Split(' ');
-            return (ParseNumber(fields[11]) + ParseNumber(fields[12])) / TicksPerSecond;
-        }
-    }
+    public double CpuSeconds => ParseCpuSeconds(File.ReadAllText($"/proc/{Id}/stat"));
 
     /// <summary>Gets the resident set size of the process in bytes, including shared memory.</summary>
     public long ResidentBytes
@@ -120,6 +111,23 @@ internal sealed class ServerProcess : IAsyncDisposable
         string[] ids = [.. servers.Select(s => s.Id.ToString(CultureInfo.InvariantCulture))];
         await Command.RunAsync(Command.Kill([pause ? "-STOP" : "-CONT", .. ids]));
     }
+
+    /// <summary>Returns the CPU time of the running threads that have the given name, in seconds.</summary>
+    public double GetThreadCpuSeconds(string name) =>
+        Directory
+            .GetDirectories($"/proc/{Id}/task")
+            .Sum(thread =>
+            {
+                try
+                {
+                    var stat = File.ReadAllText($"{thread}/stat");
+                    return stat.Contains($"({name})", StringComparison.Ordinal) ? ParseCpuSeconds(stat) : 0;
+                }
+                catch (IOException)
+                {
+                    return 0; // The thread has exited.
+                }
+            });
 
     /// <summary>Kills the server with SIGKILL and waits until it has exited.</summary>
     public async Task KillAsync()
@@ -170,6 +178,13 @@ internal sealed class ServerProcess : IAsyncDisposable
             server.Kill();
         Task.WaitAll([.. servers.Select(server => server.Exited)], TimeSpan.FromSeconds(10));
         WorkDirectory.RemoveAll();
+    }
+
+    private static double ParseCpuSeconds(string stat)
+    {
+        // Skip the process name, which may contain spaces and parentheses.
+        var fields = stat[(stat.LastIndexOf(')') + 2)..].Split(' ');
+        return (ParseNumber(fields[11]) + ParseNumber(fields[12])) / TicksPerSecond;
     }
 
     private static long ParseNumber(string text) => long.Parse(text, CultureInfo.InvariantCulture);

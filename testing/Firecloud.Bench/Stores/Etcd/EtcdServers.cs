@@ -14,6 +14,9 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
 {
     public const int DefaultMembers = 3;
 
+    // The storage quota is 32 GiB, because millions of keys or large values exceed the default of 2 GiB.
+    public static readonly string[] Flags = ["--logger=zap", "--log-level=error", "--quota-backend-bytes=34359738368"];
+
     private const int MaxChannels = 12;
 
     private readonly List<ServerProcess> _servers = [];
@@ -40,17 +43,7 @@ internal sealed class EtcdServers : IRangeStore, ITransferStore
         {
             foreach (var member in members)
             {
-                // Raise etcd's storage quota to 32 GiB, because millions of keys or large values exceed the default of 2 GiB.
-                var arguments = member.Arguments(
-                    members,
-                    Path.Combine(directory, member.Name),
-                    "--logger",
-                    "zap",
-                    "--log-level",
-                    "error",
-                    "--quota-backend-bytes",
-                    "34359738368"
-                );
+                var arguments = member.Arguments(members, Path.Combine(directory, member.Name), Flags);
                 var command = slot?.InNamespace(member.Number, "etcd", arguments) ?? Command.Program("etcd", arguments);
                 etcd._servers.Add(ServerProcess.Start(command));
             }
