@@ -16,6 +16,13 @@ internal sealed class TransactionExecutor(ProposerContext context, ShardOwner ow
     /// <summary>Adds a lock to a key that has none.</summary>
     public void Lock(KeyState state, PendingOperation pending)
     {
+        // A refused transaction leaves a tombstone for each absent key, and purging needs every member. Clients that keep
+        // writing would otherwise exhaust the full stores.
+        if (state.Latest!.Value is null && context.Reachability is { AreAllReachable: false, HasDiskSpace: false })
+        {
+            Reply(pending, ReplyStatus.DiskFull);
+            return;
+        }
         var latest = owner.ExpireIfDue(state);
         var version = owner.NextVersion();
         var requested = pending.Request.Operation.Step!.Lock! with { Version = version, WallMs = context.WallMs };

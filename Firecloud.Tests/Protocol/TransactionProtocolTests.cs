@@ -134,6 +134,18 @@ public sealed class TransactionProtocolTests
     }
 
     [Fact]
+    public void Refused_transaction_leaves_no_tombstones_on_full_disks_while_a_member_is_down()
+    {
+        Key[] absent = [new("absent-1"), new("absent-2")];
+        _cluster.FailMember(3);
+        Array.ForEach(_cluster.Nodes, node => node.SetDiskFullMembers([0, 1, 2, 3]));
+
+        Assert.Equal(RefusalCode.DiskFull, Run(absent, Make.Put("new"))?.Reason);
+        Assert.DoesNotContain(_cluster.Stores[0].GetRange(KeyInterval.All, false, 100), row => absent.Contains(row.Key));
+        Assert.Equal(ResultKind.Done, Run(Keys, Operation.Delete())?.Kind);
+    }
+
+    [Fact]
     public void Full_disks_refuse_only_a_transaction_that_stores_values()
     {
         Array.ForEach(_cluster.Nodes, node => node.SetDiskFullMembers([0, 1, 2, 3]));
