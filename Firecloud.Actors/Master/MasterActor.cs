@@ -39,6 +39,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
 
     private readonly DenialAudit _denials = new(Context.System);
     private readonly CellHealthLog _cellLog = new(Logging.GetLogger(Context.System, "cells"));
+    private readonly StreamMonitor _replicaStream = new();
+    private readonly StreamMonitor _changeStream = new();
     private readonly long _startedMs;
     private readonly RequestForwarder _forwarder = new((ExtendedActorSystem)Context.System);
     private readonly AdminAudit _audit;
@@ -87,6 +89,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 if (_node.Configuration.Placement.HasOtherCells)
                     _cellLog.OnTick(_node.Time.MonotonicMs(), BuildScaleOutStatus);
                 _changes.OnTick(HealthyMembers);
+                SampleStreams();
                 break;
             case IssuedCommand command:
                 Execute(command, reply => reply);
@@ -208,8 +211,19 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             _node.GetControlPlaneStatus?.Invoke()
         );
 
+    private void SampleStreams()
+    {
+        var (nowMs, counters) = (_node.Time.MonotonicMs(), _node.Counters);
+        var (kind, records) =
+            _membershipView?.State == NodeState.Recovering ? ("recovery", counters.RecordsRecovered) : ("repair", counters.Keys);
+        _replicaStream.Update(nowMs, kind, counters.StreamProgress, records + counters.RecordsBehind);
+        var change = _changes.IsInProgress ? "re-replication" : "move";
+        _changeStream.Update(nowMs, change, _changes.CopyProgress ?? double.NaN, counters.Keys);
+    }
+
     private NodeStatus BuildStatus(TransportStatistics? transport)
     {
+        SampleStreams();
         var (configuration, view) = (_node.Configuration, _membershipView);
         var usable = view?.Usable ?? [];
         return new NodeStatus
@@ -230,6 +244,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             Revision = _node.Record.Revision,
             Goal = _node.Record.Goal is { } goal ? MemberChange.FormatMembers(goal) : null,
             Change = _changes.Progress,
+            Streams = [.. new[] { _replicaStream.Status, _changeStream.Status }.OfType<StreamStatus>()],
             ScaleOut = BuildScaleOutStatus(),
             Shards = configuration.Shards,
             VotesReachable = configuration.Votes.CountVotes(usable),

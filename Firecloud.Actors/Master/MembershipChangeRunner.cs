@@ -46,9 +46,11 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
     /// <summary>Gets a value indicating whether the hosting actor must tick frequently.</summary>
     public bool IsBusy => LatestRecord.HasUnfinishedWork || Maps.IsBusy;
 
+    /// <summary>Gets the completed fraction of this node's re-replication or move, or null if it runs neither.</summary>
+    public double? CopyProgress => _reconfigurator.ReReplication?.Progress;
+
     /// <summary>Gets the copied fraction of the shards that the cell is exporting, or null if this node copies none.</summary>
-    public double? ExportProgress =>
-        LatestRecord.Configuration.Placement.IsExporting ? _reconfigurator.ReReplication?.Progress : null;
+    public double? ExportProgress => LatestRecord.Configuration.Placement.IsExporting ? CopyProgress : null;
 
     /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
     public string? Progress =>

@@ -140,6 +140,13 @@ internal sealed record NodeStatus
     /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
     public string? Change { get; init; }
 
+    /// <summary>Gets the passes over all records that this node is running.</summary>
+    public IReadOnlyList<StreamStatus> Streams
+    {
+        get;
+        init => field = value ?? [];
+    } = [];
+
     /// <summary>Gets the status of the cells and of the control plane.</summary>
     public ScaleOutStatus? ScaleOut { get; init; }
 
@@ -230,6 +237,9 @@ internal sealed record NodeStatus
 
     /// <summary>Gets the time since the node started, in milliseconds.</summary>
     public long UptimeMs { get; init; }
+
+    /// <summary>Returns one sentence for each of the <see cref="Streams"/>.</summary>
+    public IEnumerable<string> DescribeStreams() => Streams.Select(stream => stream.Describe(Address));
 
     /// <summary>Serializes the status as indented UTF-8 JSON.</summary>
     public byte[] ToJson() => JsonSerializer.SerializeToUtf8Bytes(this, StatusJson.Default.NodeStatus);

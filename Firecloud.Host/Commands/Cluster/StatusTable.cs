@@ -20,6 +20,8 @@ internal static class StatusTable
         if (survey.Cells is not { } cluster)
         {
             PrintCell(survey.Nodes, survey.Members, faults);
+            foreach (var line in survey.Statuses.SelectMany(status => status.DescribeStreams()))
+                AnsiConsole.WriteLine(line);
             return;
         }
         var groups = cluster.GroupByCell(survey.Nodes);

@@ -285,6 +285,12 @@ function showDiagram(routes) {
 
 // ---- Nodes, requests, events ----
 
+function describeStream({ kind, progress, recordsPerSecond, remainingMs }) {
+    return `The ${kind} is ${Math.floor(progress * 100)}% complete`
+        + (recordsPerSecond ? `, ${formatNumber(recordsPerSecond)} records/s` : "")
+        + (remainingMs ? `, ${formatDuration(remainingMs)} left.` : ".");
+}
+
 function showNodes() {
     update($("nodes"), nodes.map(n => {
         const s = n.status, c = s?.counters ?? {}, { severity, text } = describeNode(n);
@@ -298,6 +304,7 @@ function showNodes() {
             h("p", { class: "state" }, severityIcon(severity), text[0].toUpperCase() + text.slice(1),
                 n === localNode && h("span", { class: "soft" }, " · this node")),
             reason && h("p", { class: "soft" }, reason),
+            ...(s?.streams ?? []).map(stream => h("p", { class: "soft" }, describeStream(stream))),
             h("dl", null, detailRow("Votes", n.votes),
                 detailRow("Shards owned", s && c.shardsOwned !== undefined
                     ? `${c.shardsOwned} of ${s.scaleOut?.cells.find(cell => cell.id === s.scaleOut.cell)?.shards ?? s.shards}` : null),
