@@ -399,7 +399,7 @@ public sealed class FirecloudClient : IFirecloudClient
     /// <inheritdoc/>
     public Task<long> DeletePrefixAsync(
         StoreKey prefix,
-        IProgress<long>? progress = null,
+        IProgress<BulkProgress>? progress = null,
         CancellationToken cancellationToken = default
     ) => PrefixDeletion.RunAsync(Operations, prefix, progress, cancellationToken);
 

@@ -366,9 +366,10 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <remarks>
     /// Every key that exists when the call starts is deleted. A key that is written during the call may or may not be deleted.
     /// After a failure, call the method again to delete the remaining keys. The operation timeout applies to each batch.
+    /// Deletes that an overloaded cluster refuses are retried for up to a minute.
     /// </remarks>
     /// <param name="prefix">The prefix, which must not be empty.</param>
-    /// <param name="progress">An optional receiver of the number of keys deleted so far, called after each batch.</param>
+    /// <param name="progress">An optional receiver of progress updates. With a receiver, the keys are counted first.</param>
     /// <param name="cancellationToken">A token that cancels the deletes that have not completed.</param>
     /// <returns>The number of deleted keys, which can include keys that another client deleted at the same time.</returns>
     /// <exception cref="ArgumentException">The prefix is null or empty, or exceeds the cluster's key size limit.</exception>
@@ -379,7 +380,7 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <exception cref="OperationCanceledException">The operation was cancelled, and no key was deleted.</exception>
     Task<long> DeletePrefixAsync(
         StoreKey prefix,
-        IProgress<long>? progress = null,
+        IProgress<BulkProgress>? progress = null,
         CancellationToken cancellationToken = default
     );
 

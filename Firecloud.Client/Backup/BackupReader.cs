@@ -79,7 +79,7 @@ internal sealed class BackupReader : IDisposable
             foreach (var record in Parse(content, ReadAll))
             {
                 records++;
-                bytes += record.Key.Length + record.Value.Length;
+                bytes += record.Size;
                 yield return _format >= BackupFormat.FirstTypedFormat ? record : record.WithInferredType();
             }
         }

@@ -20,6 +20,9 @@ internal sealed record BackupRecord(byte[] Key, byte[] Value, RecordVersion Vers
     /// <summary>Gets the data type of the value.</summary>
     public ValueKind ValueKind { get; init; }
 
+    /// <summary>Gets the length of the key and the value together, in bytes.</summary>
+    public int Size => Key.Length + Value.Length;
+
     /// <summary>Creates the record from the result of a range read.</summary>
     internal static BackupRecord From(in RangeEntry entry) =>
         new(entry.Key.Bytes, entry.Value ?? [], entry.Version, entry.ExpiresAt)
@@ -92,13 +95,6 @@ public sealed record BackupSummary(
     uint HighestEpoch,
     ulong HighestRound
 );
-
-/// <summary>The progress of a backup, verification, restore, export or import.</summary>
-/// <param name="Step">The human-readable name of the current step, such as "backup" or "restore".</param>
-/// <param name="Fraction">The completed fraction of the current step, from 0 to 1.</param>
-/// <param name="Records">The number of keys processed so far.</param>
-/// <param name="Bytes">The total size of the keys and values processed so far, in bytes.</param>
-public readonly record struct BackupProgress(string Step, double Fraction, long Records, long Bytes);
 
 /// <summary>Thrown when a backup file is corrupt, is not a backup, already exists, or cannot be read or written.</summary>
 public sealed class BackupFileException : Exception

@@ -46,7 +46,7 @@ internal sealed class BackupWriter : IDisposable
     {
         BackupFormat.Write(_records, record);
         Records++;
-        Bytes += record.Key.Length + record.Value.Length;
+        Bytes += record.Size;
         _longest = (Math.Max(_longest.Key, record.Key.Length), Math.Max(_longest.Value, record.Value.Length));
         if (_records.Length >= BackupFormat.BlockSize)
             WriteRecords();

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Firecloud.Client.Bulk;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -23,7 +24,7 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
     /// <summary>Writes the cell's keys and resumes the cell. The summary counts only these keys.</summary>
     /// <exception cref="BackupFileException">The file failed verification. Nothing was written.</exception>
     /// <exception cref="FirecloudException">The restore was refused or interrupted.</exception>
-    public async Task<BackupSummary> RunAsync(string file, IProgress<BackupProgress>? progress, CancellationToken stop)
+    public async Task<BackupSummary> RunAsync(string file, IProgress<BulkProgress>? progress, CancellationToken stop)
     {
         var summary = FirecloudBackup.Verify(file, progress, stop);
         var home = await ClusterView.FetchAsync(client, stop).ConfigureAwait(false);
@@ -48,7 +49,7 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
             if (!ready.AwaitsRestore)
                 throw new FirecloudRefusedException($"Another command has resumed cell {cell}.");
             CheckFile(summary.Header, ready); // The maps of the other cells can show further shards.
-            var written = await WriteAsync(summary, ready, new ProgressThrottle(progress), stop).ConfigureAwait(false);
+            var written = await WriteAsync(summary, ready, progress, stop).ConfigureAwait(false);
             var last = await UntilAsync(own => !own.AwaitsRestore || !HasKeptState(own), CellCommand.AcceptLoss, stop)
                 .ConfigureAwait(false);
             return HasKeptState(last) ? written : throw new FirecloudRefusedException($"Cell {cell} has lost state again.");
@@ -82,23 +83,18 @@ internal sealed class CellRestore(FirecloudClient client, int cell)
     private async Task<BackupSummary> WriteAsync(
         BackupSummary summary,
         Placement own,
-        ProgressThrottle reporter,
+        IProgress<BulkProgress>? progress,
         CancellationToken stop
     )
     {
         using var reader = new BackupReader(summary.File);
-        var puts = new PutPipeline(client, summary.LongestValue, stop) { RestoresCell = true };
-        await using var _ = puts.ConfigureAwait(false);
-        foreach (var record in reader.ReadRecords())
-        {
-            if (own.GetRole(new Key(record.Key).Shard(own.Map.Shards.Count)) == ShardRole.Absent)
-                continue;
-            await puts.AddAsync(record).ConfigureAwait(false);
-            reporter.Report("restore", reader.Fraction, puts.CompletedCount, puts.Bytes);
-        }
-        await puts.CompleteAsync().ConfigureAwait(false);
-        reporter.ReportCompleted("restore", puts.CompletedCount, puts.Bytes);
-        return summary with { Records = puts.CompletedCount, Bytes = puts.Bytes };
+        var step = new ProgressStep("restore", progress) { GetFraction = () => reader.Fraction };
+        var records = reader
+            .ReadRecords()
+            .Where(record => own.GetRole(new Key(record.Key).Shard(own.Map.Shards.Count)) != ShardRole.Absent);
+        var loader = new RecordLoader(client) { RestoresCell = true };
+        await loader.WriteAsync(records.ToAsyncEnumerable(), step, stop).ConfigureAwait(false);
+        return summary with { Records = step.Records, Bytes = step.Bytes };
     }
 
     // Reads the cell's placement until it meets a condition, and meanwhile sends a command to one member after another.

@@ -1,4 +1,5 @@
 // For the guarantees of backup and restore, see "Backup and restore" in docs/operations/runbook.md.
+using Firecloud.Client.Bulk;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Timing;
 
@@ -35,7 +36,7 @@ public static class FirecloudBackup
     public static async Task<BackupSummary> BackupAsync(
         FirecloudClient client,
         string target,
-        IProgress<BackupProgress>? progress = null,
+        IProgress<BulkProgress>? progress = null,
         CancellationToken cancellationToken = default
     )
     {
@@ -57,7 +58,7 @@ public static class FirecloudBackup
         FirecloudClient client,
         string target,
         bool allowsPartial,
-        IProgress<BackupProgress>? progress,
+        IProgress<BulkProgress>? progress,
         CancellationToken cancellationToken
     )
     {
@@ -68,7 +69,7 @@ public static class FirecloudBackup
             .FindMissingAsync(client, cluster.Configuration.Placement, allowsPartial, cancellationToken)
             .ConfigureAwait(false);
         var scan = new RangeScanReader(client) { MissingShards = ShardSet.Of(missing) };
-        var reporter = new ProgressThrottle(progress);
+        var step = new ProgressStep("backup", progress) { GetFraction = () => scan.Fraction };
         BackupJournal journal;
         var registration = new BackupRegistration(client, [.. Enumerable.Range(0, shards).Except(missing)]);
         await using (registration.ConfigureAwait(false))
@@ -80,7 +81,7 @@ public static class FirecloudBackup
             await foreach (var record in scan.ReadAsync(withValues: true, cancellationToken).ConfigureAwait(false))
             {
                 writer.Add(record);
-                reporter.Report("backup", scan.Fraction, writer.Records, writer.Bytes);
+                step.Add(1, record.Size);
             }
             await registration.StopRecordingAsync(cancellationToken).ConfigureAwait(false);
             journal = new BackupJournal(registration.Id, cluster.Limits);
@@ -97,7 +98,7 @@ public static class FirecloudBackup
         using var merged = journal.IsEmpty ? null : Merge(writer, journal, target, cancellationToken);
         // Range reads report no rounds, so the first ballot of the next epoch serves as the upper bound.
         var summary = (merged ?? writer).Complete(Now(client), new Ballot(scan.HighestEpoch + 1, 0, 0, 0));
-        reporter.ReportCompleted("backup", summary.Records, summary.Bytes);
+        step.Complete();
         return summary;
     }
 
@@ -109,21 +110,18 @@ public static class FirecloudBackup
     /// <exception cref="OperationCanceledException">The verification was cancelled.</exception>
     public static BackupSummary Verify(
         string file,
-        IProgress<BackupProgress>? progress = null,
+        IProgress<BulkProgress>? progress = null,
         CancellationToken cancellationToken = default
     )
     {
         using var reader = new BackupReader(file);
-        var reporter = new ProgressThrottle(progress);
-        var (records, bytes) = (0L, 0L);
+        var step = new ProgressStep("check", progress) { GetFraction = () => reader.Fraction };
         foreach (var record in reader.ReadRecords())
         {
             cancellationToken.ThrowIfCancellationRequested();
-            records++;
-            bytes += record.Key.Length + record.Value.Length;
-            reporter.Report("check", reader.Fraction, records, bytes);
+            step.Add(1, record.Size);
         }
-        reporter.ReportCompleted("check", records, bytes);
+        step.Complete();
         return reader.Summary!;
     }
 
@@ -137,7 +135,7 @@ public static class FirecloudBackup
     /// <param name="file">The path of the backup file. The file is verified before anything is written.</param>
     /// <param name="force">
     /// True to allow restoring into a cluster that already contains keys. Keys that are in the backup are overwritten, and all
-    /// other keys are kept.
+    /// other keys are kept. Resuming an interrupted restore does not require this, unless clients have written keys since.
     /// </param>
     /// <param name="ignoreVersions">
     /// True to skip raising the configuration epoch. New versions and fencing tokens may then be lower than those of the source
@@ -156,7 +154,7 @@ public static class FirecloudBackup
         string file,
         bool force = false,
         bool ignoreVersions = false,
-        IProgress<BackupProgress>? progress = null,
+        IProgress<BulkProgress>? progress = null,
         CancellationToken cancellationToken = default
     ) => RestoreAllAsync(client, file, force, ignoreVersions, allowsPartial: false, progress, cancellationToken);
 
@@ -167,7 +165,7 @@ public static class FirecloudBackup
         bool force,
         bool ignoreVersions,
         bool allowsPartial,
-        IProgress<BackupProgress>? progress,
+        IProgress<BulkProgress>? progress,
         CancellationToken cancellationToken
     )
     {
@@ -181,22 +179,29 @@ public static class FirecloudBackup
         }
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         CheckSizeLimits(summary, cluster);
-        if (!force && await ListKeysAsync(client, cancellationToken).AnyAsync(cancellationToken).ConfigureAwait(false))
+        var (savedEpoch, restored) = (Math.Max(summary.HighestEpoch, summary.Header.Epoch), 0L);
+        if (!force)
         {
-            throw new FirecloudRefusedException(
-                "The cluster already contains keys, so nothing was written. Restore into an empty cluster, or use --force to overwrite existing keys."
-            );
+            using var reader = new BackupReader(file);
+            var scan = new RangeScanReader(client);
+            restored = await RestoreTarget
+                .CheckAsync(
+                    scan.ReadAsync(withValues: true, cancellationToken),
+                    reader.ReadRecords(),
+                    ignoreVersions ? 0 : (long)savedEpoch + Epochs.RestoreJump,
+                    new ProgressStep("compare", progress) { GetFraction = () => scan.Fraction }
+                )
+                .ConfigureAwait(false);
         }
         if (!ignoreVersions)
         {
             await new RestoreEpoch(client, summary.Header.Begun)
-                .RaiseAboveAsync(Math.Max(summary.HighestEpoch, summary.Header.Epoch), cancellationToken)
+                .RaiseAboveAsync(savedEpoch, cancellationToken)
                 .ConfigureAwait(false);
         }
         try
         {
-            return await ApplyAsync(client, file, summary, new ProgressThrottle(progress), cancellationToken)
-                .ConfigureAwait(false);
+            return await ApplyAsync(client, summary, restored, progress, cancellationToken).ConfigureAwait(false);
         }
         catch (Exception e) when (e is FirecloudException { IsOutcomeUnknown: false } or BackupFileException or IOException)
         {
@@ -237,39 +242,40 @@ public static class FirecloudBackup
     // caller reports any failure as an unknown outcome.
     private static async Task<BackupSummary> ApplyAsync(
         FirecloudClient client,
-        string file,
         BackupSummary summary,
-        ProgressThrottle reporter,
+        long restored,
+        IProgress<BulkProgress>? progress,
         CancellationToken cancellationToken
     )
     {
         // Count only the keys that never expire. Any other key may expire before the cluster's key count is checked below.
-        var nonExpiringCount = 0L;
-        using (var reader = new BackupReader(file))
-        {
-            var puts = new PutPipeline(client, summary.LongestValue, cancellationToken);
-            await using var _ = puts.ConfigureAwait(false);
-            foreach (var record in reader.ReadRecords())
-            {
-                await puts.AddAsync(record).ConfigureAwait(false);
-                nonExpiringCount += record.ExpiresAt == 0 ? 1 : 0;
-                reporter.Report(
-                    "restore",
-                    (double)puts.CompletedCount / Math.Max(1, summary.Records),
-                    puts.CompletedCount,
-                    puts.Bytes
-                );
-            }
-            await puts.CompleteAsync().ConfigureAwait(false);
-            reporter.ReportCompleted("restore", puts.CompletedCount, puts.Bytes);
-        }
-        var keyCount = await ListKeysAsync(client, cancellationToken).LongCountAsync(cancellationToken).ConfigureAwait(false);
+        var (nonExpiringCount, position) = (0L, 0L);
+        using var reader = new BackupReader(summary.File);
+        var step = new ProgressStep("restore", progress) { GetFraction = () => (double)position / summary.Records };
+        await new RecordLoader(client)
+            .WriteAsync(ReadMissing().ToAsyncEnumerable(), step, cancellationToken)
+            .ConfigureAwait(false);
+        var scan = new RangeScanReader(client);
+        var count = new ProgressStep("count", progress) { GetFraction = () => scan.Fraction };
+        await foreach (var record in scan.ReadAsync(withValues: false, cancellationToken).ConfigureAwait(false))
+            count.Add(1, record.Size);
+        var keyCount = count.Complete();
         return keyCount >= nonExpiringCount
             ? summary
             : throw new FirecloudOutcomeUnknownException(
                 $"The restore wrote {nonExpiringCount} keys without an expiration, but the cluster contains only {keyCount} keys. "
                     + "If no other client deleted keys during the restore, please report this as a bug."
             );
+
+        IEnumerable<BackupRecord> ReadMissing()
+        {
+            foreach (var record in reader.ReadRecords())
+            {
+                nonExpiringCount += record.ExpiresAt == 0 ? 1 : 0;
+                if (++position > restored || record.ExpiresAt != 0)
+                    yield return record;
+            }
+        }
     }
 
     // Returns the current time truncated to milliseconds, which is the precision of the backup format.
@@ -287,7 +293,4 @@ public static class FirecloudBackup
             );
         }
     }
-
-    private static IAsyncEnumerable<BackupRecord> ListKeysAsync(FirecloudClient client, CancellationToken cancellationToken) =>
-        new RangeScanReader(client).ReadAsync(withValues: false, cancellationToken);
 }

@@ -3,6 +3,7 @@ using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
 using System.Text.Unicode;
+using Firecloud.Client.Bulk;
 using Firecloud.Client.Entries;
 using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Model;
@@ -14,6 +15,7 @@ public static class FirecloudLines
 {
     private const string ExpiryName = "expiresAtMs";
     private const string LeaseName = "leaseMs";
+    private const int OutputBufferBytes = 32 << 10;
 
     private static readonly JsonWriterOptions WriterOptions = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
@@ -39,14 +41,15 @@ public static class FirecloudLines
     public static async Task<long> ExportAsync(
         FirecloudClient client,
         Stream output,
-        IProgress<BackupProgress>? progress = null,
+        IProgress<BulkProgress>? progress = null,
         CancellationToken cancellationToken = default
     )
     {
         var before = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         var scan = new RangeScanReader(client);
         var records = scan.ReadAsync(withValues: true, cancellationToken);
-        var count = await WriteAllAsync(records, () => scan.Fraction, output, progress, cancellationToken).ConfigureAwait(false);
+        var step = new ProgressStep("export", progress) { GetFraction = () => scan.Fraction };
+        var count = await WriteAllAsync(records, output, step, cancellationToken).ConfigureAwait(false);
         // The client follows a recreated cluster, in which the remaining keys would be missing.
         var after = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         return before.ClusterId == 0 || before.ClusterId == after.ClusterId
@@ -63,7 +66,7 @@ public static class FirecloudLines
     /// <param name="client">A client that is connected to the cluster.</param>
     /// <param name="range">The keys to export.</param>
     /// <param name="output">The stream to which the lines are written. The stream is left open.</param>
-    /// <param name="progress">An optional receiver of progress updates. The fraction is 0 until the export is complete.</param>
+    /// <param name="progress">An optional receiver of progress updates. With a receiver, the keys are counted first.</param>
     /// <param name="cancellationToken">A token that cancels the export.</param>
     /// <returns>The number of keys that were exported.</returns>
     /// <exception cref="ArgumentException">The range is null or exceeds the cluster's key size limit.</exception>
@@ -73,39 +76,49 @@ public static class FirecloudLines
         FirecloudClient client,
         KeyRange range,
         Stream output,
-        IProgress<BackupProgress>? progress = null,
+        IProgress<BulkProgress>? progress = null,
         CancellationToken cancellationToken = default
     )
     {
         var records = FirecloudScans
-            .ReadPagesAsync(client.Operations, range, null, withValues: true)
+            .ReadPagesAsync(client.Operations, range, null, withValues: true, isBulk: true)
             .SelectMany(page => page.Entries.Select(entry => BackupRecord.From(entry)));
-        return WriteAllAsync(records, () => 0, output, progress, cancellationToken);
+        return RunAsync();
+
+        async Task<long> RunAsync()
+        {
+            var total = await FirecloudScans
+                .CountForProgressAsync(client.Operations, range, progress, cancellationToken)
+                .ConfigureAwait(false);
+            var step = new ProgressStep("export", progress) { Total = total };
+            return await WriteAllAsync(records, output, step, cancellationToken).ConfigureAwait(false);
+        }
     }
 
     private static async Task<long> WriteAllAsync(
         IAsyncEnumerable<BackupRecord> source,
-        Func<double> getFraction,
         Stream output,
-        IProgress<BackupProgress>? progress,
+        ProgressStep step,
         CancellationToken cancellationToken
     )
     {
-        var reporter = new ProgressThrottle(progress);
-        var (records, bytes) = (0L, 0L);
-        using var line = new MemoryStream();
+        using var lines = new MemoryStream();
         await foreach (var record in source.WithCancellation(cancellationToken).ConfigureAwait(false))
         {
-            line.SetLength(0);
-            Write(line, record);
-            await output.WriteAsync(line.GetBuffer().AsMemory(0, (int)line.Length), cancellationToken).ConfigureAwait(false);
-            records++;
-            bytes += record.Key.Length + record.Value.Length;
-            reporter.Report("export", getFraction(), records, bytes);
+            Write(lines, record);
+            if (lines.Length >= OutputBufferBytes)
+                await WriteLinesAsync().ConfigureAwait(false);
+            step.Add(1, record.Size);
         }
+        await WriteLinesAsync().ConfigureAwait(false);
         await output.FlushAsync(cancellationToken).ConfigureAwait(false);
-        reporter.ReportCompleted("export", records, bytes);
-        return records;
+        return step.Complete();
+
+        async Task WriteLinesAsync()
+        {
+            await output.WriteAsync(lines.GetBuffer().AsMemory(0, (int)lines.Length), cancellationToken).ConfigureAwait(false);
+            lines.SetLength(0);
+        }
     }
 
     /// <summary>
@@ -133,46 +146,34 @@ public static class FirecloudLines
         FirecloudClient client,
         Stream input,
         bool ignoreVersions = false,
-        IProgress<BackupProgress>? progress = null,
+        IProgress<BulkProgress>? progress = null,
         CancellationToken cancellationToken = default
     )
     {
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         var epoch = new RestoreEpoch(client, savedAt: null);
         var savedEpoch = 0u; // The highest epoch in the lines that have been read.
+        var check = new ProgressStep("check", progress)
+        {
+            GetFraction = () => (double)input.Position / Math.Max(1, input.Length),
+        };
         if (input.CanSeek)
         {
             var start = input.Position;
             await foreach (var record in ReadRecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false))
+            {
                 savedEpoch = Math.Max(savedEpoch, record.Version.Ballot.Epoch);
+                check.Add(1, record.Size);
+            }
+            check.Complete();
             input.Position = start;
         }
-        var reporter = new ProgressThrottle(progress);
-        var puts = new PutPipeline(client, cluster.Limits.MaxValueBytes, cancellationToken);
-        await using var _ = puts.ConfigureAwait(false);
         var hasWritten = false;
         try
         {
-            await foreach (var record in ReadRecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false))
-            {
-                savedEpoch = Math.Max(savedEpoch, record.Version.Ballot.Epoch);
-                if (savedEpoch > 0 && !ignoreVersions)
-                    await epoch.RaiseAboveAsync(savedEpoch, cancellationToken).ConfigureAwait(false);
-                hasWritten = true;
-                await puts.AddAsync(record).ConfigureAwait(false);
-                reporter.Report(
-                    "import",
-                    input.CanSeek ? (double)input.Position / Math.Max(1, input.Length) : 0,
-                    puts.CompletedCount,
-                    puts.Bytes
-                );
-            }
-        }
-        catch (ImportLineException)
-        {
-            // Finish writing the valid lines that precede the invalid line.
-            await puts.CompleteAsync().ConfigureAwait(false);
-            throw;
+            var step = new ProgressStep("import", progress) { Total = check.Records };
+            await new RecordLoader(client).WriteAsync(ReadAndRaiseEpochAsync(), step, cancellationToken).ConfigureAwait(false);
+            return step.Records;
         }
         catch (FirecloudException e) when (hasWritten && !e.IsOutcomeUnknown)
         {
@@ -182,9 +183,18 @@ public static class FirecloudLines
         {
             throw new FirecloudOutcomeUnknownException($"Reading the input failed: {e.Message}");
         }
-        await puts.CompleteAsync().ConfigureAwait(false);
-        reporter.ReportCompleted("import", puts.CompletedCount, puts.Bytes);
-        return puts.CompletedCount;
+
+        async IAsyncEnumerable<BackupRecord> ReadAndRaiseEpochAsync()
+        {
+            await foreach (var record in ReadRecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false))
+            {
+                savedEpoch = Math.Max(savedEpoch, record.Version.Ballot.Epoch);
+                if (savedEpoch > 0 && !ignoreVersions)
+                    await epoch.RaiseAboveAsync(savedEpoch, cancellationToken).ConfigureAwait(false);
+                hasWritten = true;
+                yield return record;
+            }
+        }
     }
 
     internal static void Write(Stream line, BackupRecord record)

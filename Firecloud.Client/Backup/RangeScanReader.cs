@@ -10,9 +10,6 @@ namespace Firecloud.Client.Backup;
 /// <param name="client">A client that has admin rights.</param>
 internal sealed class RangeScanReader(FirecloudClient client)
 {
-    // The record count includes tombstones and is not exact, so the estimate must not signal completion.
-    private const double MaxEstimatedFraction = 0.99;
-
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
     private long _count;
@@ -26,7 +23,7 @@ internal sealed class RangeScanReader(FirecloudClient client)
     /// <summary>Gets the highest epoch of any page or key, or 0 if no page has been read.</summary>
     public uint HighestEpoch { get; private set; }
 
-    /// <summary>Gets the estimated fraction of the keys that has been read, from 0 to 1. It never decreases.</summary>
+    /// <summary>Gets the estimated fraction of the keys that has been read, which can exceed 1.</summary>
     public double Fraction { get; private set; }
 
     /// <summary>Enumerates the keys of users in key order, each with a state that it had during the enumeration.</summary>
@@ -65,7 +62,7 @@ internal sealed class RangeScanReader(FirecloudClient client)
                 if (page.Statistics is { } statistics)
                 {
                     HighestEpoch = Math.Max(HighestEpoch, statistics.HighestEpoch);
-                    Fraction = Math.Max(Fraction, Math.Min((double)_count / Math.Max(1, statistics.Keys), MaxEstimatedFraction));
+                    Fraction = (double)_count / Math.Max(1, statistics.Keys);
                 }
                 foreach (var entry in page.Entries)
                 {
@@ -74,7 +71,6 @@ internal sealed class RangeScanReader(FirecloudClient client)
                     yield return BackupRecord.From(entry);
                 }
             }
-            Fraction = 1;
         }
         finally
         {

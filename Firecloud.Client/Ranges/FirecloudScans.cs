@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Firecloud.Client.Bulk;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -57,12 +58,14 @@ internal static class FirecloudScans
     /// <param name="limit">The maximum number of keys in all responses together, or null to read the whole range.</param>
     /// <param name="withValues">True to include the values.</param>
     /// <param name="returnsRefusal">True to return a refusal as the last response instead of throwing.</param>
+    /// <param name="isBulk">True if the read yields to the requests of other clients.</param>
     public static IAsyncEnumerable<RangeResponse> ReadPagesAsync(
         StoreOperations store,
         KeyRange range,
         int? limit,
         bool withValues,
-        bool returnsRefusal = false
+        bool returnsRefusal = false,
+        bool isBulk = false
     )
     {
         Validate(store, range, limit);
@@ -87,6 +90,23 @@ internal static class FirecloudScans
                 yield return response;
             }
         }
+    }
+
+    /// <summary>Counts the keys of a range as the total of a later step. Returns 0 if the progress has no receiver.</summary>
+    public static async Task<long> CountForProgressAsync(
+        StoreOperations store,
+        KeyRange range,
+        IProgress<BulkProgress>? progress,
+        CancellationToken stop
+    )
+    {
+        if (progress is null)
+            return 0;
+        var step = new ProgressStep("count", progress);
+        var pages = ReadPagesAsync(store, range, null, withValues: false, isBulk: true);
+        await foreach (var page in pages.WithCancellation(stop).ConfigureAwait(false))
+            step.Add(page.Entries.Count, 0);
+        return step.Complete();
     }
 
     private static async IAsyncEnumerable<T> FlattenAsync<T>(

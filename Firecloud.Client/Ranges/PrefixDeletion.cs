@@ -1,3 +1,4 @@
+using Firecloud.Client.Bulk;
 using Firecloud.Client.Calls;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -12,65 +13,71 @@ internal static class PrefixDeletion
 {
     public const string EmptyPrefixError = "The prefix is empty, which would delete every key. Specify at least one byte.";
 
-    private const int BatchSize = 1024;
-
     // A blind write is the cheapest way to delete, and the listing has already shown that the key exists.
     private static readonly Operation BlindDelete = Operation.Delete();
 
-    public static Task<long> RunAsync(StoreOperations store, StoreKey prefix, IProgress<long>? progress, CancellationToken stop)
+    public static Task<long> RunAsync(
+        StoreOperations store,
+        StoreKey prefix,
+        IProgress<BulkProgress>? progress,
+        CancellationToken stop
+    )
     {
         if (prefix.Bytes is not { Length: > 0 })
             throw new ArgumentException(EmptyPrefixError, nameof(prefix));
         var range = KeyRange.Prefix(prefix);
         var pages = FirecloudScans.ReadPagesAsync(store, range, null, withValues: false, returnsRefusal: true);
-        return ThrowIfFailedAsync(DeletePagesAsync(range.Remaining, pages, DeleteAsync, progress, stop), stop);
+        return DeleteAsync();
 
-        Task<OperationResult[]> DeleteAsync(RangeEntry[] entries) =>
-            store.RunBatchAsync(
-                Array.ConvertAll(entries, e => (new StoreKey(e.Key.Bytes), BlindDelete)),
-                store.Timeout,
-                isInternal: false,
-                stop
-            );
+        async Task<long> DeleteAsync()
+        {
+            var total = await FirecloudScans.CountForProgressAsync(store, range, progress, stop).ConfigureAwait(false);
+            var step = new ProgressStep("delete", progress) { Total = total };
+            BatchSender send = deletes => store.RunBatchAsync(deletes, store.Timeout, isInternal: false, stop);
+            ThrowIfFailed(await DeletePagesAsync(range.Remaining, pages, send, step, stop).ConfigureAwait(false), stop);
+            return step.Complete();
+        }
     }
 
-    /// <summary>Deletes the listed keys in order, until the pages end or a step fails.</summary>
+    /// <summary>Deletes the listed keys, until the pages end or a step fails.</summary>
     /// <param name="interval">The range that the pages list.</param>
     /// <param name="pages">The pages of the range. The last one may be a refusal.</param>
-    /// <param name="delete">Deletes a batch of keys, and returns one result for each key.</param>
-    /// <param name="progress">Receives the total number of deleted keys after each successful batch, or null.</param>
+    /// <param name="send">The function that submits a batch of deletes.</param>
+    /// <param name="step">The step that counts the deleted keys.</param>
     /// <param name="stop">A token that cancels the listing.</param>
     public static async Task<RangeDeletion> DeletePagesAsync(
         KeyInterval interval,
         IAsyncEnumerable<RangeResponse> pages,
-        Func<RangeEntry[], Task<OperationResult[]>> delete,
-        IProgress<long>? progress,
+        BatchSender send,
+        ProgressStep step,
         CancellationToken stop
     )
     {
-        var (deleted, remaining) = (0L, (KeyInterval?)interval);
-        await foreach (var page in pages.WithCancellation(stop).ConfigureAwait(false))
+        var (remaining, refusal) = ((KeyInterval?)interval, default(OperationResult?));
+        // An unknown outcome is not retried. The first delete could otherwise remove a key that the caller writes after success.
+        var writer = new BulkWriter(send, result => result is { Kind: ResultKind.Refused, Reason: RefusalCode.Busy }, step);
+        await writer.RunAsync(ListAsync()).ConfigureAwait(false);
+        OperationResult[] failures = [.. writer.Failures.Select(failure => failure.Result)];
+        return new(step.Records, failures.Length > 0 ? interval : remaining, RangeDeletion.SelectFailure(failures) ?? refusal)
         {
-            if (page.Refusal is { } refusal)
-                return new(deleted, remaining, refusal);
-            foreach (var batch in page.Entries.Chunk(BatchSize))
+            Unknown = failures.Count(failure => failure.Kind == ResultKind.Unknown),
+        };
+
+        async IAsyncEnumerable<(Key, Operation)> ListAsync()
+        {
+            await foreach (var page in pages.WithCancellation(stop).ConfigureAwait(false))
             {
-                var results = await delete(batch).ConfigureAwait(false);
-                deleted += results.Count(r => r is { Kind: ResultKind.Done, Outcome: Outcome.Applied });
-                if (RangeDeletion.SelectFailure(results) is { } failure)
-                    return new(deleted, remaining, failure) { Unknown = results.Count(r => r.Kind == ResultKind.Unknown) };
-                progress?.Report(deleted);
+                (remaining, refusal) = (page.Refusal is null ? page.Remaining : remaining, page.Refusal);
+                foreach (var entry in page.Entries)
+                    yield return (entry.Key, BlindDelete);
             }
-            remaining = page.Remaining;
         }
-        return new(deleted, remaining, null);
     }
 
-    private static async Task<long> ThrowIfFailedAsync(Task<RangeDeletion> running, CancellationToken stop)
+    private static void ThrowIfFailed(RangeDeletion deletion, CancellationToken stop)
     {
-        var deletion = await running.ConfigureAwait(false);
         if (deletion.Failure is not { } failure)
-            return deletion.Deleted;
+            return;
         var cause = ResultConverter.GetException(failure, stop)!;
         // A refusal and a cancellation both promise that nothing was written, so neither may end a partial deletion.
         throw deletion.Deleted + deletion.Unknown == 0

@@ -1,5 +1,6 @@
+using System.Diagnostics;
 using System.Globalization;
-using Firecloud.Client.Backup;
+using Firecloud.Client;
 using Spectre.Console;
 
 namespace Firecloud.Host.Shell;
@@ -11,26 +12,58 @@ namespace Firecloud.Host.Shell;
 internal static class ProgressBar
 {
     /// <summary>
-    /// Runs an operation and shows its progress. No progress bar is shown if JSON output is selected or an output stream is
-    /// redirected.
+    /// Runs an operation and shows its progress, unless JSON output is selected. If an output stream is redirected, the progress
+    /// is printed as lines.
     /// </summary>
-    public static async Task<T> RunAsync<T>(bool json, Func<IProgress<BackupProgress>?, Task<T>> run)
+    public static async Task<T> RunAsync<T>(bool json, Func<IProgress<BulkProgress>?, Task<T>> run)
     {
         if (json || Console.IsErrorRedirected || Console.IsOutputRedirected)
-            return await run(null);
+            return await run(json ? null : new LineReporter());
         var console = AnsiConsole.Create(new AnsiConsoleSettings { Out = new AnsiConsoleOutput(Console.Error) });
         return await console
             .Progress()
             .AutoClear(true)
-            .Columns(new TaskDescriptionColumn(), new ProgressBarColumn(), new PercentageColumn(), new RemainingTimeColumn())
-            .StartAsync(context => run(new ProgressReporter(context)));
+            .Columns(new TaskDescriptionColumn(), new ProgressBarColumn())
+            .StartAsync(context => run(new BarReporter(context)));
     }
 
-    private sealed class ProgressReporter(ProgressContext context) : IProgress<BackupProgress>
+    private static string Describe(BulkProgress value)
+    {
+        var culture = CultureInfo.InvariantCulture;
+        string?[] parts =
+        [
+            value.Fraction > 0 ? $"{(int)(100 * value.Fraction)}%" : null,
+            string.Create(culture, $"{value.Records:N0} keys"),
+            value.Bytes > 0 ? string.Create(culture, $"{value.Bytes / 1e6:N1} MB") : null,
+            value.RecordsPerSecond > 0 ? string.Create(culture, $"{value.RecordsPerSecond:N0} keys/s") : null,
+            value.RemainingTime is { Ticks: > 0 } time
+                ? $"{(int)time.TotalHours}:{time.Minutes:00}:{time.Seconds:00} left"
+                : null,
+        ];
+        return $"{value.Step}: {string.Join(", ", parts.OfType<string>())}";
+    }
+
+    /// <summary>Prints the progress at an interval that suits a log. A short operation prints nothing.</summary>
+    private sealed class LineReporter : IProgress<BulkProgress>
+    {
+        private static readonly TimeSpan Interval = TimeSpan.FromSeconds(10);
+
+        private readonly Stopwatch _sincePrinted = Stopwatch.StartNew();
+
+        public void Report(BulkProgress value)
+        {
+            if (_sincePrinted.Elapsed < Interval)
+                return;
+            _sincePrinted.Restart();
+            Printer.PrintError(Describe(value));
+        }
+    }
+
+    private sealed class BarReporter(ProgressContext context) : IProgress<BulkProgress>
     {
         private (string Step, ProgressTask Task)? _currentStep;
 
-        public void Report(BackupProgress value)
+        public void Report(BulkProgress value)
         {
             if (_currentStep is not { } current || current.Step != value.Step)
             {
@@ -38,9 +71,7 @@ internal static class ProgressBar
                 _currentStep = current = (value.Step, context.AddTask(value.Step, maxValue: 1));
             }
             current.Task.Value = value.Fraction;
-            var size = value.Bytes == 0 ? "" : string.Create(CultureInfo.InvariantCulture, $", {value.Bytes / 1e6:N1} MB");
-            var keys = value.Records.ToString("N0", CultureInfo.InvariantCulture);
-            current.Task.Description = $"{value.Step}: {keys} keys{size}";
+            current.Task.Description = Describe(value);
         }
     }
 }

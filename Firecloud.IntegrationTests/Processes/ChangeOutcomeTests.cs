@@ -198,9 +198,9 @@ public sealed class ChangeOutcomeTests
     }
 
     /// <summary>A progress reporter that simulates an I/O error during the named backup or restore step.</summary>
-    private sealed class FailingStep(string step) : IProgress<BackupProgress>
+    private sealed class FailingStep(string step) : IProgress<BulkProgress>
     {
-        public void Report(BackupProgress value)
+        public void Report(BulkProgress value)
         {
             if (value.Step == step)
                 throw new IOException("Input/output error");

@@ -1,6 +1,7 @@
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
-using Firecloud.Client.Keys;
+using Firecloud.Client;
+using Firecloud.Client.Bulk;
 using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -26,7 +27,8 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <summary>The limit of an operation that processes its whole range.</summary>
     public const long NoLimit = long.MaxValue;
 
-    private const int MaxConcurrentDeletes = 256;
+    private const int MaxDeletionPageKeys = 1024;
+    private const int KeysPerResponse = 256;
     private const int MinResponses = 2;
     private const int MaxCountDelayMs = 128;
 
@@ -142,8 +144,14 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
     /// <param name="limit">The maximum number of keys to delete, which also bounds the number of pages that are read.</param>
     public Task<RangeDeletion> DeleteAsync(KeyInterval interval, long limit)
     {
-        var pages = ReadResponsesAsync(interval, limit, MaxConcurrentDeletes, isReverse: false, withValues: false);
-        return PrefixDeletion.DeletePagesAsync(interval, pages, DeleteKeysAsync, progress: null, cancellationToken);
+        var pages = ReadResponsesAsync(interval, limit, MaxDeletionPageKeys, isReverse: false, withValues: false);
+        return PrefixDeletion.DeletePagesAsync(
+            interval,
+            pages,
+            DeleteKeysAsync,
+            new ProgressStep("delete", null),
+            cancellationToken
+        );
     }
 
     private static RangeResponse ThrowIfRefused(RangeResponse page) =>
@@ -151,7 +159,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
 
     // Returns how many responses an operation may request from the node. The work for one response is bounded, so the work of
     // the operation is proportional to its limit even if the range holds only tombstones.
-    private static long GetMaxResponses(long limit) => MinResponses + limit / MaxConcurrentDeletes;
+    private static long GetMaxResponses(long limit) => MinResponses + limit / KeysPerResponse;
 
     // A refusal is the last response, because it has no remaining interval.
     private async IAsyncEnumerable<RangeResponse> ReadResponsesAsync(
@@ -182,11 +190,11 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         return node.ReadRangeAsync(request, user, cancellationToken, Flow);
     }
 
-    private Task<OperationResult[]> DeleteKeysAsync(RangeEntry[] entries)
+    private Task<OperationResult[]> DeleteKeysAsync(IReadOnlyList<(StoreKey Key, Operation Operation)> writes)
     {
         cancellationToken.ThrowIfCancellationRequested();
-        var deletes = entries
-            .Select(e => new PendingCall(e.Key, ClientOperations.Delete, node.Settings.RequestTimeoutMs) { Flow = Flow })
+        var deletes = writes
+            .Select(w => new PendingCall(new Key(w.Key.Bytes), w.Operation, node.Settings.RequestTimeoutMs) { Flow = Flow })
             .ToArray();
         node.Submit(deletes);
         return Task.WhenAll(deletes.Select(delete => delete.Task)).WaitAsync(cancellationToken);

@@ -4,6 +4,7 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Tests.Client;
 using Firecloud.TestSupport.Clusters;
 using Xunit;
 using Xunit.Abstractions;
@@ -213,11 +214,11 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         await client.PutAsync("empty", Array.Empty<byte>());
         for (var i = 0; i < 5; i++)
             await client.PutAsync($"large{i}", large);
-        var progressReports = new List<BackupProgress>();
+        var progressReports = new List<BulkProgress>();
         var summary = await FirecloudBackup.BackupAsync(
             client,
             Path.Combine(_directory, "b"),
-            new ProgressRecorder(progressReports)
+            new StepObserver("backup", progressReports.Add)
         );
         Assert.Equal((7, 1 << 20), (summary.Records, summary.LongestValue));
         Assert.Equal(("backup", 1.0, 7), (progressReports[^1].Step, progressReports[^1].Fraction, progressReports[^1].Records));
@@ -290,6 +291,35 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     }
 
     [Fact]
+    public async Task Restore_resumes_after_an_interruption_unless_a_client_has_written_a_key()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
+        var file = Path.Combine(_directory, "b");
+        using (var writer = new BackupWriter(file))
+        {
+            writer.WriteHeader(new BackupHeader(1, DateTimeOffset.UtcNow, 1, 256, [("a:1", 1)]));
+            for (var i = 0; i < 500; i++)
+                writer.Add(new BackupRecord(Encoding.UTF8.GetBytes($"k{i:000}"), [1], default, 0));
+            writer.Complete(DateTimeOffset.UtcNow, default);
+        }
+        using var cancellation = new CancellationTokenSource();
+        var interruption = new StepObserver("restore", _ => cancellation.Cancel());
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() =>
+            FirecloudBackup.RestoreAsync(client, file, progress: interruption, cancellationToken: cancellation.Token)
+        );
+        Assert.InRange(await client.CountAsync(KeyRange.All), 1, 499);
+        var first = await client.GetAsync("k000");
+
+        await client.PutAsync("k005", "changed");
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudBackup.RestoreAsync(client, file));
+        await client.DeleteAsync("k005");
+        await FirecloudBackup.RestoreAsync(client, file);
+        Assert.Equal(500, await client.CountAsync(KeyRange.All));
+        Assert.Equal(first!.Version, (await client.GetAsync("k000"))!.Version);
+    }
+
+    [Fact]
     public async Task Import_keeps_the_last_value_when_a_key_appears_on_several_lines()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
@@ -337,10 +367,5 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     {
         using var reader = new BackupReader(file);
         return reader.ReadRecords().ToDictionary(r => Encoding.UTF8.GetString(r.Key), StringComparer.Ordinal);
-    }
-
-    private sealed class ProgressRecorder(List<BackupProgress> progressReports) : IProgress<BackupProgress>
-    {
-        public void Report(BackupProgress value) => progressReports.Add(value);
     }
 }

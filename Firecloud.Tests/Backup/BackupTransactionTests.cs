@@ -337,11 +337,11 @@ public sealed class BackupTransactionTests(BackupTransactionTests.Bank bank)
     }
 
     // Blocks the backup in its first progress report.
-    private sealed class Interruption(Func<Task>? action) : IProgress<BackupProgress>
+    private sealed class Interruption(Func<Task>? action) : IProgress<BulkProgress>
     {
         private Func<Task>? _action = action;
 
-        public void Report(BackupProgress value)
+        public void Report(BulkProgress value)
         {
             if (Interlocked.Exchange(ref _action, null) is { } pending)
                 Task.Run(pending).GetAwaiter().GetResult();

@@ -48,10 +48,7 @@ public sealed class LegacyHashTests(SingleNodeFixture fixture)
     private async Task AssertRestoredAsync(BackupRecord[] records)
     {
         var client = fixture.Remote;
-        await using var puts = new PutPipeline(client, 1000, default);
-        foreach (var record in records)
-            await puts.AddAsync(record);
-        await puts.CompleteAsync();
+        await new RecordLoader(client).WriteAsync(records.ToAsyncEnumerable(), new("restore", null), default);
         Assert.Equal("""{"a":"1","b":"2"}""", (await client.GetAsync("hash"))!.Text);
         Assert.Equal([255], (await client.HashGetAsync("binary", "a"))!.Value.Bytes);
         var text = (await client.GetAsync("text"))!;

@@ -119,9 +119,9 @@ public sealed class LostCellTests : IDisposable
         return writer.Complete(DateTimeOffset.UtcNow, default).File;
     }
 
-    private sealed class Interruption : IProgress<BackupProgress>
+    private sealed class Interruption : IProgress<BulkProgress>
     {
-        public void Report(BackupProgress value)
+        public void Report(BulkProgress value)
         {
             if (value.Step == "restore")
                 throw new IOException("The file cannot be read.");

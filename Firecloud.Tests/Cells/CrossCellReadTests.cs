@@ -97,7 +97,7 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
 
         var map = cluster.GetMap();
         var inCell1 = keys.First(key => map.Shards[new Key(key).Shard(map.Shards.Count)].Cell == 1);
-        await client.PutAsync(inCell1, "v");
+        await client.PutAsync(inCell1, "not in the backup");
         await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudBackup.RestoreAsync(client, summary.File));
         await client.DeleteAsync(inCell1);
         await FirecloudBackup.RestoreAsync(client, summary.File);
@@ -189,10 +189,10 @@ public sealed class CrossCellReadTests(CrossCellReadTests.UnfinishedMove shared)
     }
 
     // Pauses a backup after its first key, until an action has completed.
-    private sealed class OnFirstReport(Func<Task> action) : IProgress<BackupProgress>
+    private sealed class OnFirstReport(Func<Task> action) : IProgress<BulkProgress>
     {
         private Task? _started;
 
-        public void Report(BackupProgress value) => (_started ??= Task.Run(action)).GetAwaiter().GetResult();
+        public void Report(BulkProgress value) => (_started ??= Task.Run(action)).GetAwaiter().GetResult();
     }
 }

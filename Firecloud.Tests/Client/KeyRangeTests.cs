@@ -126,14 +126,16 @@ public sealed class KeyRangeTests(SingleNodeFixture fixture)
         await PutAsync([.. Enumerable.Range(0, 2500).Select(i => $"a{i}"), "a", "b"]);
         using var cancellation = new CancellationTokenSource();
         var error = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() =>
-            _client.DeletePrefixAsync(_prefix + "a", new Reporter(_ => cancellation.Cancel()), cancellation.Token)
+            _client.DeletePrefixAsync(_prefix + "a", new StepObserver("delete", _ => cancellation.Cancel()), cancellation.Token)
         );
-        Assert.Contains("after 1024 keys were deleted", error.Message, StringComparison.Ordinal);
+        Assert.Matches(@"after [1-9]\d* keys were deleted", error.Message);
         Assert.IsType<OperationCanceledException>(error.InnerException);
 
-        var reports = new List<long>();
-        Assert.Equal(1477, await fixture.Local.DeletePrefixAsync(_prefix + "a", new Reporter(reports.Add)));
-        Assert.Equal([1024, 1477], reports);
+        var reports = new List<BulkProgress>();
+        var rest = await fixture.Local.DeletePrefixAsync(_prefix + "a", new StepObserver("delete", reports.Add));
+        Assert.InRange(rest, 2000, 2500);
+        Assert.InRange(reports[0].Fraction, 0.0001, 0.1);
+        Assert.Equal((1.0, rest), (reports[^1].Fraction, reports[^1].Records));
         Assert.Equal(0, await _client.DeletePrefixAsync(_prefix + "a"));
         Assert.Equal(_prefix + "b", Assert.Single((await _client.GetPageAsync(KeyRange.Prefix(_prefix), 1)).Entries).Key.Text);
     }
@@ -142,10 +144,5 @@ public sealed class KeyRangeTests(SingleNodeFixture fixture)
     {
         await _client.PutManyAsync(names.Select(name => KeyValuePair.Create<StoreKey, StoreValue>(_prefix + name, name)));
         return [.. names.Select(name => (StoreKey)(_prefix + name))];
-    }
-
-    private sealed class Reporter(Action<long> report) : IProgress<long>
-    {
-        public void Report(long value) => report(value);
     }
 }

@@ -15,6 +15,8 @@ namespace Firecloud.Host.Commands.Backups;
 /// </summary>
 internal static class BackupCommands
 {
+    private const string PartlyWritten = "Some keys may have been written. Run the command again to complete it.";
+
     public static IEnumerable<Command> CreateAll(Option<string[]> nodes, Option<bool> json) =>
         [
             CreateBackupCommand(nodes, json),
@@ -87,7 +89,7 @@ internal static class BackupCommands
         string target,
         int? keep,
         bool allowsPartial,
-        IProgress<BackupProgress>? progress,
+        IProgress<BulkProgress>? progress,
         CancellationToken cancellationToken
     )
     {
@@ -244,7 +246,7 @@ internal static class BackupCommands
         FirecloudClient client,
         string name,
         string? prefix,
-        IProgress<BackupProgress>? progress,
+        IProgress<BulkProgress>? progress,
         CancellationToken cancellationToken
     )
     {
@@ -354,7 +356,7 @@ internal static class BackupCommands
         Option<string[]> nodes,
         Option<bool> json,
         bool modifiesCluster,
-        Func<FirecloudClient, IProgress<BackupProgress>?, Task<Func<int>>> run
+        Func<FirecloudClient, IProgress<BulkProgress>?, Task<Func<int>>> run
     )
     {
         int PrintFailure(string status, string message, int code) =>
@@ -382,13 +384,13 @@ internal static class BackupCommands
         catch (FirecloudException e)
         {
             return e.IsOutcomeUnknown
-                ? PrintFailure("unknown", $"{e.Message} Some keys may have been written.", ExitCodes.Unknown)
+                ? PrintFailure("unknown", $"{e.Message} {PartlyWritten}", ExitCodes.Unknown)
                 : PrintFailure("refused", e.Message, ExitCodes.Refused);
         }
         catch (OperationCanceledException)
         {
             return modifiesCluster && isConnected
-                ? PrintFailure("unknown", "The command was canceled. Some keys may have been written.", ExitCodes.Unknown)
+                ? PrintFailure("unknown", $"The command was canceled. {PartlyWritten}", ExitCodes.Unknown)
                 : PrintFailure("refused", "The command was canceled.", ExitCodes.Refused);
         }
         return print();

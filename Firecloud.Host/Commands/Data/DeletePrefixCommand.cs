@@ -1,6 +1,4 @@
 using System.CommandLine;
-using Firecloud.Client;
-using Firecloud.Client.Backup;
 using Firecloud.Client.Ranges;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
@@ -27,29 +25,11 @@ internal static class DeletePrefixCommand
                 {
                     var isJson = parseResult.GetValue(json);
                     var keys = await ProgressBar.RunAsync(isJson, bar =>
-                        DeleteAsync(client, parseResult.GetValue(prefix)!, bar, cancellationToken)
+                        client.DeletePrefixAsync(parseResult.GetValue(prefix)!, bar, cancellationToken)
                     );
                     var text = $"Deleted {Printer.FormatCount(keys, "key")}";
                     return Printer.PrintResult(isJson, ExitCodes.Success, text, ("keys", keys));
                 }));
         return command;
-    }
-
-    private static async Task<long> DeleteAsync(
-        FirecloudClient client,
-        string prefix,
-        IProgress<BackupProgress>? bar,
-        CancellationToken stop
-    )
-    {
-        // The progress bar needs the total. Counting the keys takes much less time than deleting them.
-        var progress = bar is null ? null : new DeletionProgress(bar, await client.CountAsync(KeyRange.Prefix(prefix), stop));
-        return await client.DeletePrefixAsync(prefix, progress, stop);
-    }
-
-    private sealed class DeletionProgress(IProgress<BackupProgress> bar, long total) : IProgress<long>
-    {
-        public void Report(long value) =>
-            bar.Report(new BackupProgress("delete", (double)value / Math.Max(value, total), value, 0));
     }
 }

@@ -1,0 +1,53 @@
+using Firecloud.Client.Bulk;
+
+namespace Firecloud.Client.Backup;
+
+/// <summary>
+/// Recognizes the result of an interrupted restore by its data. A marker in the cluster could not show whether clients have
+/// written keys since the interruption.
+/// </summary>
+internal static class RestoreTarget
+{
+    /// <summary>Checks that a cluster contains only unchanged copies of a backup's keys.</summary>
+    /// <param name="stored">The keys of the cluster, in key order.</param>
+    /// <param name="saved">The records of the backup. If they are not in key order, the check can fail needlessly.</param>
+    /// <param name="minEpoch">The lowest epoch of a copy that need not be written again.</param>
+    /// <param name="step">The step that counts the compared keys.</param>
+    /// <returns>The number of leading records among which all that never expire are already stored.</returns>
+    /// <exception cref="FirecloudRefusedException">The cluster contains other data.</exception>
+    public static async Task<long> CheckAsync(
+        IAsyncEnumerable<BackupRecord> stored,
+        IEnumerable<BackupRecord> saved,
+        long minEpoch,
+        ProgressStep step
+    )
+    {
+        using var file = saved.GetEnumerator();
+        var (restored, hasGap) = (0L, false);
+        await foreach (var found in stored.ConfigureAwait(false))
+        {
+            for (var order = -1; order < 0; restored += hasGap ? 0 : 1)
+            {
+                order = file.MoveNext() ? file.Current.Key.AsSpan().SequenceCompareTo(found.Key) : 1;
+                if (order > 0 || (order == 0 && !IsCopy(found, file.Current)))
+                {
+                    throw new FirecloudRefusedException(
+                        "The cluster already contains keys, so nothing was written. Restore into an empty cluster, or use "
+                            + "--force to overwrite existing keys."
+                    );
+                }
+                hasGap |= file.Current.ExpiresAt == 0 && (order < 0 || found.Version.Ballot.Epoch < minEpoch);
+            }
+            step.Add(1, found.Size);
+        }
+        step.Complete();
+        return restored;
+    }
+
+    // A key that has the saved version is the original, which means that the target is the source cluster.
+    private static bool IsCopy(BackupRecord found, BackupRecord saved) =>
+        found.Version != saved.Version
+        && (found.ValueKind, found.LeaseMs) == (saved.ValueKind, saved.LeaseMs)
+        && (saved.LeaseMs != 0 || found.ExpiresAt == saved.ExpiresAt)
+        && found.Value.AsSpan().SequenceEqual(saved.Value);
+}

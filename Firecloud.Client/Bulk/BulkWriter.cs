@@ -1,0 +1,163 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Client.Bulk;
+
+/// <summary>Submits writes of distinct keys together, and returns one result for each write.</summary>
+internal delegate Task<OperationResult[]> BatchSender(IReadOnlyList<(StoreKey Key, Operation Operation)> writes);
+
+/// <summary>
+/// Sends the writes of a restore, an import or a prefix deletion in batches. If a key occurs more than once, its last write wins.
+/// </summary>
+/// <remarks>
+/// A large batch costs less per key, but the requests of other clients wait behind it. The size of the batches therefore follows
+/// their latency, so that they also shrink when other clients load the cluster.
+/// </remarks>
+/// <param name="send">The function that submits a batch.</param>
+/// <param name="isRetried">Selects the failures after which a write is sent again.</param>
+/// <param name="step">The step that counts the completed writes.</param>
+internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> isRetried, ProgressStep step)
+{
+    private const int MaxBatchesInFlight = 2;
+
+    // The cost of a write is its size in bytes plus this overhead. A batch ends with the write that reaches its cost limit.
+    private const int WriteOverhead = 1024;
+    private const int MinBatchCost = 32 << 10;
+    private const int MaxBatchCost = 1 << 20;
+
+    private const double GrowthFactor = 1.25;
+
+    // Smaller batches cannot shorten the latency of a slow network or disk, so the target is at least this multiple of it.
+    private const int MinLatencyFactor = 4;
+
+    private static readonly TimeSpan TargetLatency = TimeSpan.FromMilliseconds(10);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
+
+    // The time for which a batch is retried while none of its writes succeeds.
+    private static readonly TimeSpan RetryTimeout = TimeSpan.FromSeconds(60);
+
+    private readonly Queue<(Batch Batch, Task<TimeSpan> Latency)> _inFlight = new();
+    private Batch _next = new();
+    private double _costLimit = MinBatchCost;
+    private TimeSpan _minLatency = TimeSpan.MaxValue;
+    private volatile bool _isStopped;
+
+    public TimeProvider Time { get; init; } = TimeProvider.System;
+
+    /// <summary>Gets the writes that failed and are not retried. No batch is sent after the first failure.</summary>
+    public List<(StoreKey Key, OperationResult Result)> Failures { get; } = [];
+
+    /// <summary>Sends the writes until they end or one fails. No batch is in flight when the task completes.</summary>
+    /// <remarks>If the source throws, the preceding writes are completed first, and their failure takes precedence.</remarks>
+    public async Task RunAsync(IAsyncEnumerable<(Key Key, Operation Operation)> writes)
+    {
+        var source = writes.GetAsyncEnumerator();
+        var read = Task.FromResult(false);
+        try
+        {
+            while (!_isStopped)
+            {
+                read = source.MoveNextAsync().AsTask();
+                // A slow source, such as a pipe, must not hold back the writes that it has already returned.
+                while (!read.IsCompleted && SendIfIdle() is { } oldest)
+                {
+                    if (await Task.WhenAny(read, oldest).ConfigureAwait(false) == oldest)
+                        await CompleteOldestAsync().ConfigureAwait(false);
+                }
+                await ((Task)read).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                if (!read.IsCompletedSuccessfully || !await read.ConfigureAwait(false))
+                    break;
+                _next.Add(source.Current.Key, source.Current.Operation);
+                if (_next.Cost < _costLimit)
+                    continue;
+                while (_inFlight.Count == MaxBatchesInFlight || _inFlight.Any(sent => sent.Batch.Overlaps(_next)))
+                    await CompleteOldestAsync().ConfigureAwait(false);
+                SendNext();
+            }
+            while (SendIfIdle() is not null)
+                await CompleteOldestAsync().ConfigureAwait(false);
+            if (Failures.Count == 0)
+                await read.ConfigureAwait(false);
+        }
+        finally
+        {
+            _isStopped = true;
+            Task[] pending = [read, .. _inFlight.Select(sent => sent.Latency)];
+            await Task.WhenAll(pending).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await source.DisposeAsync().ConfigureAwait(false);
+        }
+    }
+
+    // Sends the incomplete batch if no batch is in flight, and returns the oldest batch in flight.
+    private Task<TimeSpan>? SendIfIdle()
+    {
+        if (_inFlight.Count == 0)
+            SendNext();
+        return _inFlight.TryPeek(out var oldest) ? oldest.Latency : null;
+    }
+
+    private void SendNext()
+    {
+        if (_isStopped || _next.Count == 0)
+            return;
+        _inFlight.Enqueue((_next, WriteAsync(_next)));
+        _next = new Batch();
+    }
+
+    private async Task CompleteOldestAsync()
+    {
+        var (batch, running) = _inFlight.Dequeue();
+        var latency = await running.ConfigureAwait(false);
+        _minLatency = latency < _minLatency ? latency : _minLatency;
+        if (latency > TargetLatency && latency > MinLatencyFactor * _minLatency)
+            _costLimit = Math.Max(_costLimit / GrowthFactor, MinBatchCost);
+        else
+            _costLimit = Math.Clamp(batch.Cost * GrowthFactor, _costLimit, MaxBatchCost);
+        Failures.AddRange(batch.Failures);
+        _isStopped = Failures.Count > 0;
+        step.Add(batch.Count - batch.Failures.Count, batch.Bytes);
+    }
+
+    private async Task<TimeSpan> WriteAsync(Batch batch)
+    {
+        var pending = batch.Writes.Select(write => (Key: new StoreKey(write.Key.Bytes), Operation: write.Value)).ToList();
+        var started = Time.GetTimestamp();
+        for (var progressed = started; ; await Task.Delay(RetryDelay, Time).ConfigureAwait(false))
+        {
+            var results = await send(pending).ConfigureAwait(false);
+            var failed = Enumerable.Range(0, results.Length).Where(i => results[i].Kind != ResultKind.Done).ToList();
+            if (failed.Count < results.Length)
+                progressed = Time.GetTimestamp();
+            var mayRetry = !_isStopped && Time.GetElapsedTime(progressed) < RetryTimeout;
+            if (failed.Count == 0 || !mayRetry || failed.Exists(i => !isRetried(results[i])))
+            {
+                batch.Failures.AddRange(failed.OrderBy(i => isRetried(results[i])).Select(i => (pending[i].Key, results[i])));
+                return Time.GetElapsedTime(started);
+            }
+            pending = failed.ConvertAll(i => pending[i]);
+        }
+    }
+
+    // The writes in flight can be applied in any order, so they must all have different keys.
+    private sealed class Batch
+    {
+        public Dictionary<Key, Operation> Writes { get; } = [];
+
+        public List<(StoreKey Key, OperationResult Result)> Failures { get; } = [];
+
+        // Includes the writes that a later write of the same key has replaced.
+        public int Count { get; private set; }
+
+        public long Bytes { get; private set; }
+
+        public long Cost => Bytes + (Count * WriteOverhead);
+
+        public void Add(Key key, Operation operation)
+        {
+            Writes[key] = operation;
+            Count++;
+            Bytes += key.Length + (operation.Value?.Length ?? 0);
+        }
+
+        public bool Overlaps(Batch other) => Writes.Keys.Any(other.Writes.ContainsKey);
+    }
+}
