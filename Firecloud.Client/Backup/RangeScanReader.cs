@@ -29,7 +29,10 @@ internal sealed class RangeScanReader(FirecloudClient client)
     /// <summary>Enumerates the keys of users in key order, each with a state that it had during the enumeration.</summary>
     /// <exception cref="FirecloudException">A cell had no quorum for too long, or the client lacks admin rights.</exception>
     public IAsyncEnumerable<BackupRecord> ReadAsync(bool withValues, CancellationToken cancellationToken) =>
-        ReadAllAsync(new RangeRequest(KeyInterval.All, int.MaxValue, 0) { WithValues = withValues }, cancellationToken);
+        ReadAllAsync(
+            new RangeRequest(KeyInterval.All, int.MaxValue, 0) { WithValues = withValues, IsBulk = true },
+            cancellationToken
+        );
 
     /// <summary>Enumerates the commit slots.</summary>
     /// <inheritdoc cref="ReadAsync" path="/exception"/>

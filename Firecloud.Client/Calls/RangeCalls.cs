@@ -16,6 +16,7 @@ namespace Firecloud.Client.Calls;
 internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientOptions options, ClientLog log)
 {
     private const int HedgeDelayMs = 250;
+    private const int BulkHedgeDelayMs = 1000; // Replicas delay bulk reads on purpose, and a second attempt doubles their work.
     private const int RetryDelayMs = 100;
     private const int PollIntervalMs = 25; // The interval at which a waiting call checks the nodes and its deadlines.
 
@@ -81,7 +82,7 @@ internal sealed class RangeCalls(IClusterConnection connection, FirecloudClientO
     private async Task<RangeResponse> CallAsync(RangeRequest request, CancellationToken cancellationToken)
     {
         var (deadlineMs, attemptTimeoutMs) = (NowMs + request.TimeoutMs, FirstAttemptTimeoutMs);
-        var hedgeDelayMs = Math.Min(HedgeDelayMs, request.TimeoutMs / 4);
+        var hedgeDelayMs = Math.Min(request.IsBulk ? BulkHedgeDelayMs : HedgeDelayMs, request.TimeoutMs / 4);
         var (call, pending) = (new MemberCall<string>(hedgeDelayMs, hedgeDelayMs), new List<Attempt>());
         try
         {

@@ -73,7 +73,7 @@ internal static class FirecloudScans
 
         async IAsyncEnumerable<RangeResponse> ReadAsync(int? wanted, [EnumeratorCancellation] CancellationToken stop)
         {
-            var request = CreateRequest(store, range, wanted ?? int.MaxValue, withValues);
+            var request = CreateRequest(store, range, wanted ?? int.MaxValue, withValues) with { IsBulk = isBulk };
             for (var next = store.Ranges.ReadAsync(request, stop); next is not null; )
             {
                 var response = await next.ConfigureAwait(false);

@@ -25,8 +25,8 @@ internal static class RangePageServer
     private const int EntryOverheadBytes = 32;
     private const int KeyBatchSize = 32;
 
-    // No client waits for the page of a stream, so it may have this many times the bytes of another page.
-    private const int StreamPageFactor = 3;
+    // The pages of streams and bulk reads are paced, so they may have this many times the bytes of another page.
+    private const int BulkPageFactor = 3;
 
     /// <summary>Reads the first records of an interval.</summary>
     /// <param name="store">The replica's record store.</param>
@@ -45,7 +45,9 @@ internal static class RangePageServer
     )
     {
         if (request.Content == RangePageContent.Records)
-            return ReadRecords(store, configuration, self, request, StreamPageFactor * maxBytes);
+            return ReadRecords(store, configuration, self, request, BulkPageFactor * maxBytes);
+        if (request.Reader == PageReader.BulkClient)
+            maxBytes *= BulkPageFactor;
         var entries = new List<PageEntry>();
         var maxRecords = Math.Clamp(request.MaxRecords, 1, request.InLeafOrder ? MaxLeafOrderEntries : MaxEntries);
         var (keyBytes, valueBytes, hasMore) = (0, 0, false);
