@@ -146,6 +146,9 @@ internal sealed class MemoryRecordStore : IOpenStore
         _index.Enumerate(interval, isReverse).Take(maxCount).Select(key => (key, Get(key.Shard(_promised.Length), key)));
 
     /// <inheritdoc/>
+    public long GetCount(int shard) => Enumerable.Range(0, MerkleTree.LeafCount).Sum(leaf => At(shard, leaf)?.Count ?? 0L);
+
+    /// <inheritdoc/>
     public ulong GetLeafHash(int shard, int leaf) => _trees[shard][leaf];
 
     /// <inheritdoc/>

@@ -222,6 +222,15 @@ internal sealed class RocksRecordStore : IOpenStore
         EnsureUsable(_directory).Keys.GetRange(interval, isReverse, Syncing, _pending).Take(maxCount);
 
     /// <inheritdoc/>
+    public long GetCount(int shard)
+    {
+        var count = 0L;
+        foreach (var keys in EnsureUsable(_keyCountByLeaf).AsSpan(GetLeafIndex(shard, 0), MerkleTree.LeafCount))
+            count += keys;
+        return count;
+    }
+
+    /// <inheritdoc/>
     public ulong GetLeafHash(int shard, int leaf) => EnsureUsable(_trees)[shard][leaf];
 
     /// <inheritdoc/>

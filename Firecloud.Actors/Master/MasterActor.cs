@@ -129,6 +129,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             case RangePage page:
                 _changes.OnPage(page);
                 break;
+            case IngestAck ack:
+                _changes.OnIngestAck(ack);
+                break;
             case ConfigurationRequest:
                 // Every client may read the configuration, because it must connect before it can receive a refusal.
                 var rights = Caller.Identify(_node, Context.System, Sender, frame)?.Rights ?? ClientRights.Unrestricted;

@@ -29,6 +29,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
         MinMoveDurationMs = node.Settings.Proposer.TombstonePurgeDelayMs,
     };
     private readonly RemoteActors _masters = new(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Master}");
+    private readonly RemoteActors _replicas = new(system, system.Name, $"user/{ActorNames.Node}/{ActorNames.Replica}");
     private NodeContext _node = node;
     private MemberSet _healthyMembers;
     private CellView? _cells;
@@ -92,10 +93,17 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
         SendPending();
     }
 
-    /// <summary>Handles a page of keys that a member returned for re-replication.</summary>
+    /// <summary>Handles a page that a member returned for re-replication.</summary>
     public void OnPage(RangePage page)
     {
         _reconfigurator.OnPage(page);
+        SendPending();
+    }
+
+    /// <summary>Handles an acknowledgement from a replica of the cell to which shards are moving.</summary>
+    public void OnIngestAck(IngestAck ack)
+    {
+        _reconfigurator.OnIngestAck(ack);
         SendPending();
     }
 
@@ -217,6 +225,16 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self, A
             foreach (var (member, request) in reReplication.PageRequests)
                 _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Encode(request), self);
             reReplication.PageRequests.Clear();
+        }
+        if (_reconfigurator.ReReplication?.Ingests is { } ingests)
+        {
+            foreach (var (members, ingest) in ingests.Outbox)
+            {
+                var frame = _node.EncodeWithoutClusterId(ingest);
+                foreach (var member in members)
+                    _replicas.Get(member.Host, member.Port).Tell(frame, self);
+            }
+            ingests.Outbox.Clear();
         }
         if (_reconfigurator.TakeBroadcast() is { } chosen)
             Broadcast(chosen);

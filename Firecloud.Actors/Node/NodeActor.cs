@@ -95,7 +95,7 @@ internal sealed class NodeActor : UntypedActor
                 .Create(() => new ReplicaActor(_node, _openStore))
                 .WithDispatcher(FrameFastPath.InlineDispatcherId)
                 .WithMailbox(replicaMailbox),
-            "replica"
+            ActorNames.Replica
         );
         var coordinator = Context.ActorOf(
             Props.Create(() => new CoordinatorActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
@@ -144,7 +144,7 @@ internal sealed class NodeActor : UntypedActor
                 ? new Peer(replica, coordinator, ActorRefs.Nobody, master, watch) { Ranges = ranges, PubSub = pubSub }
             : member == Firecloud.Protocol.Model.Member.Vacant ? Peer.Vacant
             : new Peer(
-                ResolveFastPath(member, "replica"),
+                ResolveFastPath(member, ActorNames.Replica),
                 ResolveFastPath(member, "coordinator"),
                 ResolveRemote(member, "links"),
                 ResolveRemote(member, ActorNames.Master),

@@ -7,12 +7,14 @@ using System.Diagnostics;
 using System.Runtime.ExceptionServices;
 using Akka.Actor;
 using Akka.Event;
+using Firecloud.Actors.Access;
 using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
+using Firecloud.Transport;
 using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
@@ -36,6 +38,11 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private readonly IActorRef _parent = Context.Parent;
     private readonly SlowSyncDetector _slowSyncs = new();
     private readonly IReadOnlyList<string> _movedAsideDirectories;
+    private readonly RemoteActors _masters = new(
+        Context.System,
+        Context.System.Name,
+        $"user/{ActorNames.Node}/{ActorNames.Master}"
+    );
     private NodeContext _node;
     private AdaptiveTicker _ticker = null!;
     private long _lastDiskCheckMs;
@@ -199,10 +206,19 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     private void OnFrame(Frame frame)
     {
-        if (!_node.TryDecode(frame, out var message) || !_replica.TryHandle(message))
+        if (!_node.TryDecode(frame, out var message) || !(_replica.TryHandle(message) || TryIngest(message, frame)))
             _node.Counters.CountBadFrame();
         else if (message is ReplicaRequest)
             _node.Counters.ReplicaRequestsHandled++;
+    }
+
+    private bool TryIngest(object message, Frame frame)
+    {
+        if (message is not Ingest ingest || Caller.Identify(_node, Context.System, Sender, frame) is not { IsMember: true })
+            return false;
+        var address = Sender.Path.Address;
+        _replica.OnIngest(ingest, new(address.Host!, address.Port!.Value));
+        return true;
     }
 
     private void CheckDiskSpace()
@@ -273,6 +289,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         if (_replica.Recovery is { } recovery)
             ReportRecoveryProgress(recovery);
         _node.Counters.StreamProgress = _replica.Stream?.Progress ?? double.NaN;
+        _node.Counters.RecordsToErase = _replica.RecordsToErase;
         // Tick frequently only while the replica is recovering or repairing data. All other periodic work can run at the idle
         // interval.
         _ticker.IsBusy = !_replica.CanVote || _replica.AntiEntropy.MissingRecords > 0 || _replica.HasBackgroundWork;
@@ -395,6 +412,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     {
         if (outgoing.To == ReplicaReceiver.Host)
             return RouteNotification(outgoing.Message);
+        if (outgoing.Message is IngestReply reply)
+            return (_masters.Get(reply.To.Host, reply.To.Port), _node.EncodeWithoutClusterId(reply.Ack));
         var peer = _node.Peers[outgoing.Member];
         var recipient = outgoing.To switch
         {

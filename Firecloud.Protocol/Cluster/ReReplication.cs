@@ -1,49 +1,56 @@
-// Copies every value that was chosen in an earlier epoch to a quorum of the current epoch (see reconfiguration in
-// docs/internals/protocol.md). Paged quorum reads list all keys in byte order, including the reserved ones. If no quorum has
-// accepted the newest version of a key, the key is read from its owner. That read is sufficient, because an owner completes a get
-// only after a quorum of the current epoch has accepted the newest version.
+// Copies every chosen value to a quorum of the members that now serve it, after a membership change (see reconfiguration in
+// docs/internals/protocol.md) or a seal (see docs/internals/cells.md). One stream in the current epoch covers both.
 //
-// Pages and responses may be delayed, duplicated or lost, so OnTick retries requests. Pages from another epoch are ignored,
-// because a member that has not installed the current epoch may still accept writes of the previous one.
+// A decided record needs no work unless its shard is sealed, in which case the target ingests it. Every other key is read from
+// its owner. That read is sufficient, because an owner completes a get only after a quorum of its cell and epoch has accepted the
+// newest version.
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Ranges;
-using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Streaming;
 
 namespace Firecloud.Protocol.Cluster;
 
-/// <summary>Copies every key to a quorum of the new configuration after a membership change.</summary>
-/// <param name="configuration">The new configuration, in which a quorum must store every key.</param>
-/// <param name="self">The index of the local member.</param>
-/// <param name="random">
-/// The source of the first nonce. Only the nonce ties a page to its interval, so a late page of an earlier re-replication must
-/// never match.
-/// </param>
-/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
-internal sealed class ReReplication(Configuration configuration, int self, Random random, Rules? rules = null)
+/// <summary>Copies every key to a quorum of the current epoch, or of the cell to which its shard is moving.</summary>
+internal sealed class ReReplication
 {
     private const int MaxConcurrentGets = 128;
     private const int GetTimeoutMs = 5000;
-    private const int RetryIntervalMs = 500;
-    private const int MaxRetryIntervalMs = 4000;
 
-    // The members together may store more keys than any one of them reports, so the estimate alone must not signal completion.
-    private const double MaxEstimatedProgress = 0.99;
-
+    private readonly Placement _placement;
+    private readonly Rules _rules;
+    private readonly RecordStream _stream;
     private readonly Queue<Key> _keysToRead = new();
-    private KeyInterval? _remaining = KeyInterval.All;
-    private RangeRound? _round;
-    private MemberSet _activeMembers;
-    private ulong _nonce = (ulong)random.NextInt64();
-    private long _listedKeys;
     private int _getsInFlight;
-    private long _nowMs;
+
+    /// <param name="record">The cell's configuration record.</param>
+    /// <param name="self">The index of the local member.</param>
+    /// <param name="limits">The limits of the stream.</param>
+    /// <param name="random">The source of nonces.</param>
+    /// <param name="rules">The protocol rules.</param>
+    public ReReplication(ConfigurationRecord record, int self, StreamLimits limits, Random random, Rules rules)
+    {
+        var configuration = record.Configuration;
+        (_placement, _rules) = (configuration.Placement, rules);
+        _stream = new RecordStream(configuration, self, PageReader.Reconfigurator, limits, random, rules)
+        {
+            SkippedShards = ShardSet.Of([.. Enumerable.Range(0, configuration.Shards).Where(shard => !IsCopied(shard))]),
+        };
+        var (own, map) = _placement;
+        var move = map.Shards.FirstOrDefault(shard => shard.Source?.Cell == own);
+        // After a loss of state, a decided record may differ from the one that was ingested before.
+        if (move is not null && !_placement.IsSuspended && !map.FindCell(own)!.HasLostStateSince(move.Epoch))
+            Ingests = new IngestSender(map, move, random, rules);
+
+        bool IsCopied(int shard) => record.Unsettled.Count > 0 ? configuration.Placement.Stores(shard) : IsSealed(shard);
+    }
 
     /// <summary>Gets the page requests that the caller must send to the members' replicas.</summary>
-    public List<(int Member, RangePageRequest Request)> PageRequests { get; } = [];
+    public List<(int Member, RangePageRequest Request)> PageRequests => _stream.Requests;
+
+    /// <summary>Gets the sender whose outbox the caller must empty, or null if no records can be ingested.</summary>
+    public IngestSender? Ingests { get; }
 
     /// <summary>Gets the read requests that the caller must submit to the local gateway.</summary>
     public List<PendingRequest> Gets { get; } = [];
@@ -51,87 +58,62 @@ internal sealed class ReReplication(Configuration configuration, int self, Rando
     /// <summary>Gets a callback that runs when the completion of a get has added further <see cref="Gets"/>.</summary>
     public Action<ReReplication>? GetsAdded { get; init; }
 
-    /// <summary>Gets a value indicating whether every key has been replicated to a quorum of the current epoch.</summary>
-    public bool IsDone => _remaining is null && _keysToRead.Count == 0 && _getsInFlight == 0;
+    /// <summary>Gets a value indicating whether every key has been replicated.</summary>
+    public bool IsDone => _stream.IsDone && _keysToRead.Count == 0 && _getsInFlight == 0 && Ingests is not { IsDone: false };
 
-    /// <summary>Gets the estimated fraction of the keys that have been listed, from 0 to 1. It never decreases.</summary>
-    public double Progress { get; private set; }
+    /// <inheritdoc cref="RecordStream.Progress"/>
+    public double Progress => _stream.Progress;
 
-    /// <summary>Updates which members are asked for pages, and repeats the page requests that are overdue.</summary>
+    /// <summary>Updates which members are asked for pages, and repeats the requests that are overdue.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     /// <param name="activeMembers">The reachable voting members.</param>
     public void OnTick(long nowMs, MemberSet activeMembers)
     {
-        _activeMembers = activeMembers & configuration.Votes.AllMembers;
-        Advance(nowMs);
+        _stream.OnTick(nowMs, activeMembers);
+        Ingests?.OnTick(nowMs);
+        Advance();
     }
 
-    /// <summary>Handles a page from a replica.</summary>
-    public void OnPage(RangePage page, long nowMs)
+    public void OnPage(RangePage page)
     {
-        if (_round is null || page.Nonce != _round.Request.Nonce)
-            return;
-        _round.Add(page);
-        Advance(nowMs);
+        _stream.OnPage(page);
+        Advance();
     }
 
-    private void Advance(long nowMs)
+    public void OnIngestAck(IngestAck ack)
     {
-        _nowMs = nowMs;
-        // Wait for all active members, not just a quorum. More responses can prove more keys replicated, which saves their gets.
-        if (_round is { HasQuorum: true } && (_activeMembers - _round.Responded).IsEmpty)
-            CompleteRound(_round);
+        Ingests?.OnAck(ack);
+        Advance();
+    }
+
+    private bool IsSealed(int shard) => _placement.GetRole(shard) == ShardRole.Exporting;
+
+    private void Advance()
+    {
+        while (_keysToRead.Count < MaxConcurrentGets && Ingests is not { HasCapacity: false } && _stream.TryTake(out var run))
+            Copy(run);
         while (_getsInFlight < MaxConcurrentGets && _keysToRead.TryDequeue(out var key))
         {
             _getsInFlight++;
             Gets.Add(new ReReplicationGet(this, key));
         }
-        if (_remaining is not null && _keysToRead.Count < MaxConcurrentGets)
-            RequestPages(_round ??= CreateRound(_remaining));
     }
 
-    private RangeRound CreateRound(KeyInterval interval)
+    private void Copy(StreamRun run)
     {
-        var request = new RangePageRequest(
-            self,
-            ++_nonce,
-            interval,
-            IsReverse: false,
-            RangePageServer.MaxEntries,
-            RangePageContent.Keys
-        )
+        var (locations, ingested) = (_placement.Map.Shards, new List<IngestedRecord>());
+        foreach (var (key, record, isDecided) in run.Records)
         {
-            Reader = PageReader.Reconfigurator,
-        };
-        return new RangeRound(request, configuration, rules ?? Rules.Protocol) { StartedMs = _nowMs, RetryAtMs = _nowMs };
-    }
-
-    // A retry keeps the nonce, because a slow member's page could otherwise always arrive too late.
-    private void RequestPages(RangeRound round)
-    {
-        if (_nowMs >= round.RetryAtMs)
-        {
-            round.Selected = [];
-            round.RetryAtMs = _nowMs + Math.Min(RetryIntervalMs + _nowMs - round.StartedMs, MaxRetryIntervalMs);
+            var shard = key.Shard(locations.Count);
+            // An undecided tombstone needs a get, because another member may still have the old value.
+            if (isDecided && (record.IsTombstone || !IsSealed(shard)))
+                continue;
+            if (Ingests?.Covers(locations[shard]) == true && _rules.Moves.CanIngest(record, isDecided))
+                ingested.Add(new IngestedRecord(key, record));
+            else
+                _keysToRead.Enqueue(key);
         }
-        foreach (var member in _activeMembers - round.Selected - round.Counted)
-            PageRequests.Add((member, round.Request));
-        round.Selected = _activeMembers;
-    }
-
-    private void CompleteRound(RangeRound round)
-    {
-        var (keys, last) = round.Merge();
-        foreach (var key in keys)
-        {
-            if (!key.IsDecided) // This includes deleted keys, because another member may still have the old value.
-                _keysToRead.Enqueue(key.Key);
-        }
-        _round = null;
-        _remaining = last is { } end ? round.Request.Interval.After(end.Span, isReverse: false) : null;
-        _listedKeys += keys.Count;
-        var estimate = (double)_listedKeys / Math.Max(1, round.GetStatistics().Keys);
-        Progress = _remaining is null ? 1 : Math.Clamp(estimate, Progress, MaxEstimatedProgress);
+        Ingests?.Send(ingested);
     }
 
     private void OnGetCompleted(Key key, in OperationResult result)
@@ -141,8 +123,8 @@ internal sealed class ReReplication(Configuration configuration, int self, Rando
             _keysToRead.Enqueue(key);
         else if (_getsInFlight == MaxConcurrentGets / 2)
         {
-            // A move reads every key, so waiting for the next tick would limit its rate. A failed get waits for the tick.
-            Advance(_nowMs);
+            // Waiting for the next tick would limit the rate. Only a failed get waits for it.
+            Advance();
             GetsAdded?.Invoke(this);
         }
     }

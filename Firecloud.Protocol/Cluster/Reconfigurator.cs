@@ -6,14 +6,15 @@
 // that two concurrent reconfigurators are safe. The write uses a ballot of the current epoch. A successful write proves that a
 // quorum has installed that epoch, so nothing can be chosen in an earlier epoch any more.
 //
-// The reconfigurator also finishes the moves of shards to other cells (see docs/internals/cells.md). A re-replication reads every
-// key of a sealed shard with a get, which the target cell serves, so the same procedure copies the shard.
+// The reconfigurator also finishes the moves of shards to other cells (see docs/internals/cells.md). A re-replication copies
+// their records.
 //
 // A configuration record is published only after a get or a successful compare-and-set has shown that it is committed.
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Cluster;
@@ -29,6 +30,9 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
 
     // The polling interval when no membership change is known to be in progress.
     private const int IdlePollIntervalMs = 10_000;
+
+    // The pacer cannot tell polls from the requests of clients, so frequent polls would slow down a re-replication.
+    private const int CopyingPollIntervalMs = 500;
 
     private const int BroadcastIntervalMs = 1_000;
 
@@ -70,6 +74,9 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     /// </summary>
     public int MinMoveDurationMs { get; init; }
 
+    /// <summary>Gets the limits of the stream of a re-replication.</summary>
+    public StreamLimits StreamLimits { get; init; } = new();
+
     /// <summary>Gets the newest committed record that the node knows, which its replica may not have installed yet.</summary>
     public ConfigurationRecord LatestRecord => PendingUpdate ?? _record;
 
@@ -85,6 +92,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
         var hasNewTarget = !GetTargetIncarnations(installed).SequenceEqual(GetTargetIncarnations(_record));
         if (installed.Configuration.Epoch != _record.Configuration.Epoch || !installed.HasUnfinishedWork || hasNewTarget)
             _reReplication = null;
+        _reReplication?.Ingests?.OnMapChanged(installed.Configuration.Placement.Map);
         _record = installed;
         _lastPollMs = long.MinValue / 2;
         if (PendingUpdate is not null && !PendingUpdate.IsNewerThan(installed))
@@ -104,7 +112,11 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
             _reReplication.OnTick(nowMs, activeMembers);
             CollectRequests(_reReplication);
         }
-        if (!_isRequestInFlight && nowMs - _lastPollMs >= (_record.HasUnfinishedWork ? PollIntervalMs : IdlePollIntervalMs))
+        var intervalMs =
+            !_record.HasUnfinishedWork ? IdlePollIntervalMs
+            : _reReplication is { IsDone: false } ? CopyingPollIntervalMs
+            : PollIntervalMs;
+        if (!_isRequestInFlight && nowMs - _lastPollMs >= intervalMs)
             PollConfiguration();
     }
 
@@ -128,7 +140,16 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
     {
         if (_reReplication is null)
             return;
-        _reReplication.OnPage(page, _nowMs);
+        _reReplication.OnPage(page);
+        CollectRequests(_reReplication);
+    }
+
+    /// <summary>Passes an acknowledgement from the target of a move to the running re-replication.</summary>
+    public void OnIngestAck(IngestAck ack)
+    {
+        if (_reReplication is null)
+            return;
+        _reReplication.OnIngestAck(ack);
         CollectRequests(_reReplication);
     }
 
@@ -212,11 +233,14 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
             step.Record is null && newest.Configuration.Placement is { IsExporting: true, IsSuspended: false } cell ? cell : null;
         if ((step.RequiresReReplication || exporting is not null) && _reReplication is null)
         {
-            _reReplication = new ReReplication(newest.Configuration, self, random, _rules) { GetsAdded = CollectRequests };
+            _reReplication = new ReReplication(newest, self, StreamLimits, random, _rules) { GetsAdded = CollectRequests };
             _reReplicationStartedMs = _nowMs;
             _reReplication.OnTick(_nowMs, _activeMembers);
             CollectRequests(_reReplication);
         }
+        // Sealed records are not rewritten in this cell, so the unsettled votes must also wait for the release.
+        if (exporting is not null && _nowMs - _reReplicationStartedMs < MinMoveDurationMs)
+            return;
         var next =
             step.RequiresReReplication && _reReplication!.IsDone
                 ? newest with
@@ -225,8 +249,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rando
                     Revision = newest.Revision + 1,
                 }
                 : step.Record;
-        var isOldEnough = _nowMs - _reReplicationStartedMs >= MinMoveDurationMs;
-        if (exporting is not null && isOldEnough && _reReplication!.IsDone)
+        if (exporting is not null && _reReplication!.IsDone)
             next = MapChange.Apply(next ?? newest, exporting.Map.Release(exporting.Cell), _rules);
         if (next is null)
             return;

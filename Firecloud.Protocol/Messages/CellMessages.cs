@@ -66,3 +66,21 @@ internal sealed record MapUpdate(Placement Sender, bool IsResponse)
     /// </summary>
     public ulong Nonce { get; init; }
 }
+
+/// <summary>Sends decided values of sealed shards to a replica of the cell that imports them.</summary>
+/// <param name="ClusterId">The cluster ID in the sender's map.</param>
+/// <param name="MoveEpoch">The epoch in which the source sealed the shards.</param>
+/// <param name="Nonce">The ID of the message, which the acknowledgement echoes.</param>
+/// <param name="Records">The records in key order, with the versions that they have in the source.</param>
+internal sealed record Ingest(ulong ClusterId, uint MoveEpoch, ulong Nonce, IReadOnlyList<IngestedRecord> Records);
+
+/// <summary>A key and its record in an <see cref="Ingest"/>.</summary>
+internal readonly record struct IngestedRecord(Key Key, Record Record);
+
+/// <summary>Confirms that a replica has synced a record for every key of an <see cref="Ingest"/>.</summary>
+/// <param name="From">The index of the responding member in its own cell.</param>
+/// <param name="Epoch">The epoch of the responder's configuration.</param>
+/// <param name="Nonce">The nonce of the Ingest.</param>
+/// <param name="Votes">The votes in that epoch, because those in the source's map may be outdated.</param>
+/// <param name="CrashVector">The responder's crash vector.</param>
+internal sealed record IngestAck(int From, uint Epoch, ulong Nonce, Votes Votes, CrashVector CrashVector);

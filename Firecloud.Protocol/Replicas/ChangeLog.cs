@@ -72,9 +72,10 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits)
             ? cell.GetArrivalEpoch(key.Shard(cell.Map.Shards.Count))
             : 0;
         var isLockFromOtherCell = record.Lock?.Version.Ballot.Epoch < arrivalEpoch;
-        // A failed condition on an expired value stores a tombstone with the version of that value.
-        var removesValue = before.HasValue && record.Value is null;
-        var isCopyFromOtherCell = record.Modified.Ballot.Epoch < arrivalEpoch && !before.IsLocked && !removesValue;
+        // A failed condition on an expired value stores a tombstone with the version of that value. A pull can return an
+        // incomplete write of the source that is newer than the ingested value.
+        var replacesValue = before.HasValue && (record.Value is null || record.Modified != before.Modified);
+        var isCopyFromOtherCell = record.Modified.Ballot.Epoch < arrivalEpoch && !before.IsLocked && !replacesValue;
         if (!isLockFromOtherCell && (isCopyFromOtherCell || KeepsState(record, before)))
             return;
         _changes.Add(new Change(key, record.Version));

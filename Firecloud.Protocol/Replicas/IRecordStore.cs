@@ -34,6 +34,9 @@ internal interface IRecordStore
     /// <summary>Gets the totals over the keys of users. The cost must not depend on the number of keys.</summary>
     KeyTotals Totals { get; }
 
+    /// <summary>Returns the number of stored keys of a shard, including tombstones, without reading any record.</summary>
+    long GetCount(int shard);
+
     /// <summary>Returns the record of a key, or <see cref="StoredRecord.None"/> if the key has no record.</summary>
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to look up.</param>

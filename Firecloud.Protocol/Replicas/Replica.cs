@@ -18,10 +18,6 @@ namespace Firecloud.Protocol.Replicas;
 /// <summary>The replica of one member, which stores records and votes in quorums.</summary>
 internal sealed class Replica
 {
-    // Erasing a record can cost a disk seek, which delays requests. Large batches are used only while the replica cannot vote.
-    private const int ErasedKeysPerTick = 32;
-    private const int ErasedKeysPerTickWithoutVote = 1024;
-
     // Bulk work waits for a slow disk after this many steps, which bounds the memory for unsynced changes.
     private const int MaxBulkStepsPerSync = 4;
 
@@ -43,6 +39,7 @@ internal sealed class Replica
     private RangePageQueue _pageQueue = null!;
     private ReplicaOutbox _immediate = null!; // The messages that do not depend on unsynced state.
     private ReplicaOutbox _afterSync = null!; // The messages that must wait for the next sync.
+    private IngestQueue _ingests = null!;
     private ShardEraser? _eraser; // Null if the cluster has one cell or the store is incomplete.
 
     private ReplicaView _view = ReplicaView.None;
@@ -110,7 +107,7 @@ internal sealed class Replica
     public uint Epoch => _configuration.Epoch;
 
     /// <summary>Gets a value indicating whether bulk work is in progress, which needs frequent ticks.</summary>
-    public bool HasBackgroundWork => Stream is not null || FindBulkTask(out _) is not null || _eraser is { IsDone: false };
+    public bool HasBackgroundWork => Stream is not null || FindBulkTask(out _) is not null;
 
     /// <summary>Gets a value indicating whether <see cref="Flush"/> can run a step of bulk work now.</summary>
     public bool HasDueBulkStep =>
@@ -121,6 +118,9 @@ internal sealed class Replica
 
     /// <summary>Gets the stream of the running recovery or repair pass, or null.</summary>
     public RecordStream? Stream => Recovery?.Stream ?? _antiEntropy.Pass?.Stream;
+
+    /// <inheritdoc cref="ShardEraser.RecordsToErase"/>
+    public long RecordsToErase => _eraser is { HasWork: true } ? _eraser.RecordsToErase : 0;
 
     /// <summary>Gets the recovery in progress, or null if the replica is not recovering.</summary>
     public Recovery? Recovery { get; private set; }
@@ -140,7 +140,7 @@ internal sealed class Replica
     private Member SlotOccupant => _self < _configuration.Members.Count ? _configuration.Members[_self] : Member.Vacant;
 
     // No response waits for bulk changes, but they may not fit into memory.
-    private bool HasUnsyncedBulkChanges => (_hasRunBulkStep || _eraser is not null) && _store.IsDirty;
+    private bool HasUnsyncedBulkChanges => _hasRunBulkStep && _store.IsDirty;
 
     /// <summary>Handles a batch of operations from the local coordinator or from another member's coordinator.</summary>
     public void OnRequest(ReplicaRequest request)
@@ -226,6 +226,9 @@ internal sealed class Replica
     /// <summary>Handles a change log poll from a node that has watchers. The node can be the local node.</summary>
     public void OnChangesRequest(ChangesRequest request) => _changeLog.OnRequest(request);
 
+    /// <inheritdoc cref="IngestQueue.Add"/>
+    public void OnIngest(Ingest ingest, Member sender) => _ingests.Add(ingest, sender);
+
     /// <summary>Queues any member's request for a page of a range. Each <see cref="Flush"/> serves one request.</summary>
     public void OnRangePageRequest(RangePageRequest request) =>
         (request.Reader == PageReader.Client ? _pageQueue : _bulkPageQueue).Add(request);
@@ -309,7 +312,6 @@ internal sealed class Replica
         _nowMs = nowMs;
         _changeLog.OnTick(nowMs);
         Recovery?.OnTick(nowMs);
-        Erase();
         if (CanVote)
         {
             _antiEntropy.OnTick(nowMs);
@@ -409,6 +411,7 @@ internal sealed class Replica
         (_pageQueue, _bulkPageQueue) = (new RangePageQueue(ServeRangePage), new RangePageQueue(ServeRangePage));
         _immediate = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
         _afterSync = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
+        _ingests = new IngestQueue(_store, configuration, _self, _afterSync, _rules);
         StartErasing();
     }
 
@@ -417,21 +420,7 @@ internal sealed class Replica
     {
         var cell = _configuration.Placement;
         _eraser = _store.Identity.IsComplete && cell.HasOtherCells ? new(_store, cell, _rules) : null;
-        _eraser?.Run(maxKeys: 1);
-    }
-
-    private void Erase()
-    {
-        if (_eraser is not { IsDone: false, BlocksVoting: var wasBlocked })
-        {
-            _eraser = null;
-            return;
-        }
-        _eraser.Run(wasBlocked ? ErasedKeysPerTickWithoutVote : ErasedKeysPerTick);
-        if (!wasBlocked || !CanVote)
-            return;
-        SendPromisesToCoordinator();
-        SetView(_view, _nowMs);
+        _hasRunBulkStep |= _eraser is not null; // The eraser may have raised purge watermarks.
     }
 
     private void StartRecovery()
@@ -447,7 +436,14 @@ internal sealed class Replica
     private IBulkTask? FindBulkTask(out int index)
     {
         var canStore = !DiskSpace.IsFull;
-        ReadOnlySpan<IBulkTask?> tasks = [_bulkPageQueue, canStore ? Recovery : null, canStore ? _antiEntropy : null];
+        ReadOnlySpan<IBulkTask?> tasks =
+        [
+            _bulkPageQueue,
+            canStore ? Recovery : null,
+            canStore ? _antiEntropy : null,
+            _ingests.HasWork && canStore && CanVote ? _ingests : null,
+            DiskSpace.IsExhausted ? null : _eraser,
+        ];
         for (index = _nextBulkTask % tasks.Length; index < 2 * tasks.Length; index++)
         {
             if (tasks[index % tasks.Length] is { HasWork: true } task)
@@ -459,10 +455,16 @@ internal sealed class Replica
     private void RunBulkStep()
     {
         var task = FindBulkTask(out var index)!;
+        var couldVote = CanVote;
         using (Pacer.Measure())
             task.Step();
         (_nextBulkTask, _hasRunBulkStep) = (index + 1, true);
         _bulkStepsDuringSync += _isSyncing ? 1 : 0;
+        if (!couldVote && CanVote)
+        {
+            SendPromisesToCoordinator();
+            SetView(_view, _nowMs);
+        }
         CollectOutput();
     }
 

@@ -78,6 +78,9 @@ internal enum ReplicaReceiver : byte
 
     /// <summary>The component that runs a member's re-replication.</summary>
     Reconfigurator,
+
+    /// <summary>The re-replication of another cell. The message is an <see cref="IngestReply"/>, which has the address.</summary>
+    OtherCell,
 }
 
 /// <summary>A message from a replica, together with its destination.</summary>

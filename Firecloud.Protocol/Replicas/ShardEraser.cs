@@ -8,58 +8,76 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>Erases the obsolete records of one epoch in small steps, so that the replica keeps serving requests.</summary>
-/// <param name="store">The replica's record store, which must be complete.</param>
-/// <param name="placement">The roles of the cell in the epoch.</param>
-/// <param name="rules">The protocol rules.</param>
-internal sealed class ShardEraser(IRecordStore store, Placement placement, Rules rules)
+/// <summary>
+/// Erases the obsolete records of one epoch. One pass in key order covers the shards that have arrived, and a second pass covers
+/// those that have departed. Empty shards need no pass.
+/// </summary>
+internal sealed class ShardEraser : IBulkTask
 {
-    private const int KeysPerPage = 256;
+    private const int MaxExaminedPerStep = 1024;
+    private const int MaxErasedPerStep = 256;
+    private const int MaxBytesPerStep = 1 << 20;
 
-    private readonly Queue<int> _arrived = new(
-        Enumerable
-            .Range(0, placement.Map.Shards.Count)
-            .Where(shard => store.GetPurgeWatermark(shard).Ballot.Epoch < placement.GetArrivalEpoch(shard))
-    );
-    private readonly Queue<int> _departed = new(Enumerable.Range(0, placement.Map.Shards.Count).Where(s => !placement.Stores(s)));
-    private int _leaf;
-    private Key? _lastKey;
+    private readonly IRecordStore _store;
+    private readonly Placement _placement;
+    private readonly Rules _rules;
+    private readonly HashSet<int> _arrived;
+    private readonly HashSet<int> _departed;
+    private KeyInterval _remaining = KeyInterval.All;
+
+    /// <param name="store">The replica's record store, which must be complete.</param>
+    /// <param name="placement">The roles of the cell in the epoch.</param>
+    /// <param name="rules">The protocol rules.</param>
+    public ShardEraser(IRecordStore store, Placement placement, Rules rules)
+    {
+        (_store, _placement, _rules) = (store, placement, rules);
+        int[] shards = [.. Enumerable.Range(0, placement.Map.Shards.Count)];
+        _arrived = [.. shards.Where(shard => store.GetPurgeWatermark(shard).Ballot.Epoch < placement.GetArrivalEpoch(shard))];
+        _departed = [.. shards.Where(shard => !placement.Stores(shard) && store.GetCount(shard) > 0)];
+        if (AreEmpty(_arrived))
+            FinishPass(_arrived);
+    }
 
     /// <summary>Gets a value indicating whether a stored shard may still contain records from before its arrival.</summary>
     public bool BlocksVoting => _arrived.Count > 0;
 
-    public bool IsDone => _arrived.Count == 0 && _departed.Count == 0;
+    public bool HasWork => BlocksVoting || _departed.Count > 0;
 
-    /// <summary>Erases the next batch of obsolete records.</summary>
-    /// <param name="maxKeys">The approximate maximum number of records to examine.</param>
-    public void Run(int maxKeys)
+    /// <summary>Gets the number of records in the shards whose pass has not finished.</summary>
+    public long RecordsToErase => _arrived.Sum(_store.GetCount) + _departed.Sum(_store.GetCount);
+
+    public void Step()
     {
-        while (maxKeys > 0 && !IsDone)
+        var shards = BlocksVoting ? _arrived : _departed;
+        var obsolete = new List<(int Shard, Key Key, RecordMetadata Metadata)>();
+        var (bytes, last) = (0L, default(Key?));
+        foreach (var (key, stored) in _store.GetRange(_remaining, isReverse: false, MaxExaminedPerStep))
         {
-            var queue = BlocksVoting ? _arrived : _departed;
-            var shard = queue.Peek();
-            maxKeys -= ErasePage(shard);
-            if (_leaf < MerkleTree.LeafCount)
-                continue;
-            if (BlocksVoting)
-                store.RaisePurgeWatermark(shard, rules.Moves.GetArrivalWatermark(placement.GetArrivalEpoch(shard)));
-            queue.Dequeue();
-            _leaf = 0;
+            var shard = key.Shard(_placement.Map.Shards.Count);
+            if (shards.Contains(shard) && IsObsolete(shard, stored.Record))
+                obsolete.Add((shard, key, RecordMetadata.From(key, stored)));
+            (bytes, last) = (bytes + stored.Record.SizeInBytes, key);
+            if (obsolete.Count == MaxErasedPerStep || bytes >= MaxBytesPerStep)
+                break;
         }
+        foreach (var (shard, key, metadata) in obsolete)
+            _store.ReplaceUncached(shard, key, metadata, StoredRecord.None);
+        if (last is { } end && !AreEmpty(shards))
+            _remaining = _remaining.After(end.Span, isReverse: false)!;
+        else
+            FinishPass(shards);
     }
 
-    private int ErasePage(int shard)
+    private bool IsObsolete(int shard, Record record) =>
+        !BlocksVoting || _rules.Moves.IsFromEarlierMove(record.Version, _placement.GetArrivalEpoch(shard));
+
+    private bool AreEmpty(HashSet<int> shards) => shards.All(shard => _store.GetCount(shard) == 0);
+
+    private void FinishPass(HashSet<int> shards)
     {
-        var keys = store.GetLeafHash(shard, _leaf) == 0 ? [] : store.GetKeys(shard, _leaf, _lastKey, KeysPerPage);
-        foreach (var key in keys)
-        {
-            if (
-                !BlocksVoting
-                || rules.Moves.IsFromEarlierMove(store.GetMetadata(shard, key).Version, placement.GetArrivalEpoch(shard))
-            )
-                store.ReplaceUncached(shard, key, store.GetMetadata(shard, key), StoredRecord.None);
-        }
-        (_leaf, _lastKey) = keys.Count < KeysPerPage ? (_leaf + 1, default(Key?)) : (_leaf, keys[^1]);
-        return keys.Count;
+        foreach (var shard in _arrived)
+            _store.RaisePurgeWatermark(shard, _rules.Moves.GetArrivalWatermark(_placement.GetArrivalEpoch(shard)));
+        shards.Clear();
+        _remaining = KeyInterval.All;
     }
 }

@@ -64,8 +64,8 @@ internal class MoveRules
     public virtual RecordVersion GetArrivalWatermark(uint arrivalEpoch) => new(new Ballot(arrivalEpoch, 0, 0, 0), 0);
 
     /// <summary>
-    /// Returns true if a replica's page must make the reader fetch a key with a get, because another cell serves the key. This
-    /// get also copies the key. Mutation tests cover this rule with the mutant SealedRecordIsDecided.
+    /// Returns true if a replica's page must make the reader fetch a key with a get, because another cell serves the key.
+    /// Mutation tests cover this rule with the mutant SealedRecordIsDecided.
     /// </summary>
     public virtual bool IsUndecidedInPage(ShardRole role, Record record) =>
         role is ShardRole.Exporting or ShardRole.Absent && !record.IsTombstone;

@@ -3,7 +3,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Encodes and decodes the cluster map, the commands that change it, and the result of a pull.</summary>
+/// <summary>Encodes and decodes the cluster map, the commands that change it, and the records of a move.</summary>
 internal static class CellCodec
 {
     public static void Write(ByteWriter writer, Placement placement)
@@ -131,6 +131,50 @@ internal static class CellCodec
             shards[i] = reader.ReadInt32();
         return request with { Members = members, Shards = shards };
     }
+
+    public static void Write(ByteWriter writer, Ingest ingest)
+    {
+        writer.WriteFixed64(ingest.ClusterId);
+        writer.WriteVarint(ingest.MoveEpoch);
+        writer.WriteFixed64(ingest.Nonce);
+        writer.WriteInt32(ingest.Records.Count);
+        foreach (var (key, record) in ingest.Records)
+        {
+            writer.WriteKey(key);
+            ReplicaCodec.Write(writer, new StoredRecord(record, IsUnaccepted: false), ballotKnown: false);
+        }
+    }
+
+    public static Ingest ReadIngest(ref ByteReader reader)
+    {
+        var (clusterId, moveEpoch, nonce) = (reader.ReadFixed64(), reader.ReadEpoch(), reader.ReadFixed64());
+        var records = new IngestedRecord[reader.ReadCount(4)];
+        for (var i = 0; i < records.Length; i++)
+        {
+            records[i] = new IngestedRecord(reader.ReadKey(), ReplicaCodec.ReadRecord(ref reader, Ballot.None).Record);
+            if (records[i].Record.Value is null)
+                throw new MalformedBytesException("An ingested record has no value.");
+        }
+        return new Ingest(clusterId, moveEpoch, nonce, records);
+    }
+
+    public static void Write(ByteWriter writer, IngestAck ack)
+    {
+        writer.WriteMember(ack.From);
+        writer.WriteVarint(ack.Epoch);
+        writer.WriteFixed64(ack.Nonce);
+        ConfigurationCodec.WriteVotes(writer, ack.Votes);
+        ReplicaCodec.Write(writer, ack.CrashVector);
+    }
+
+    public static IngestAck ReadIngestAck(ref ByteReader reader) =>
+        new(
+            reader.ReadMember(),
+            reader.ReadEpoch(),
+            reader.ReadFixed64(),
+            ConfigurationCodec.ReadVotes(ref reader),
+            ReplicaCodec.ReadCrashVector(ref reader)
+        );
 
     /// <summary>Encodes the result of a pull, which the reply carries as its value.</summary>
     public static byte[] EncodePulled(Record record, RecordVersion purgeWatermark)

@@ -360,6 +360,14 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 WriteHeader(MessageKind.MapUpdate);
                 CellCodec.Write(writer, m);
                 break;
+            case Ingest m:
+                WriteHeader(MessageKind.Ingest);
+                CellCodec.Write(writer, m);
+                break;
+            case IngestAck m:
+                WriteHeader(MessageKind.IngestAck);
+                CellCodec.Write(writer, m);
+                break;
             case ConfigurationUpdate m:
                 WriteHeader(MessageKind.ConfigurationUpdate);
                 ConfigurationCodec.Write(writer, m.Record);
@@ -442,6 +450,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.SubscriptionReport => PublishCodec.ReadReport(ref reader),
             MessageKind.CellRequest => CellCodec.ReadRequest(ref reader),
             MessageKind.MapUpdate => CellCodec.ReadMapUpdate(ref reader),
+            MessageKind.Ingest => CellCodec.ReadIngest(ref reader),
+            MessageKind.IngestAck => CellCodec.ReadIngestAck(ref reader),
             MessageKind.ConfigurationUpdate => new ConfigurationUpdate(ConfigurationCodec.Read(ref reader)),
             MessageKind.ConfigurationUpdateRequest => new ConfigurationUpdateRequest(reader.ReadEpoch(), reader.ReadEpoch()),
             _ => throw new MalformedBytesException($"Message kind {(byte)kind} is not supported by this node."),

@@ -38,11 +38,7 @@ internal static class ConfigurationCodec
         WriteMembers(writer, record.Configuration);
         writer.WriteInt32(record.Unsettled.Count);
         foreach (var votes in record.Unsettled)
-        {
-            writer.WriteInt32(votes.Members);
-            for (var i = 0; i < votes.Members; i++)
-                writer.WriteInt32(votes[i]);
-        }
+            WriteVotes(writer, votes);
         var placement = record.Configuration.StoredPlacement;
         writer.WriteByte((byte)((record.Goal is null ? 0 : HasGoal) | (placement is null ? 0 : HasPlacement)));
         if (placement is not null)
@@ -64,12 +60,7 @@ internal static class ConfigurationCodec
             var configuration = ReadMembers(ref reader, shards, epoch);
             var unsettled = new Votes[reader.ReadCount(2)];
             for (var i = 0; i < unsettled.Length; i++)
-            {
-                var votes = new int[reader.ReadCount(1)];
-                for (var k = 0; k < votes.Length; k++)
-                    votes[k] = reader.ReadInt32();
-                unsettled[i] = new Votes(votes);
-            }
+                unsettled[i] = ReadVotes(ref reader);
             var flags = reader.ReadFlags(HasGoal | HasPlacement);
             if ((flags & HasPlacement) != 0)
                 configuration = configuration.WithPlacement(CellCodec.ReadPlacement(ref reader, shards));
@@ -79,6 +70,28 @@ internal static class ConfigurationCodec
                 Unsettled = unsettled,
                 Goal = (flags & HasGoal) != 0 ? ReadMembers(ref reader, shards, epoch) : null,
             };
+        }
+        catch (ArgumentException e)
+        {
+            throw Invalid(e);
+        }
+    }
+
+    public static void WriteVotes(ByteWriter writer, Votes votes)
+    {
+        writer.WriteInt32(votes.Members);
+        for (var i = 0; i < votes.Members; i++)
+            writer.WriteInt32(votes[i]);
+    }
+
+    public static Votes ReadVotes(ref ByteReader reader)
+    {
+        var votes = new int[reader.ReadCount(1)];
+        for (var i = 0; i < votes.Length; i++)
+            votes[i] = reader.ReadInt32();
+        try
+        {
+            return new Votes(votes);
         }
         catch (ArgumentException e)
         {

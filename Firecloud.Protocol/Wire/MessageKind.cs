@@ -200,4 +200,10 @@ internal enum MessageKind : byte
 
     /// <summary>One cell's part of a range. See <see cref="Messages.CellRangeResponse"/>.</summary>
     CellRangeResponse = 55,
+
+    /// <summary>Records of shards that are moving to the receiver's cell. See <see cref="Messages.Ingest"/>.</summary>
+    Ingest = 56,
+
+    /// <summary>The acknowledgement of ingested records. See <see cref="Messages.IngestAck"/>.</summary>
+    IngestAck = 57,
 }

@@ -135,13 +135,13 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         Install(Membership.Next(Membership.Configuration.Members, [1, 1, 1, 1]));
         SetReachable(0, 1, 2, 3);
         RespondToRead();
-        Assert.All(Replicas, replica => Assert.True(replica.ExpectMsg<RangePageRequest>().Reader == PageReader.Reconfigurator));
+        Assert.Equal(PageReader.Reconfigurator, Replicas[Master].ExpectMsg<RangePageRequest>().Reader);
 
         Advance(milliseconds: 499);
         ExpectNoMsgAt(Replicas);
 
         Advance(milliseconds: 1);
-        Assert.All(Replicas, replica => Assert.True(replica.ExpectMsg<RangePageRequest>().Reader == PageReader.Reconfigurator));
+        Assert.Equal(PageReader.Reconfigurator, Replicas[3].ExpectMsg<RangePageRequest>().Reader);
     }
 
     private void StartMasterActor(int member)

@@ -172,6 +172,19 @@ public sealed class CellWatchTests
     }
 
     [Fact]
+    public void ChangeLog_reports_a_pulled_value_that_replaces_another_ingested_value()
+    {
+        var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits());
+        log.StartEpoch(new Placement(1, Sealed));
+        var ingested = Rules.Protocol.Moves.AdoptIngested(Make.BlindWriteRecord(Make.Version(1, 1), "old"), moveEpoch: 2);
+        var pulled = Make.BlindWriteRecord(Make.Version(1, 2), "new").WithVersion(new(new Ballot(2, 1, 0, 1), 1));
+
+        log.Add(Moving, pulled, RecordMetadata.From(Moving, new StoredRecord(ingested, IsUnaccepted: false)));
+
+        Assert.Equal([new Change(Moving, pulled.Version)], ReadChanges(log));
+    }
+
+    [Fact]
     public void ChangeLog_reports_a_tombstone_that_keeps_the_version_of_an_expired_moved_value()
     {
         var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits());

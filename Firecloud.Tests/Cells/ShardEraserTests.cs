@@ -23,8 +23,7 @@ public sealed class ShardEraserTests : IDisposable
     public void Eraser_removes_a_shard_only_after_its_release(string kind)
     {
         var store = _fixture.Open(kind);
-        // One leaf has more keys than the eraser reads at a time.
-        Fill(store, GetKeys(MovedShard).Where(key => key.Leaf == 3).Take(300).Concat(GetKeys(MovedShard).Take(100)));
+        Fill(store, GetKeys(MovedShard).Take(600));
         var count = store.Count;
         Fill(store, GetKeys(PinnedShard).Take(5));
 
@@ -57,6 +56,18 @@ public sealed class ShardEraserTests : IDisposable
         Assert.False(new ShardEraser(store, new Placement(0, Returned), Rules.Protocol).BlocksVoting);
     }
 
+    [Theory]
+    [InlineData("memory")]
+    [InlineData("disk")]
+    public void Eraser_needs_no_pass_for_empty_shards(string kind)
+    {
+        var store = _fixture.Open(kind);
+        Fill(store, GetKeys(PinnedShard).Take(5));
+
+        Assert.False(new ShardEraser(store, new Placement(1, Released), Rules.Protocol).HasWork);
+        Assert.Equal(5u, store.GetPurgeWatermark(MovedShard).Ballot.Epoch);
+    }
+
     [Fact]
     public void Eraser_keeps_the_configuration_key_of_a_cell_without_shards()
     {
@@ -78,12 +89,15 @@ public sealed class ShardEraserTests : IDisposable
         var replica = new Replica(Returned.ToRecord(0, epoch: 8).Configuration, 2, store, limits, new Random(1));
         replica.SetView(new ReplicaView(NodeState.Voting, [0, 1, 2, 3], [0, 1, 2, 3], []) { ClusterId = 1 }, 0);
 
-        replica.OnTick(10, 0);
-        Assert.True(!replica.CanVote && replica.HasBackgroundWork);
-        replica.OnTick(20, 0);
+        var messages = new List<ReplicaMessage>();
+        while (store.Count > 0)
+        {
+            Assert.True(!replica.CanVote && replica.HasOutput);
+            messages.AddRange(replica.Flush().Immediate);
+        }
 
-        Assert.Equal((true, 0), (replica.CanVote, store.Count));
-        Assert.Contains(replica.Flush().Immediate, message => message.Message is PromisedBallots);
+        Assert.True(replica.CanVote);
+        Assert.Contains(messages, message => message.Message is PromisedBallots);
     }
 
     [Fact]
@@ -96,10 +110,11 @@ public sealed class ShardEraserTests : IDisposable
         var replica = new Replica(Released.ToRecord(0, epoch: 8).Configuration, 2, store, limits, new Random(1));
         replica.SetView(new ReplicaView(NodeState.Voting, [0, 1, 2, 3], [0, 1, 2, 3], []) { ClusterId = 1 }, 0);
 
-        replica.OnTick(10, 0);
+        replica.Flush();
 
         Assert.True(replica.CanVote && replica.HasBackgroundWork);
-        Assert.InRange(store.Count, 900, 999);
+        Assert.InRange(store.Count, 700, 999);
+        Assert.Equal(store.Count, replica.RecordsToErase);
     }
 
     // Every tenth record is a tombstone.
@@ -112,7 +127,7 @@ public sealed class ShardEraserTests : IDisposable
     private static void Erase(IRecordStore store, Placement placement)
     {
         var eraser = new ShardEraser(store, placement, Rules.Protocol);
-        while (!eraser.IsDone)
-            eraser.Run(maxKeys: 50);
+        while (eraser.HasWork)
+            eraser.Step();
     }
 }

@@ -251,6 +251,7 @@ public sealed class TrustTests
             new Frame(RandomMessages.Codec.Encode(new CellRangeResponse(1, new([], null), []))),
             new Frame(RandomMessages.Codec.Encode(new RangePage(2, 1, 1, new CrashVector(4), [], HasMore: false))),
             new Frame(RandomMessages.Codec.Encode(new RangePageRequest(2, 1, KeyInterval.All, false, 1, RangePageContent.Keys))),
+            new Frame(RandomMessages.Codec.Encode(new Ingest(1, 1, 1, []))),
             PoisonPill.Instance,
             Kill.Instance,
             new Identify(1),

@@ -2,6 +2,8 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
+using Firecloud.Protocol.Streaming;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -23,6 +25,7 @@ public class ReReplicationTests
         Epoch
     );
 
+    private static readonly ConfigurationRecord Changed = new(ThreeMembers) { Unsettled = [new Votes([2, 1, 1])] };
     private static readonly StoredRecord Accepted = new(Make.BlindWriteRecord(Make.Version(1, 1), "v"), IsUnaccepted: false);
 
     private readonly MemoryRecordStore[] _stores = [new(1, 3), new(1, 3), new(1, 3)];
@@ -31,6 +34,8 @@ public class ReReplicationTests
 
     [Theory]
     [InlineData("vv-", false)]
+    [InlineData("-vv", false)]
+    [InlineData("vhv", false)]
     [InlineData("v--", true)]
     [InlineData("vhh", true)] // Records that were copied by repair do not count towards a quorum.
     [InlineData("t--", true)] // The key is deleted on one member, but another member may still have the value.
@@ -66,18 +71,10 @@ public class ReReplicationTests
     public void ReReplication_reads_further_keys_without_waiting_for_a_tick()
     {
         var (reported, completed) = (0, 0);
-        var reReplication = new ReReplication(ThreeMembers, 0, new Random(1)) { GetsAdded = _ => reported++ };
+        Store(1000, 0);
+        var reReplication = new ReReplication(Changed, 0, new(), _random, Rules.Protocol) { GetsAdded = _ => reported++ };
         reReplication.OnTick(0, activeMembers: [0, 1, 2]);
-        PageEntry[] entries =
-        [
-            .. Enumerable
-                .Range(1000, 1000)
-                .Select(i => new PageEntry(new Key($"k{i}"), Make.Version(1, 1), Make.Version(1, 1), true, false, 0, null)),
-        ];
-        foreach (var (member, request) in reReplication.PageRequests.ToArray())
-        {
-            reReplication.OnPage(new(member, Epoch, request.Nonce, new CrashVector(3), entries, false), 0);
-        }
+        Serve(reReplication);
 
         while (completed < reReplication.Gets.Count)
             reReplication.Gets[completed++].Complete(new OperationResult(ResultKind.Done));
@@ -89,13 +86,13 @@ public class ReReplicationTests
     [Fact]
     public void ReReplication_uses_a_page_that_arrives_after_its_request_was_repeated()
     {
-        var reReplication = new ReReplication(ThreeMembers, 0, new Random(1));
+        var reReplication = Start();
         for (var now = 0; now <= 3000; now += 50)
             reReplication.OnTick(now, activeMembers: [0, 1, 2]);
-        Assert.Equal(9, reReplication.PageRequests.Count);
+        Assert.InRange(reReplication.PageRequests.Count, 2, 9);
 
-        foreach (var (member, request) in reReplication.PageRequests[..3])
-            reReplication.OnPage(new(member, Epoch, request.Nonce, new(3), [], false), 3000);
+        reReplication.PageRequests.RemoveRange(1, reReplication.PageRequests.Count - 1);
+        Serve(reReplication);
 
         Assert.True(reReplication.IsDone);
     }
@@ -103,15 +100,16 @@ public class ReReplicationTests
     [Fact]
     public void ReReplication_ignores_the_pages_of_an_earlier_re_replication_and_of_an_earlier_round()
     {
-        Store(3, 0, 1, 2);
+        Store(3, 0);
         var (earlier, reReplication) = (Start(), Start());
         foreach (var (member, request) in earlier.PageRequests)
-            reReplication.OnPage(new(member, Epoch, request.Nonce, new(3), [], false), 0);
+            reReplication.OnPage(new(member, Epoch, request.Nonce, new(3), [], false) { Hash = 0 });
         var firstRound = reReplication.PageRequests.ToArray();
         Serve(reReplication, rounds: 1);
         foreach (var (member, request) in firstRound)
-            reReplication.OnPage(new(member, Epoch, request.Nonce, new(3), [], false), 0);
-        Assert.False(reReplication.IsDone);
+            reReplication.OnPage(new(member, Epoch, request.Nonce, new(3), [], false) { Hash = 0 });
+        Serve(reReplication);
+        Assert.Equal(_keys, reReplication.Gets.Select(get => get.Key));
     }
 
     [Fact]
@@ -119,11 +117,14 @@ public class ReReplicationTests
     {
         Store(100, 0, 1, 2);
         var reReplication = Start();
-        foreach (var expected in new[] { 0.25, 0.5, 0.75, 1 })
+        Serve(reReplication, rounds: 1); // The first lead page.
+        foreach (var expected in new[] { 0.25, 0.5, 0.75 })
         {
             Serve(reReplication, rounds: 25);
             Assert.Equal(expected, reReplication.Progress);
         }
+        Serve(reReplication);
+        Assert.Equal(1, reReplication.Progress);
     }
 
     [Fact]
@@ -132,7 +133,7 @@ public class ReReplicationTests
         for (var member = 0; member < 3; member++)
             Store(10, member);
         var reReplication = Start();
-        Serve(reReplication, rounds: 15);
+        Serve(reReplication, rounds: 20);
         Assert.Equal(0.99, reReplication.Progress);
         Store(100, 0, 1, 2);
         Serve(reReplication, rounds: 4);
@@ -144,15 +145,14 @@ public class ReReplicationTests
     {
         var reReplication = Start();
         reReplication.OnTick(0, [0, 1]);
-        reReplication.PageRequests.RemoveAt(2);
         _stores[1].CrashVector = new CrashVector([1, 0, 0]);
-        Serve(reReplication, rounds: 1);
+        Serve(reReplication);
         Assert.False(reReplication.IsDone);
 
         _stores[0].CrashVector = _stores[1].CrashVector;
         reReplication.OnTick(500, [0, 1]);
         Assert.Equal(0, Assert.Single(reReplication.PageRequests).Member);
-        Serve(reReplication, rounds: 1);
+        Serve(reReplication);
         Assert.True(reReplication.IsDone);
     }
 
@@ -164,11 +164,11 @@ public class ReReplicationTests
         Store(20, 0);
         var reReplication = Start();
         reReplication.OnTick(0, [0]);
-        Serve(reReplication, rounds: 30);
-        Assert.Single(reReplication.Gets);
+        Serve(reReplication);
+        Assert.Empty(reReplication.Gets);
 
         reReplication.OnTick(0, [0, 2]);
-        Serve(reReplication, rounds: 30);
+        Serve(reReplication);
         Assert.Equal(_keys, reReplication.Gets.Select(get => get.Key));
     }
 
@@ -177,8 +177,7 @@ public class ReReplicationTests
     {
         var preferred = ThreeMembers.GetPreferredOwner(0, [0, 1, 2]);
         var others = MemberSet.Of(0, 1, 2).Without(preferred);
-        var record = new ConfigurationRecord(ThreeMembers) { Unsettled = [new Votes([2, 1, 1])] };
-        var reconfigurator = new Reconfigurator(ThreeMembers.GetPreferredOwner(0, others), record, _random);
+        var reconfigurator = new Reconfigurator(ThreeMembers.GetPreferredOwner(0, others), Changed, _random);
         reconfigurator.OnTick(0, others);
         reconfigurator.Requests.Single().Complete(new OperationResult(ResultKind.Done));
         var started = Assert.IsType<ReReplication>(reconfigurator.ReReplication);
@@ -195,8 +194,7 @@ public class ReReplicationTests
     [Fact]
     public void Reconfigurator_remembers_the_old_quorums_until_all_data_is_replicated_again()
     {
-        var record = new ConfigurationRecord(ThreeMembers) { Unsettled = [new Votes([2, 1, 1])] };
-        var reconfigurator = new Reconfigurator(self: 0, record, _random) { PollIntervalMs = 1 };
+        var reconfigurator = new Reconfigurator(self: 0, Changed, _random) { PollIntervalMs = 1 };
         for (var now = 0; now < 10; now++)
         {
             reconfigurator.OnTick(now, activeMembers: [0, 1, 2]);
@@ -207,9 +205,7 @@ public class ReReplicationTests
                 request.Complete(new OperationResult(ResultKind.Done));
             }
         }
-        Assert.Equal(3, reconfigurator.PageRequests.Count);
-        foreach (var (member, request) in reconfigurator.PageRequests.ToArray())
-            reconfigurator.OnPage(new RangePage(member, Epoch, request.Nonce, new CrashVector(3), [], false));
+        Serve(reconfigurator.ReReplication!);
         reconfigurator.OnTick(100, activeMembers: [0, 1, 2]);
         reconfigurator.Requests.Single().Complete(new OperationResult(ResultKind.Done));
         // Re-replication is complete, so the reconfigurator writes the updated configuration.
@@ -218,7 +214,7 @@ public class ReReplicationTests
 
     private ReReplication Start()
     {
-        var reReplication = new ReReplication(ThreeMembers, 0, _random);
+        var reReplication = new ReReplication(Changed, 0, new StreamLimits(PageRecords: 1), _random, Rules.Protocol);
         reReplication.OnTick(0, activeMembers: [0, 1, 2]);
         return reReplication;
     }
@@ -233,43 +229,33 @@ public class ReReplicationTests
         }
     }
 
-    // Responds with pages of one record.
-    private void Serve(ReReplication reReplication, int rounds)
+    private void Serve(ReReplication reReplication, int rounds = 100, uint epoch = Epoch)
     {
         for (; rounds > 0; rounds--)
         {
             var requests = reReplication.PageRequests.ToArray();
             reReplication.PageRequests.Clear();
             foreach (var (member, request) in requests)
-                reReplication.OnPage(RangePageServer.ReadPage(_stores[member], ThreeMembers, member, request, maxBytes: 1), 0);
+                reReplication.OnPage(
+                    RangePageServer.ReadPage(_stores[member], ThreeMembers, member, request, 1 << 20) with
+                    {
+                        Epoch = epoch,
+                    }
+                );
         }
     }
 
-    // Creates a ReReplication and gives it one page from each member. memberStates has one character per member: 'v' for a
+    // Creates a ReReplication and serves the pages of a single key. memberStates has one character per member: 'v' for a
     // value, 'h' for a value copied by repair, 't' for a tombstone and '-' for no record.
-    private static ReReplication CreateWithPages(string memberStates, uint epoch)
+    private ReReplication CreateWithPages(string memberStates, uint epoch)
     {
-        var reReplication = new ReReplication(ThreeMembers, 0, new Random(1));
-        reReplication.OnTick(0, activeMembers: [0, 1, 2]);
-        foreach (var (member, request) in reReplication.PageRequests.ToArray())
+        foreach (var (member, state) in memberStates.Index().Where(pair => pair.Item != '-'))
         {
-            PageEntry[] entries =
-                memberStates[member] == '-'
-                    ? []
-                    :
-                    [
-                        new PageEntry(
-                            new Key("k"),
-                            Make.Version(1, 1),
-                            Make.Version(1, 1),
-                            IsUnaccepted: memberStates[member] == 'h',
-                            IsTombstone: memberStates[member] == 't',
-                            ExpiresAt: 0,
-                            Value: null
-                        ),
-                    ];
-            reReplication.OnPage(new RangePage(member, epoch, request.Nonce, new CrashVector(3), entries, false), 0);
+            var record = Make.BlindWriteRecord(Make.Version(1, 1), state == 't' ? null : "v");
+            _stores[member].StoreRecord(0, new Key("k"), new StoredRecord(record, IsUnaccepted: state == 'h'));
         }
+        var reReplication = Start();
+        Serve(reReplication, epoch: epoch);
         return reReplication;
     }
 }

@@ -121,10 +121,10 @@ public class ReconfiguratorTests
                     return;
                 request.Complete(result);
             }
-            foreach (var (member, request) in reconfigurator.PageRequests.ToArray())
+            while (reconfigurator.PageRequests is [var (member, request), ..])
             {
-                reconfigurator.ReReplication!.PageRequests.Clear();
-                reconfigurator.OnPage(new(member, Installed.Configuration.Epoch, request.Nonce, new(4), [], HasMore: false));
+                reconfigurator.ReReplication!.PageRequests.RemoveAt(0);
+                reconfigurator.OnPage(new(member, Installed.Configuration.Epoch, request.Nonce, new(4), [], false) { Hash = 0 });
             }
             if (reconfigurator.PendingUpdate is not { } update)
                 return;

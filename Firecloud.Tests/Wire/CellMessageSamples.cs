@@ -3,6 +3,7 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
+using Firecloud.TestSupport.Data;
 
 namespace Firecloud.Tests.Wire;
 
@@ -54,6 +55,16 @@ internal static class CellMessageSamples
                 ),
                 $"0103 {NoCluster} 0700000000000000 01 01 0700000000000000 02 01 00 00 00 016B 0C 00 00 AC02"
             ),
+            (
+                "ingest",
+                new Ingest(7, 5, 9, [new(new Key("k"), new() { Version = new(new Ballot(1, 2, 3, 4), 6), Value = [0xAA] })]),
+                $"0138 {NoCluster} 0700000000000000 05 0900000000000000 01 016B 21 010203 0400000000000000 06 01AA 00 00"
+            ),
+            (
+                "ingest acknowledgement",
+                new IngestAck(1, 5, 9, new Votes([2, 1]), new CrashVector([0, 3, 0, 0, 0, 0, 0, 0])),
+                $"0139 {NoCluster} 01 05 0900000000000000 02 0201 0003000000000000"
+            ),
             ("moved reply", CreateReply(ReplyStatus.Moved), $"0104 {NoCluster} 00 01 0D 0700000000000000 02 01 00 00 00"),
             (
                 "source unavailable reply",
@@ -64,6 +75,18 @@ internal static class CellMessageSamples
 
     public static object Next(MessageKind kind, Random random)
     {
+        if (kind == MessageKind.Ingest)
+        {
+            var records = Enumerable
+                .Range(1, random.Next(4))
+                .Select(i => new IngestedRecord(new Key($"k{i}"), Make.BlindWriteRecord(Make.Version(1, 1), $"{random.Next()}")));
+            return new Ingest((ulong)random.NextInt64(), (uint)random.Next(), (ulong)random.NextInt64(), [.. records]);
+        }
+        if (kind == MessageKind.IngestAck)
+        {
+            var crashVector = new CrashVector(Votes.MaxMembers).WithIncarnation(random.Next(Votes.MaxMembers), random.Next());
+            return new IngestAck(random.Next(4), (uint)random.Next(), (ulong)random.NextInt64(), Make.Votes(), crashVector);
+        }
         if (kind == MessageKind.MapUpdate)
         {
             var placement = Placement((uint)random.Next(1, 1000), (CellState)random.Next(1, 4));

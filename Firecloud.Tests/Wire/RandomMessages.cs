@@ -191,7 +191,8 @@ internal sealed class RandomMessages(Random random)
                     return new CompletedRequest(kind, result, reason, random.Next());
                 })
             ),
-            MessageKind.CellRequest or MessageKind.MapUpdate => CellMessageSamples.Next(kind, random),
+            MessageKind.CellRequest or MessageKind.MapUpdate or MessageKind.Ingest or MessageKind.IngestAck =>
+                CellMessageSamples.Next(kind, random),
             MessageKind.ConfigurationUpdate => new ConfigurationUpdate(RandomConfigurations.Next(random, Epoch)),
             MessageKind.ConfigurationUpdateRequest => new ConfigurationUpdateRequest(Epoch(), (uint)random.Next()),
             MessageKind.MemberRequest => new MemberRequest(

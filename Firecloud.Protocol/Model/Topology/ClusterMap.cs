@@ -43,6 +43,9 @@ internal sealed record Cell(int Id, CellState State, Configuration Configuration
 
     /// <summary>Gets the members without the vacant slots.</summary>
     public IEnumerable<Member> Members => Configuration.Members.Where(member => member != Member.Vacant);
+
+    /// <summary>Returns true if the cell has resumed from a loss of state after the given epoch.</summary>
+    public bool HasLostStateSince(uint epoch) => Incarnation > epoch;
 }
 
 /// <summary>The cell that serves a shard.</summary>

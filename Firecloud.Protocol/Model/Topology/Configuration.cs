@@ -149,7 +149,11 @@ internal sealed class Configuration
     /// <param name="highest">The highest ballot that has been seen for the shard.</param>
     /// <param name="candidates">The candidates for the next owner.</param>
     internal int GetOwner(int shard, Ballot highest, MemberSet candidates) =>
-        highest.Epoch == Epoch ? highest.Node : GetPreferredOwner(shard, candidates);
+        // No coordinator holds a ballot of round 0, such as that of an ingested record.
+        highest.Epoch == Epoch
+        && highest.Round > 0
+            ? highest.Node
+            : GetPreferredOwner(shard, candidates);
 
     /// <summary>
     /// Returns true if the given slot is occupied by a member with the given address, regardless of when that member joined.

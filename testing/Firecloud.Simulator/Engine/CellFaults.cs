@@ -55,6 +55,13 @@ internal sealed class CellFaults(Simulation simulation, CellOptions options)
     {
         if (packet.Message is CellRangeRequest)
             return NextRangeDelayMs();
+        if (packet.Message is Ingest)
+            return _random.Chance(options.LateIngestRate) ? _random.Next(800) : 0;
+        if (packet.Message is ReplicaRequest { Items: [{ Operation: ReplicaOperation.Accept } accept, ..] })
+        {
+            var isAffected = simulation.Nodes[packet.From].Group == simulation.Group && accept.Key != ConfigurationRecord.Key;
+            return isAffected && _random.Chance(options.LateAcceptRate) ? _random.Next(300) : 0;
+        }
         if (packet.Message is ReplyBatch { Replies: [{ Status: ReplyStatus.Done } reply, ..] })
         {
             var isToWrite = simulation.Workload.Operations.Any(o =>

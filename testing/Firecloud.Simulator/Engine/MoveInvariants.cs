@@ -9,6 +9,7 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
 {
     private const string VersionsBelongToOneCell = nameof(VersionsBelongToOneCell);
     private const string RemovedCellsHaveNoData = nameof(RemovedCellsHaveNoData);
+    private const string IngestsAgree = nameof(IngestsAgree);
 
     // The locations of each shard in the order of its moves, and the highest epoch in which any cell has written to it.
     private readonly List<ShardLocation>[] _locations =
@@ -16,6 +17,7 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
         .. first.Shards.Select(location => new List<ShardLocation> { location }),
     ];
     private readonly Dictionary<(Key, RecordVersion), byte[]> _values = [];
+    private readonly Dictionary<(Key, uint MoveEpoch), RecordVersion> _ingested = [];
     private readonly uint[] _writtenEpochs = new uint[first.Shards.Count];
 
     /// <summary>Gets the number of times that a shard has been sealed.</summary>
@@ -30,6 +32,8 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
     /// <summary>Checks that a cell assigns versions only in the epochs from the shard's arrival to its next seal.</summary>
     public void OnMessageSent(int from, object message)
     {
+        if (message is Ingest ingest)
+            CheckIngest(ingest);
         if (message is not ReplicaRequest request)
             return;
         for (var i = 0; i < request.Items.Count; i++)
@@ -87,6 +91,17 @@ internal sealed class MoveInvariants(Simulation simulation, ClusterMap first)
             }
         }
         return null;
+    }
+
+    // The target stores all ingested copies of a key under one version, so they must be copies of one record.
+    private void CheckIngest(Ingest ingest)
+    {
+        foreach (var (key, record) in ingest.Records)
+        {
+            var id = (key, ingest.MoveEpoch);
+            if (!_ingested.TryAdd(id, record.Version) && _ingested[id] != record.Version)
+                Report(IngestsAgree, $"{key} was sent with the versions {_ingested[id]} and {record.Version} in one move");
+        }
     }
 
     private void Report(string invariant, string details)

@@ -20,6 +20,8 @@ internal static class PacketFormatter
             RangeResponse { Refusal: { } refusal } => $"refusal {refusal.Reason}",
             RangeResponse m => string.Join("; ", m.Entries.Select(e => $"{e.Key}@{e.Version}={FormatValue(e.Value)}"))
                 + $" remaining {m.Remaining}",
+            Ingest m => $"ingest {m.Nonce} of move {m.MoveEpoch}: "
+                + string.Join("; ", m.Records.Select(r => $"{r.Key} {Format(r.Record)}")),
             ConfigurationUpdate m => $"configuration update: {m.Record.Configuration}, revision {m.Record.Revision}",
             _ => message.ToString() ?? "",
         };

@@ -22,11 +22,15 @@ internal sealed class SimMaster
         (_simulation, _node) = (simulation, node);
         if (simulation.Options.Cells is not { } cells)
         {
-            _reconfigurator = new Reconfigurator(node.Slot, node.InstalledConfiguration, simulation.Random, simulation.Rules);
+            _reconfigurator = new Reconfigurator(node.Slot, node.InstalledConfiguration, simulation.Random, simulation.Rules)
+            {
+                StreamLimits = simulation.Options.Stream,
+            };
             return;
         }
         _reconfigurator = new Reconfigurator(node.Slot, node.InstalledConfiguration, simulation.Random, simulation.Rules)
         {
+            StreamLimits = simulation.Options.Stream,
             PollIntervalMs = cells.PollIntervalMs,
             MinMoveDurationMs = cells.MinMoveDurationMs,
         };
@@ -87,6 +91,9 @@ internal sealed class SimMaster
             case RangePage page when _pageNonces.Contains(page.Nonce):
                 _reconfigurator.OnPage(page);
                 break;
+            case IngestAck ack:
+                _reconfigurator.OnIngestAck(ack);
+                break;
             case RequestCompleted completed:
                 completed.Request.Complete(completed.Result);
                 break;
@@ -108,6 +115,12 @@ internal sealed class SimMaster
             _node.SendTo(member, query, _node.Coordinator!.Epoch);
         }
         _reconfigurator.ReReplication?.PageRequests.Clear();
+        if (_reconfigurator.ReReplication?.Ingests is { } ingests)
+        {
+            foreach (var (members, ingest) in ingests.Outbox)
+                Array.ForEach(members, member => Send(SimGroup.NodeOf(member), ingest));
+            ingests.Outbox.Clear();
+        }
         if (_reconfigurator.Requests.Count > 0)
         {
             PendingRequest[] requests = [.. _maps is null ? _reconfigurator.Requests : _reconfigurator.Requests.Select(Wrap)];

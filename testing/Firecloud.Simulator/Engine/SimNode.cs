@@ -266,6 +266,12 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
             return;
         if (!isReplicaPage && message is RangePage)
             return; // The page was requested before the node restarted.
+        if (message is Ingest ingest)
+        {
+            _replica.OnIngest(ingest, from);
+            Scheduler.EnsureTickingIfBusy();
+            return;
+        }
         if (Links?.IsFromOtherCell(from, message) == true)
         {
             Scheduler.BeforeInput();

@@ -83,6 +83,13 @@ internal sealed class SimReplica
         return true;
     }
 
+    public void OnIngest(Ingest ingest, int from)
+    {
+        _replica.DiskSpace = _node.DiskSpace;
+        _replica.OnIngest(ingest, SimGroup.CreateMember(from));
+        Flush();
+    }
+
     public void InstallConfiguration(ConfigurationRecord record)
     {
         _replica.OnConfigurationCommitted(record);
@@ -117,8 +124,7 @@ internal sealed class SimReplica
         {
             if (_replica.HasDueBulkStep)
                 Flush();
-            if (_simulation.Cells is null || !_replica.HasBackgroundWork)
-                return;
+            return;
         }
         _replica.DiskSpace = _node.DiskSpace;
         _replica.OnTick(clockMs, _node.WallMs);
@@ -184,6 +190,9 @@ internal sealed class SimReplica
         {
             case RecoveryCompleted:
                 _node.OnRecoveryCompleted();
+                break;
+            case IngestReply reply:
+                _simulation.Network.Send(_node.Id, SimGroup.NodeOf(reply.To), reply.Ack, _replica.Epoch);
                 break;
             case PromisedBallots promises when promises.ByShard.All(p => p.IsNone):
                 break;

@@ -21,12 +21,28 @@ internal static class MoveMutants
         Create<ImportInLowerEpoch>(MoveSwarms.Retries),
         Create<KeepRecordFromEarlierMove>(MoveSwarms.Returns),
         Create<ArrivalWithoutPurgeWatermark>(MoveSwarms.Retries),
-        Create<SealedRecordIsDecided>(MoveSwarms.Retries),
+        Create<SealedRecordIsDecided>(MoveSwarms.Ranges),
+        Create<IngestUndecided>(MoveSwarms.Ingests),
+        Create<IngestOverwrites>(MoveSwarms.Ingests),
+        Create<IngestAfterSettle>(MoveSwarms.Ingests),
+        Create<IngestAtMinority>(MoveSwarms.Ingests),
+        Create<IngestDropsDedupList>(MoveSwarms.Retries),
         .. SuspensionMutants.All,
     ];
 
     private static Mutant Create<T>(Swarm swarm)
         where T : MoveRules, new() => new(typeof(T).Name, () => new Rules { Moves = new T() }) { PreferredSwarm = swarm };
+
+    private static Record WithoutDedupList(Record record) =>
+        new()
+        {
+            Version = record.Version,
+            Modified = record.Modified,
+            Value = record.Value,
+            ExpiresAt = record.ExpiresAt,
+            LeaseMs = record.LeaseMs,
+            Lock = record.Lock,
+        };
 
     private sealed class ServeSealedShard : MoveRules
     {
@@ -49,17 +65,7 @@ internal static class MoveMutants
     private sealed class PullDropsDedupList : MoveRules
     {
         public override Record AdoptPulled(Record pulled, RecordVersion purgeWatermark) =>
-            pulled.Exists
-                ? new Record
-                {
-                    Version = pulled.Version,
-                    Modified = pulled.Modified,
-                    Value = pulled.Value,
-                    ExpiresAt = pulled.ExpiresAt,
-                    LeaseMs = pulled.LeaseMs,
-                    Lock = pulled.Lock,
-                }
-                : base.AdoptPulled(pulled, purgeWatermark);
+            pulled.Exists ? WithoutDedupList(pulled) : base.AdoptPulled(pulled, purgeWatermark);
     }
 
     private sealed class PullDropsPurgeWatermark : MoveRules
@@ -101,5 +107,32 @@ internal static class MoveMutants
     private sealed class SealedRecordIsDecided : MoveRules
     {
         public override bool IsUndecidedInPage(ShardRole role, Record record) => false;
+    }
+
+    private sealed class IngestUndecided : MoveRules
+    {
+        public override bool CanIngest(Record record, bool isDecided) => base.CanIngest(record, isDecided: true);
+    }
+
+    private sealed class IngestOverwrites : MoveRules
+    {
+        public override bool StoresIngested(RecordVersion stored, RecordVersion ingested) => true;
+    }
+
+    private sealed class IngestAfterSettle : MoveRules
+    {
+        public override bool AcceptsIngest(Placement placement, int shard, uint moveEpoch) =>
+            placement.Map.Shards[shard].Cell == placement.Cell && placement.Map.Shards[shard].Epoch == moveEpoch;
+    }
+
+    private sealed class IngestAtMinority : MoveRules
+    {
+        public override bool IsIngested(Votes votes, MemberSet counted) => !counted.IsEmpty;
+    }
+
+    private sealed class IngestDropsDedupList : MoveRules
+    {
+        public override Record AdoptIngested(Record record, uint moveEpoch) =>
+            base.AdoptIngested(WithoutDedupList(record), moveEpoch);
     }
 }

@@ -371,7 +371,7 @@ if (Router.Select(pending) != pending.Route && _pending.Remove(pending.Id))
             "ReleaseBeforeCopy",
             "A cell releases a shard before the copy is complete.",
             MoveSwarms.Retries,
-            new Patch("isOldEnough && [|_reReplication!.IsDone|]", "true")
+            new Patch("exporting is not null && [|_reReplication!.IsDone|]", "true")
         ),
         Create(
             "RemoveWithoutConfirmation",

@@ -56,6 +56,12 @@ internal sealed record CellOptions
     /// <summary>Gets the probability that a request for a cell's keys, or a page, is delayed by about one move.</summary>
     public double LateRangeRate { get; init; }
 
+    /// <summary>Gets the probability that an Ingest is delayed, possibly until the move has finished.</summary>
+    public double LateIngestRate { get; init; }
+
+    /// <summary>Gets the probability that an Accept in the first source is delayed, so that a seal interrupts it.</summary>
+    public double LateAcceptRate { get; init; }
+
     public int NodeCount => Votes.Sum(votes => votes.Length + Spares);
 
     public override string ToString() =>
@@ -63,5 +69,6 @@ internal sealed record CellOptions
         + $"adds={AddsCells} spread={StartsSpread} drains={DrainsLastCell} losses={Losses} "
         + $"moves={Moves}/{MeanCommandIntervalMs} ms "
         + $"poll={PollIntervalMs} minMove={MinMoveDurationMs} lateEpochs={LateEpochRate} missesDeparture={MissesDeparture} "
-        + $"lateReplies={LateReplyRate} latePulls={LatePullRate} lateRanges={LateRangeRate}";
+        + $"lateReplies={LateReplyRate} latePulls={LatePullRate} lateRanges={LateRangeRate} "
+        + $"lateIngests={LateIngestRate} lateAccepts={LateAcceptRate}";
 }

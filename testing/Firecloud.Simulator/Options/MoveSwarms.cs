@@ -98,6 +98,31 @@ internal static class MoveSwarms
             }
         );
 
+    /// <summary>Gets the swarm in which the source has incomplete writes, and Ingest messages arrive very late.</summary>
+    public static Swarm Ingests { get; } =
+        Create("move-ingests", (options, cells, r) =>
+            options with
+            {
+                Shards = 2,
+                Keys = r.Pick(3, 8),
+                HotKeyShare = 0,
+                Operations = 40,
+                Weights = [3, 5, 0, 2, 0, 0, 0, 0],
+                MeanCallIntervalMs = r.Pick(8, 20),
+                MeanFaultIntervalMs = r.Pick(0, 60, 150),
+                Proposer = options.Proposer with { TombstonePurgeDelayMs = 0 },
+                Cells = cells with
+                {
+                    Votes = r.Pick<int[][]>([Three, One], [One, Three], [Three, Three], [Four, Four]),
+                    StartsSpread = false,
+                    Moves = r.Pick(1, 1, 2),
+                    MeanCommandIntervalMs = 150,
+                    LateIngestRate = 0.5,
+                    LateAcceptRate = r.Pick(0, 0.7),
+                },
+            }
+        );
+
     /// <summary>Gets the swarm in which a cell is drained and removed while other cells move shards to it.</summary>
     public static Swarm Drains { get; } =
         Create("move-drains", (options, cells, r) =>
@@ -224,6 +249,7 @@ internal static class MoveSwarms
                 < 14 => LateEpochs,
                 < 20 => Retries,
                 < 32 => RandomFaults,
+                < 36 => Ingests,
                 >= 94 => Watches,
                 >= 90 => Ranges,
                 _ => Short,
@@ -240,6 +266,7 @@ internal static class MoveSwarms
         Retries,
         Returns,
         LatePulls,
+        Ingests,
         Drains,
         MembershipChanges,
         Growth,
@@ -275,6 +302,7 @@ internal static class MoveSwarms
             MinMoveDurationMs = r.Pick(0, 0, 0, 100),
             LateEpochRate = r.Pick(0, 0, 0.2),
             LateReplyRate = r.Pick(0, 0, 0.2),
+            LateIngestRate = r.Pick(0, 0, 0.3),
         };
 
     private static SimOptions Shorten(SimOptions options, SimRandom r) =>

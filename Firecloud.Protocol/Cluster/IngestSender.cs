@@ -1,0 +1,151 @@
+// Sends the decided values of a move to the replicas of the target (see "Ingesting records" in docs/internals/cells.md).
+//
+// A quorum completes an Ingest, but the window advances only when every responsive replica has acknowledged it. Otherwise, the
+// slowest replica would miss most of the records and would have to repair them afterwards.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Protocol.Cluster;
+
+/// <summary>Sends records to the target of one move, and retransmits them until a quorum has synced them.</summary>
+/// <param name="map">The source's copy of the cluster map.</param>
+/// <param name="move">The location of the moving shards.</param>
+/// <param name="random">The source of the first nonce, so that an acknowledgement for an earlier sender never matches.</param>
+/// <param name="rules">The protocol rules.</param>
+internal sealed class IngestSender(ClusterMap map, ShardLocation move, Random random, Rules rules)
+{
+    /// <summary>The approximate maximum size of an Ingest, which a replica stores in a few milliseconds.</summary>
+    public const int MaxIngestBytes = 48 << 10;
+
+    /// <summary>The time without progress after which the window no longer waits for the replicas outside a quorum.</summary>
+    public const int StragglerTimeoutMs = 2000;
+
+    private const int MaxWindowBytes = 1 << 20;
+    private const int RetryIntervalMs = 500;
+    private const int MaxRetryIntervalMs = 4000;
+
+    // The first Ingest usually arrives just before the target has started the import.
+    private const int FirstRetryIntervalMs = 20;
+
+    private readonly Queue<PendingIngest> _window = new();
+    private readonly ulong _firstNonce = (ulong)random.NextInt64();
+    private Configuration _target = map.FindCell(move.Cell)!.Configuration;
+    private MemberSet _stragglers;
+    private ulong _sentCount;
+    private int _minRetryIntervalMs = FirstRetryIntervalMs;
+    private long _nowMs;
+    private long _progressMs;
+    private long _retryAtMs;
+    private long _probeAtMs;
+
+    /// <summary>Gets the messages that the caller must send to the replicas of the target.</summary>
+    public List<(Member[] To, Ingest Ingest)> Outbox { get; } = [];
+
+    /// <summary>Gets a value indicating whether the window has space for another run.</summary>
+    public bool HasCapacity => _window.Count < IngestQueue.MaxLength / 2 && _window.Sum(sent => sent.Bytes) < MaxWindowBytes;
+
+    /// <summary>Gets a value indicating whether a quorum of the target has synced every record that was sent.</summary>
+    public bool IsDone => _window.All(sent => sent.HasQuorum);
+
+    /// <summary>Returns true if a shard at the given location belongs to this move.</summary>
+    public bool Covers(ShardLocation location) => (location.Cell, location.Epoch) == (move.Cell, move.Epoch);
+
+    /// <summary>Adopts the current members of the target.</summary>
+    public void OnMapChanged(ClusterMap newest) => _target = newest.FindCell(move.Cell)!.Configuration;
+
+    /// <summary>Sends the records of one run. The caller must not change the list afterwards.</summary>
+    public void Send(IReadOnlyList<IngestedRecord> records)
+    {
+        if (_window.Count == 0)
+            OnProgress();
+        foreach (var part in Batching.Split(records, MaxIngestBytes, GetSize))
+        {
+            var ingest = new Ingest(map.ClusterId, move.Epoch, _firstNonce + _sentCount++, part);
+            _window.Enqueue(new PendingIngest(ingest, part.Sum(GetSize)));
+            // A straggler receives only occasional probes, so that messages do not pile up on the way to it.
+            var isProbe = _nowMs >= _probeAtMs;
+            if (isProbe)
+                _probeAtMs = _nowMs + RetryIntervalMs;
+            Transmit(ingest, except: isProbe ? [] : _stragglers);
+        }
+    }
+
+    /// <summary>Retransmits the window if it has stalled.</summary>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    public void OnTick(long nowMs)
+    {
+        _nowMs = nowMs;
+        if (nowMs - _progressMs >= StragglerTimeoutMs && _window.TryPeek(out var oldest) && oldest.HasQuorum)
+        {
+            _stragglers |= _target.Votes.AllMembers - oldest.Responded;
+            AdvanceWindow();
+        }
+        if (nowMs < _retryAtMs)
+            return;
+        _retryAtMs = nowMs + Math.Clamp(nowMs - _progressMs, _minRetryIntervalMs, MaxRetryIntervalMs);
+        // Without a quorum, the acknowledgements so far may be from an earlier epoch or incarnation.
+        foreach (var sent in _window)
+            Transmit(sent.Ingest, except: sent.HasQuorum ? sent.Responded | _stragglers : []);
+    }
+
+    public void OnAck(IngestAck ack)
+    {
+        if (unchecked(ack.Nonce - _firstNonce) >= _sentCount)
+            return;
+        _stragglers = _stragglers.Without(ack.From);
+        if (_window.FirstOrDefault(sent => sent.Ingest.Nonce == ack.Nonce) is not { } pending)
+            return;
+        var isRepeated = pending.Responded.Contains(ack.From);
+        pending.Add(ack, rules);
+        if (pending.HasQuorum)
+            _minRetryIntervalMs = RetryIntervalMs;
+        if (!isRepeated)
+            OnProgress();
+        AdvanceWindow();
+    }
+
+    private static int GetSize(IngestedRecord item) =>
+        item.Key.Length + (item.Record.Value?.Length ?? 0) + (item.Record.Previous?.Length ?? 0);
+
+    private void OnProgress() => (_progressMs, _retryAtMs) = (_nowMs, _nowMs + _minRetryIntervalMs);
+
+    private void AdvanceWindow()
+    {
+        var awaited = _target.Votes.AllMembers - _stragglers;
+        while (_window.TryPeek(out var oldest) && oldest.HasQuorum && (awaited - oldest.Responded).IsEmpty)
+            _window.Dequeue();
+    }
+
+    private void Transmit(Ingest ingest, MemberSet except)
+    {
+        if (_target.Votes.AllMembers - except is { IsEmpty: false } members)
+            Outbox.Add(([.. members.Select(member => _target.Members[member])], ingest));
+    }
+
+    private sealed class PendingIngest(Ingest ingest, int bytes)
+    {
+        private readonly IngestAck?[] _acks = new IngestAck?[Votes.MaxMembers];
+
+        public Ingest Ingest => ingest;
+
+        public int Bytes => bytes;
+
+        public MemberSet Responded { get; private set; }
+
+        public bool HasQuorum { get; private set; }
+
+        public void Add(IngestAck ack, Rules rules)
+        {
+            (_acks[ack.From], Responded) = (ack, Responded.With(ack.From));
+            var tally = new Tally();
+            foreach (var other in _acks)
+            {
+                if (other?.Epoch == ack.Epoch)
+                    tally.Add(other.From, other.CrashVector);
+            }
+            HasQuorum |= rules.Moves.IsIngested(ack.Votes, tally.GetCountedMembers(ack.Votes, rules));
+        }
+    }
+}
