@@ -146,23 +146,17 @@ internal static partial class StoreDirectory
             throw new StoreRefusedException($"{directory} is a file, but the store requires a directory.");
         try
         {
-            if (!isReadOnly)
-            {
-                if (!Directory.Exists(directory))
-                    Create(directory);
-                // A directory with unrelated files is refused below, and must keep its permissions.
-                if (
-                    HasDatabase(directory)
-                    || Directory.EnumerateFileSystemEntries(directory).All(f => NewStoreFileNames.Contains(Path.GetFileName(f)))
-                )
-                    RestrictToOwner(directory);
-            }
+            if (!isReadOnly && !Directory.Exists(directory))
+                Create(directory);
+            var hasDatabase = HasDatabase(directory);
+            if (hasDatabase && !isReadOnly)
+                RestrictToOwner(directory);
             var corruptionMarker = Path.Combine(directory, CorruptionMarkerFileName);
             if (File.Exists(corruptionMarker))
                 throw new StoreCorruptedException(
                     $"The store in {directory} was marked as corrupt: {File.ReadAllText(corruptionMarker)}"
                 );
-            return HasDatabase(directory) ? SyncMarker.Open(directory) : PrepareNew(directory, isReadOnly);
+            return hasDatabase ? SyncMarker.Open(directory) : PrepareNew(directory, isReadOnly);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
@@ -251,6 +245,7 @@ internal static partial class StoreDirectory
         {
             if (isReadOnly)
                 return syncMarker;
+            RestrictToOwner(directory); // A directory with unrelated files is refused below, and keeps its permissions.
             syncMarker ??= SyncMarker.Create(directory);
             SyncDirectory(directory);
             return syncMarker;
