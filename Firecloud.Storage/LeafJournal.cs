@@ -1,9 +1,9 @@
 // The journal persists the Merkle tree leaves without writing an extra row for every record. It keeps a fixed number of rows that
-// are reused in a ring. Each batch writes all of its changed leaves into one of these rows.
+// are reused in a ring. Each batch writes its changed leaves into the next rows, which have consecutive sequence numbers.
 //
 // Before a ring row is overwritten, each leaf whose latest state is in that row is saved to a dedicated row. This is rare under
-// load, because the leaf has usually changed again by then. A dedicated row records the batch that wrote it and supersedes ring
-// entries from earlier batches.
+// load, because the leaf has usually changed again by then. A dedicated row records the current sequence number and
+// supersedes earlier ring entries.
 //
 // The journal is loaded before the sync thread starts and is used only by that thread afterwards.
 using Firecloud.Protocol.Model;
@@ -24,26 +24,22 @@ internal sealed class LeafJournal
     private readonly int _maxLeavesPerRow;
     private readonly LeafState[] _leaves; // Holds the state of each leaf after the most recent batch.
 
-    // For each Merkle tree leaf, the number of the write batch that stored the leaf's latest state in the on-disk ring buffer, or
-    // 0 if the ring buffer does not hold that state.
-    private readonly ulong[] _ringBatchByLeaf;
+    // For each leaf, the sequence number of the ring row that holds its latest state, or 0 if no ring row does.
+    private readonly ulong[] _ringSequenceByLeaf;
 
-    // A Merkle tree leaf is saved either in a shared ring buffer or in a database row of its own. For each leaf, this array holds
-    // the number of the write batch that last wrote the leaf's own row, or 0 if the leaf has no such row.
-    private readonly ulong[] _dedicatedBatchByLeaf;
-    private readonly (ulong Batch, int[] LeafIndexes)[] _ring;
+    // For each leaf, the sequence number in its dedicated row, or 0 if the leaf has no such row.
+    private readonly ulong[] _dedicatedSequenceByLeaf;
+    private readonly (ulong Sequence, int[] LeafIndexes)[] _ring;
+    private ulong _sequence; // The sequence number of the latest ring row.
 
     /// <summary>Creates a journal in which all leaves are empty.</summary>
     /// <param name="shards">The number of shards in the cluster.</param>
     /// <param name="rows">The number of rows in the on-disk ring buffer. It must never decrease for an existing store.</param>
-    /// <param name="maxLeavesPerRow">
-    /// The maximum number of leaves in one row of the ring, which bounds the ring's size. A batch that changes more leaves writes
-    /// a separate row for each leaf instead.
-    /// </param>
+    /// <param name="maxLeavesPerRow">The maximum number of leaves in one row, which bounds the size of the ring.</param>
     public LeafJournal(int shards, int rows, int maxLeavesPerRow)
     {
         var leafCount = shards * MerkleTree.LeafCount;
-        (_maxLeavesPerRow, _leaves, _ringBatchByLeaf, _dedicatedBatchByLeaf) = (
+        (_maxLeavesPerRow, _leaves, _ringSequenceByLeaf, _dedicatedSequenceByLeaf) = (
             maxLeavesPerRow,
             new LeafState[leafCount],
             new ulong[leafCount],
@@ -58,29 +54,28 @@ internal sealed class LeafJournal
 
     /// <summary>Adds the rows for the changed leaves to a write batch.</summary>
     /// <param name="changed">The new state of each changed leaf, by leaf index.</param>
-    /// <param name="batch">The sequence number of the batch.</param>
     /// <param name="writeBatch">The write batch that receives the rows.</param>
-    public void WriteChanges(Dictionary<int, LeafState> changed, ulong batch, RocksBatch writeBatch)
+    public void WriteChanges(Dictionary<int, LeafState> changed, RocksBatch writeBatch)
     {
-        if (changed.Count == 0)
-            return;
-        var fitsInRow = changed.Count <= _maxLeavesPerRow;
-        foreach (var (leafIndex, leaf) in changed)
-            (_leaves[leafIndex], _ringBatchByLeaf[leafIndex]) = (leaf, fitsInRow ? batch : 0);
-        if (!fitsInRow)
+        var changes = changed.GetEnumerator();
+        for (var remaining = changed.Count; remaining > 0; remaining -= _maxLeavesPerRow)
         {
-            foreach (var leafIndex in changed.Keys)
-                WriteDedicatedRow(leafIndex, batch, writeBatch);
-            return;
+            _sequence++;
+            var leafIndexes = new int[Math.Min(remaining, _maxLeavesPerRow)];
+            for (var i = 0; i < leafIndexes.Length && changes.MoveNext(); i++)
+            {
+                var (leafIndex, leaf) = changes.Current;
+                (leafIndexes[i], _leaves[leafIndex], _ringSequenceByLeaf[leafIndex]) = (leafIndex, leaf, _sequence);
+            }
+            ref var slot = ref _ring[_sequence % (ulong)_ring.Length];
+            foreach (var leafIndex in slot.LeafIndexes)
+            {
+                if (_ringSequenceByLeaf[leafIndex] == slot.Sequence)
+                    WriteDedicatedRow(leafIndex, writeBatch);
+            }
+            slot = (_sequence, leafIndexes);
+            WriteRingRow(leafIndexes, writeBatch);
         }
-        ref var slot = ref _ring[batch % (ulong)_ring.Length];
-        foreach (var leafIndex in slot.LeafIndexes)
-        {
-            if (_ringBatchByLeaf[leafIndex] == slot.Batch)
-                WriteDedicatedRow(leafIndex, batch, writeBatch);
-        }
-        slot = (batch, [.. changed.Keys]);
-        WriteRingRow(slot.LeafIndexes, batch, writeBatch);
     }
 
     /// <summary>Loads the state of all leaves from a store.</summary>
@@ -89,14 +84,14 @@ internal sealed class LeafJournal
     {
         foreach (var (key, value) in directory.Scan(RocksLayout.KeyOf(RocksTable.Leaf)))
         {
-            var (state, batch) = directory.Parse(key, value, members, shards, (ref r) => (ReadState(ref r), r.ReadVarint()));
+            var (state, sequence) = directory.Parse(key, value, members, shards, (ref r) => (ReadState(ref r), r.ReadVarint()));
             var leafIndex = RocksLayout.ShardOf(key) * MerkleTree.LeafCount + key[^1];
             if (!IsValidLeafIndex(leafIndex))
                 throw RocksErrors.UnknownFormat(
                     $"A leaf of shard {RocksLayout.ShardOf(key)}",
                     $"the store has only {shards} shards."
                 );
-            (_leaves[leafIndex], _dedicatedBatchByLeaf[leafIndex]) = (state, batch);
+            (_leaves[leafIndex], _dedicatedSequenceByLeaf[leafIndex]) = (state, sequence);
         }
         foreach (var (key, value) in directory.Scan(RocksLayout.KeyOf(RocksTable.Leaves)))
         {
@@ -104,19 +99,20 @@ internal sealed class LeafJournal
         }
     }
 
-    private void ApplyRow((ulong Batch, (int LeafIndex, LeafState State)[] Leaves) row)
+    private void ApplyRow((ulong Sequence, (int LeafIndex, LeafState State)[] Leaves) row)
     {
         foreach (var (leafIndex, state) in row.Leaves)
         {
-            if (row.Batch > _dedicatedBatchByLeaf[leafIndex] && row.Batch > _ringBatchByLeaf[leafIndex])
-                (_leaves[leafIndex], _ringBatchByLeaf[leafIndex]) = (state, row.Batch);
+            if (row.Sequence > _dedicatedSequenceByLeaf[leafIndex] && row.Sequence > _ringSequenceByLeaf[leafIndex])
+                (_leaves[leafIndex], _ringSequenceByLeaf[leafIndex]) = (state, row.Sequence);
         }
-        _ring[row.Batch % (ulong)_ring.Length] = (row.Batch, [.. row.Leaves.Select(l => l.LeafIndex)]);
+        _sequence = Math.Max(_sequence, row.Sequence);
+        _ring[row.Sequence % (ulong)_ring.Length] = (row.Sequence, [.. row.Leaves.Select(l => l.LeafIndex)]);
     }
 
-    private (ulong Batch, (int LeafIndex, LeafState State)[] Leaves) ReadRow(ref ByteReader reader)
+    private (ulong Sequence, (int LeafIndex, LeafState State)[] Leaves) ReadRow(ref ByteReader reader)
     {
-        var batch = reader.ReadVarint();
+        var sequence = reader.ReadVarint();
         var leaves = new (int, LeafState)[reader.ReadCount(10)];
         for (var i = 0; i < leaves.Length; i++)
         {
@@ -127,16 +123,16 @@ internal sealed class LeafJournal
                 );
             leaves[i] = (leafIndex, ReadState(ref reader));
         }
-        return (batch, leaves);
+        return (sequence, leaves);
     }
 
     private bool IsValidLeafIndex(int leafIndex) => leafIndex >= 0 && leafIndex < _leaves.Length;
 
     private static LeafState ReadState(ref ByteReader reader) => new(reader.ReadFixed64(), reader.ReadInt32());
 
-    private void WriteDedicatedRow(int leafIndex, ulong batch, RocksBatch writeBatch)
+    private void WriteDedicatedRow(int leafIndex, RocksBatch writeBatch)
     {
-        (_ringBatchByLeaf[leafIndex], _dedicatedBatchByLeaf[leafIndex]) = (0, batch);
+        (_ringSequenceByLeaf[leafIndex], _dedicatedSequenceByLeaf[leafIndex]) = (0, _sequence);
         var payload = writeBatch.BeginEntry(
             RocksTable.Leaf,
             leafIndex / MerkleTree.LeafCount,
@@ -144,14 +140,14 @@ internal sealed class LeafJournal
             []
         );
         Write(payload, _leaves[leafIndex]);
-        payload.WriteVarint(batch);
+        payload.WriteVarint(_sequence);
         writeBatch.EndEntry();
     }
 
-    private void WriteRingRow(int[] leafIndexes, ulong batch, RocksBatch writeBatch)
+    private void WriteRingRow(int[] leafIndexes, RocksBatch writeBatch)
     {
-        var payload = writeBatch.BeginEntry(RocksTable.Leaves, (int)(batch % (ulong)_ring.Length), 0, []);
-        payload.WriteVarint(batch);
+        var payload = writeBatch.BeginEntry(RocksTable.Leaves, (int)(_sequence % (ulong)_ring.Length), 0, []);
+        payload.WriteVarint(_sequence);
         payload.WriteVarint((ulong)leafIndexes.Length);
         foreach (var leafIndex in leafIndexes)
         {

@@ -46,19 +46,26 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
         return _value;
     }
 
-    /// <summary>Adds the row of a key to the Record table.</summary>
-    public void PutRecord(Key key, in StoredRecord stored)
+    /// <summary>Writes the row of a key in the Record table, or deletes the row if the record does not exist.</summary>
+    public void WriteRecord(Key key, in StoredRecord stored)
     {
         var rowKey = BeginEntry(1 + key.Length);
         rowKey[0] = (byte)RocksTable.Record;
         key.Span.CopyTo(rowKey[1..]);
-        RecordCodec.Write(_value, stored);
-        EndEntry();
+        if (stored.Record.Exists)
+            RecordCodec.Write(_value, stored);
+        EndEntry(stored.Record.Exists);
     }
 
     /// <summary>Computes the checksum of the current entry and adds the entry to the batch.</summary>
-    public void EndEntry()
+    /// <param name="exists">False to delete the row instead, in which case the payload is ignored.</param>
+    public void EndEntry(bool exists = true)
     {
+        if (!exists)
+        {
+            Batch.Delete(_key, (ulong)_keyLength);
+            return;
+        }
         var key = _key.AsSpan(0, _keyLength);
         _value.OverwriteFirst64(RocksLayout.ComputeChecksum(key, _value.WrittenSpan[RocksLayout.ChecksumLength..]));
         Batch.Put(key, _value.WrittenSpan);

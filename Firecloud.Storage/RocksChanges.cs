@@ -12,8 +12,9 @@ internal sealed class RocksChanges
     /// <summary>An empty change set, which must not be modified.</summary>
     public static readonly RocksChanges None = new();
 
-    // A dictionary with capacity for more records than this is discarded instead of reused.
-    private const int MaxReusedCapacity = 1024;
+    // A dictionary with capacity for more records than this is discarded instead of reused. The limit covers the
+    // batches of a stream.
+    private const int MaxReusedCapacity = 10_000;
 
     /// <summary>A pending change to the record of a key.</summary>
     /// <param name="Shard">The shard that contains the key.</param>
@@ -114,6 +115,15 @@ internal sealed class RocksChanges
     /// </summary>
     public bool IsPromiseSynced(int shard) => CrashVector is null && !Promised.ContainsKey(shard);
 
+    public void AddCreatedOrRemovedKeys(List<Key> keys)
+    {
+        foreach (var (key, entry) in Records)
+        {
+            if (entry.ChangesIndex)
+                keys.Add(key);
+        }
+    }
+
     /// <summary>Adds all changes except the Merkle tree leaves to a write batch.</summary>
     public void WriteTo(RocksBatch batch)
     {
@@ -129,39 +139,28 @@ internal sealed class RocksChanges
             batch.Put(RocksLayout.KeyOf(RocksTable.Promised, shard), RocksLayout.Ballot(batch.Members, ballot));
         foreach (var (shard, version) in PurgeWatermarks)
             batch.Put(RocksLayout.KeyOf(RocksTable.PurgeWatermark, shard), RocksLayout.Version(batch.Members, version));
+        // RocksDB inserts a row into the write buffer without a search if it directly follows the previous row, so the records of
+        // a sorted run must not alternate with the rows of other tables.
         foreach (var (key, entry) in Records)
-            WriteRecord(batch, key, entry);
+            batch.WriteRecord(key, entry.Stored);
+        foreach (var (key, entry) in Records)
+            WriteSecondaryRows(batch, key, entry);
     }
 
-    private static void WriteRecord(RocksBatch batch, Key key, in Entry entry)
+    private static void WriteSecondaryRows(RocksBatch batch, Key key, in Entry entry)
     {
         var record = entry.Stored.Record;
-        if (record.Exists)
-            batch.PutRecord(key, entry.Stored);
-        else
-            batch.Delete(RocksLayout.RecordKey(key.Span));
         if (entry.ChangesIndex)
-            WriteIndexRow(batch, key, entry);
+        {
+            batch.BeginEntry(RocksTable.Index, entry.Shard, key.Leaf, key.Span);
+            batch.EndEntry(record.Exists);
+        }
         if (entry.PreviousExpiry != record.DueAt)
             WriteExpiry(batch, key, entry);
         if (!record.IsTombstone && !entry.WasTombstone)
             return;
-        var tombstone = RocksLayout.KeyOf(RocksTable.Tombstone, entry.Shard, key.Leaf, key.Span);
-        if (record.IsTombstone)
-            batch.Put(tombstone, RocksLayout.Version(batch.Members, record.Version));
-        else
-            batch.Delete(tombstone);
-    }
-
-    private static void WriteIndexRow(RocksBatch batch, Key key, in Entry entry)
-    {
-        if (!entry.Stored.Record.Exists)
-        {
-            batch.Delete(RocksLayout.KeyOf(RocksTable.Index, entry.Shard, key.Leaf, key.Span));
-            return;
-        }
-        batch.BeginEntry(RocksTable.Index, entry.Shard, key.Leaf, key.Span);
-        batch.EndEntry();
+        batch.BeginEntry(RocksTable.Tombstone, entry.Shard, key.Leaf, key.Span).WriteVersion(record.Version);
+        batch.EndEntry(record.IsTombstone);
     }
 
     private static void WriteExpiry(RocksBatch batch, Key key, in Entry entry)

@@ -23,6 +23,8 @@ internal sealed class RocksDirectory : IDisposable
     private readonly long _writeBufferBytes;
     private readonly TimeSpan _idleFlushDelay;
     private readonly Stopwatch _sinceFlush = Stopwatch.StartNew();
+    private readonly Lock _writeGate = new(); // Keeps the tracked keys consistent with the database.
+    private List<Key>? _trackedKeys;
     private long _bufferedBytes; // An estimate of the bytes written since the write buffer was last flushed.
     private ulong _lastSyncedBatch;
     private long _garbageBytes; // An estimate of the bytes of records that were replaced since the last flush.
@@ -136,11 +138,16 @@ internal sealed class RocksDirectory : IDisposable
     {
         _batch.Clear();
         changes.WriteTo(_batch);
-        Leaves.WriteChanges(changes.Leaves, LastSyncedBatch + 1, _batch);
+        Leaves.WriteChanges(changes.Leaves, _batch);
         _batch.Put(RocksLayout.KeyOf(RocksTable.Batch), RocksLayout.Batch(LastSyncedBatch + 1));
         var size = _batch.Size;
         Space?.Refresh(size);
-        _db.Write(_batch.Batch, _syncWriteOptions);
+        lock (_writeGate)
+        {
+            _db.Write(_batch.Batch, _syncWriteOptions);
+            if (_trackedKeys is not null)
+                changes.AddCreatedOrRemovedKeys(_trackedKeys);
+        }
         _syncMarker.Write(++LastSyncedBatch);
         Blobs.OnReplaced(changes.BlobGarbageBytes);
         FlushIfMuchGarbage(size, changes.GarbageBytes);
@@ -219,29 +226,42 @@ internal sealed class RocksDirectory : IDisposable
 
     private IEnumerable<(byte[] Key, Iterator Iterator)> Iterate(byte[] prefix, byte[] from)
     {
-        using var iterator = _db.NewIterator();
-        iterator.Seek(from);
-        for (; iterator.Valid(); iterator.Next())
+        // The bound keeps RocksDB from stepping over the deletion markers that follow the prefix.
+        var options = new ReadOptions();
+        if (KeyInterval.ForPrefix(prefix).End is { } end)
+            options.SetIterateUpperBound(end);
+        try
         {
-            var key = iterator.Key();
-            if (!key.AsSpan().StartsWith(prefix))
-                yield break;
-            yield return (key, iterator);
+            using var iterator = _db.NewIterator(readOptions: options);
+            for (iterator.Seek(from); iterator.Valid(); iterator.Next())
+                yield return (iterator.Key(), iterator);
+            ThrowIfTruncated(iterator, prefix);
         }
-        ThrowIfTruncated(iterator, prefix);
+        finally
+        {
+            GC.KeepAlive(options); // The finalizer frees the bound.
+        }
     }
 
     /// <summary>
-    /// Enumerates all entries in key order, starting at a given key. The scan does not fill the block cache, so that it does not
-    /// evict frequently used blocks.
+    /// Opens an iterator over all rows that does not fill the block cache, and reports each creation and removal of a record
+    /// between the previous such iterator and this one. The method waits for a write in progress.
     /// </summary>
-    public IEnumerable<(byte[] Key, byte[] Value)> ScanAll(byte[] from)
+    public Iterator OpenTrackedIterator(Action<Key> onCreatedOrRemoved)
     {
-        using var iterator = _db.NewIterator(readOptions: _uncachedReadOptions);
-        iterator.Seek(from);
-        for (; iterator.Valid(); iterator.Next())
-            yield return (iterator.Key(), iterator.Value());
-        ThrowIfTruncated(iterator, from);
+        lock (_writeGate)
+        {
+            (_trackedKeys ??= []).ForEach(onCreatedOrRemoved);
+            _trackedKeys.Clear();
+            return _db.NewIterator(readOptions: _uncachedReadOptions);
+        }
+    }
+
+    /// <summary>Stops collecting keys until the next call of <see cref="OpenTrackedIterator"/>.</summary>
+    public void StopTracking()
+    {
+        lock (_writeGate)
+            _trackedKeys = null;
     }
 
     /// <summary>Verifies the checksum of a stored value, which also covers its key.</summary>
@@ -277,7 +297,8 @@ internal sealed class RocksDirectory : IDisposable
         }
     }
 
-    private void ThrowIfTruncated(Iterator iterator, byte[] prefix) =>
+    /// <summary>Throws if an iterator that started at the specified prefix has stopped because of an error.</summary>
+    public void ThrowIfTruncated(Iterator iterator, byte[] prefix) =>
         RocksErrors.ThrowIfTruncated(iterator, () => $"{DescribeRow(prefix)} or a later row");
 
     private string DescribeRow(ReadOnlySpan<byte> key)

@@ -1,5 +1,5 @@
 // The Record table is sorted by key, so a range read is sequential. The Index table lists the same keys by shard and Merkle tree
-// leaf, for recovery and anti-entropy. An index row is written in the batch that creates its record and deleted in the batch that
+// leaf, for anti-entropy. An index row is written in the batch that creates its record and deleted in the batch that
 // removes the record, so an overwrite does not touch the index.
 using System.Text;
 using Firecloud.Protocol.Model;
@@ -21,7 +21,6 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
 
     // A long range bypasses the block cache, so that it does not evict frequently used blocks.
     private readonly ReadOptions _longRangeOptions = new ReadOptions().SetFillCache(false).SetReadaheadSize(32 << 10);
-    private readonly ReadOptions _uncachedReadOptions = new ReadOptions().SetFillCache(false);
 
     /// <summary>Enumerates the records of an interval. Only one enumeration may be in progress at a time.</summary>
     /// <param name="interval">The keys to return.</param>
@@ -74,29 +73,21 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
         return [.. onDisk.Concat(unsynced).Order(Key.ByBytes).Take(maxCount)];
     }
 
-    /// <summary>Checks that a record has an index row, or that an index row has a record. Any thread may call this.</summary>
-    /// <param name="rowKey">The key of a row of any table.</param>
-    /// <returns>True if the row belongs to one of these two tables, in which case the check has read another row.</returns>
+    /// <summary>Checks that a key has both a record and an index row, or neither. Any thread may call this method.</summary>
     /// <exception cref="StoreCorruptedException">Only one of the two rows exists.</exception>
-    public bool Verify(byte[] rowKey)
+    public void Verify(Key key)
     {
-        var table = (RocksTable)rowKey[0];
-        if (table is not (RocksTable.Record or RocksTable.Index))
-            return false;
-        var key = new Key(rowKey[(table == RocksTable.Record ? 1 : RocksLayout.PrefixLength)..]);
         var indexRow = RocksLayout.KeyOf(RocksTable.Index, key.Shard(options.Shards), key.Leaf, key.Span);
         var recordRow = RocksLayout.RecordKey(key.Span);
         try
         {
-            if (db.HasKey(table == RocksTable.Record ? indexRow : recordRow, readOptions: _uncachedReadOptions))
-                return true;
-            // The key may have been purged since the caller read its row, so compare both rows at one point in time.
             using var snapshot = db.CreateSnapshot();
             var atSnapshot = new ReadOptions().SetSnapshot(snapshot);
             var hasRecord = db.HasKey(recordRow, readOptions: atSnapshot);
             var isConsistent = hasRecord == db.HasKey(indexRow, readOptions: atSnapshot);
             GC.KeepAlive(atSnapshot); // The finalizer frees the native options.
-            return isConsistent ? true : throw CreateMismatch(key, hasRecord);
+            if (!isConsistent)
+                throw CreateMismatch(key, hasRecord);
         }
         catch (RocksDbException e)
         {

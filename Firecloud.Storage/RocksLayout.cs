@@ -17,6 +17,9 @@ namespace Firecloud.Storage;
 
 internal enum RocksTable : byte
 {
+    // Maps a key to the stored record, as encoded by RecordCodec. This table must sort first. Every flushed file also has rows of
+    // other tables, so it would otherwise overlap all earlier records of an ascending stream, and compactions would rewrite them.
+    Record = (byte)'A',
     Header = (byte)'H', // Holds the format, member index, shard count, votes and store identity.
     Batch = (byte)'N', // Holds the number of the last batch, starting at 1.
     CrashVector = (byte)'L', // Holds each member's incarnation number, which increases when it recovers from data loss.
@@ -24,11 +27,10 @@ internal enum RocksTable : byte
     Totals = (byte)'U', // Holds the totals over the keys of users.
     Promised = (byte)'P', // Maps a shard to its promised ballot.
     PurgeWatermark = (byte)'D', // Maps a shard to the highest version of any tombstone that was purged from it.
-    Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and the batch that wrote the row.
+    Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and a sequence number of the journal.
 
-    // A ring buffer of recent Merkle tree updates. Each row holds a write batch's number and the leaves that the batch changed.
+    // A ring buffer of recent Merkle tree updates. Each row holds its sequence number and leaves that one batch changed.
     Leaves = (byte)'J',
-    Record = (byte)'R', // Maps a key to the stored record, as encoded by RecordCodec.
     Tombstone = (byte)'T', // Maps the shard, leaf and key of each tombstone to its version.
     Expiry = (byte)'E', // Indexes expiring records by time, shard, leaf and key. The payload is empty.
     Index = (byte)'K', // Lists the shard, leaf and key of every record. The payload is empty.
@@ -40,7 +42,7 @@ internal sealed record RocksHeader(ulong Format, int Member, int Shards, IReadOn
 internal static class RocksLayout
 {
     /// <summary>The version number of the storage format. A data directory with a different version cannot be opened.</summary>
-    public const ulong Format = 9;
+    public const ulong Format = 10;
 
     public const int PrefixLength = 6;
     public const int ExpiryPrefixLength = 14;

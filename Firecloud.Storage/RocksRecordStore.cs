@@ -30,7 +30,7 @@ internal sealed class RocksRecordStore : IOpenStore
     private readonly RecordVersion[] _purgeWatermarks;
     private readonly TombstoneCache _tombstones;
     private readonly RocksExpiryIndex _expiry;
-    private readonly long _scrubBytesPerSecond;
+    private readonly RocksStoreOptions _options;
     private RocksHeader _header;
     private CrashVector _crashVector;
     private ConfigurationRecord? _configuration;
@@ -41,11 +41,11 @@ internal sealed class RocksRecordStore : IOpenStore
     // Holds the changes of the most recent sync, which may still be in progress.
     private RocksChanges _syncing = new();
     private readonly RecordCache _cache;
+    private readonly EmptyIntervals _emptyIntervals;
     private readonly SyncThread _syncThread;
     private Task _syncTask = Task.CompletedTask;
     private volatile Exception? _failure;
     private volatile bool _isExhausted;
-    private RocksScrub? _scrub;
     private bool _disposed;
 
     /// <summary>Opens the store in a data directory, or creates a new store.</summary>
@@ -63,9 +63,10 @@ internal sealed class RocksRecordStore : IOpenStore
         _keyCountByLeaf = new int[_shards * MerkleTree.LeafCount];
         _promised = new Ballot[_shards];
         _purgeWatermarks = new RecordVersion[_shards];
-        _scrubBytesPerSecond = options.ScrubBytesPerSecond;
+        _options = options;
         _tombstones = new TombstoneCache(options.MaxCachedTombstones);
         _cache = new RecordCache(options.RecordCacheBytes);
+        _emptyIntervals = new EmptyIntervals(options.SlowSeek);
         _directory = RocksDirectory.OpenDiscardingIncomplete(options);
         try
         {
@@ -151,6 +152,9 @@ internal sealed class RocksRecordStore : IOpenStore
     /// <summary>Gets the number of record lookups that were passed to RocksDB.</summary>
     internal long RecordsRead { get; private set; }
 
+    /// <summary>Gets the scrub, or null if it is disabled or has not been created yet.</summary>
+    internal RocksScrub? Scrub { get; private set; }
+
     /// <summary>Gets or sets a test hook that runs on the sync thread before each batch is written.</summary>
     internal Action? BeforeWrite { get; set; }
 
@@ -218,8 +222,13 @@ internal sealed class RocksRecordStore : IOpenStore
 
     /// <inheritdoc/>
     /// <remarks>The records are not added to the cache, so that a long scan does not evict frequently used records.</remarks>
-    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount) =>
-        EnsureUsable(_directory).Keys.GetRange(interval, isReverse, Syncing, _pending).Take(maxCount);
+    public IEnumerable<(Key Key, StoredRecord Stored)> GetRange(KeyInterval interval, bool isReverse, int maxCount)
+    {
+        var keys = EnsureUsable(_directory).Keys;
+        return (isReverse ? Read(interval) : _emptyIntervals.Read(interval, Read)).Take(maxCount);
+
+        IEnumerable<(Key, StoredRecord)> Read(KeyInterval rest) => keys.GetRange(rest, isReverse, Syncing, _pending);
+    }
 
     /// <inheritdoc/>
     public long GetCount(int shard)
@@ -304,18 +313,17 @@ internal sealed class RocksRecordStore : IOpenStore
     /// receives the first <see cref="StoreCorruptedException"/> or <see cref="StoreFailedException"/> and must not dispose of the
     /// store.
     /// </remarks>
-    public void StartScrub(Action<Exception> onFailure) => StartScrub(onFailure, passInterval: null);
-
-    /// <summary>
-    /// Starts the background scan for corruption (scrub) with a custom pause between passes. Tests use this overload to avoid the
-    /// default pause of one hour.
-    /// </summary>
-    internal RocksScrub? StartScrub(Action<Exception> onFailure, TimeSpan? passInterval)
+    public void StartScrub(Pacer pacer, Action<Exception> onFailure)
     {
-        Invariant.That(_scrub is null);
-        if (_scrubBytesPerSecond == 0)
-            return null;
-        return _scrub = new RocksScrub(EnsureUsable(_directory), LargeValues, _scrubBytesPerSecond, onFailure, passInterval);
+        if (_options.ScrubBytesPerSecond > 0)
+            CreateScrub(pacer).Start(onFailure);
+    }
+
+    /// <summary>Creates the scrub without starting its thread, so that a test can run single steps.</summary>
+    internal RocksScrub CreateScrub(Pacer pacer)
+    {
+        Invariant.That(Scrub is null);
+        return Scrub = new RocksScrub(EnsureUsable(_directory), _options, LargeValues, pacer);
     }
 
     /// <summary>Returns the value of a RocksDB property. Tests and benchmarks use this method.</summary>
@@ -332,7 +340,7 @@ internal sealed class RocksRecordStore : IOpenStore
         if (_disposed)
             return;
         _disposed = true;
-        _scrub?.Dispose();
+        Scrub?.Dispose();
         _syncThread.Dispose();
         _directory.Dispose();
     }
@@ -384,6 +392,8 @@ internal sealed class RocksRecordStore : IOpenStore
         var countDelta = (after.Record.Exists ? 1 : 0) - (before.Exists ? 1 : 0);
         _keyCountByLeaf[leafIndex] += countDelta;
         _count += countDelta;
+        if (countDelta > 0)
+            _emptyIntervals.OnCreated(key);
         var metadata = RecordMetadata.From(key, after);
         _pending.Totals = _totals = metadata.UpdateTotals(_totals, key, before);
         _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);

@@ -1,54 +1,53 @@
 // The scrub slowly and repeatedly reads the entire store, so that silent disk corruption is found while the other replicas still
-// have intact copies.
+// have intact copies. RocksDB verifies the block checksums, and this class verifies the checksum of each value. The scrub does
+// not cover cached blocks, obsolete entries or the write-ahead log.
 //
-// Each step resumes where the previous step ended and uses a new iterator, because a long-lived iterator would prevent RocksDB
-// from deleting compacted files. RocksDB verifies the block checksums, and this class verifies the checksum of each value and
-// that the records and the key index contain the same keys. The scrub does not cover cached blocks, obsolete entries or the
-// write-ahead log.
+// The Record and Index tables must list the same keys, but a lookup per row would cost far more than the scan. Instead, each row
+// of either table toggles the hash of its key in the digest of its leaf, so that all digests are 0 after a pass. If a digest is
+// not 0, a second pass looks up the keys of that leaf to name the corrupt key.
+//
+// Each step uses a new iterator, because a snapshot for the whole pass would prevent RocksDB from reclaiming disk space. A step
+// therefore first corrects the digests for the rows that were created or deleted behind the scrub's position.
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using RocksDbSharp;
 
 namespace Firecloud.Storage;
 
 /// <summary>
 /// Reads a store in the background to detect corruption. The scrub stops at the first error or when it is disposed.
 /// </summary>
-internal sealed class RocksScrub : IDisposable
+internal sealed class RocksScrub(RocksDirectory directory, RocksStoreOptions options, LargeValueSizes largeValues, Pacer pacer)
+    : IDisposable
 {
-    private const int StepBytes = 256 << 10;
+    private const int StepBytes = 512 << 10;
 
-    // The rate limit counts each comparison with the key index as this many bytes, because the comparison is a random read.
-    private const int LookupCostBytes = 1024;
-    private static readonly TimeSpan DefaultPassInterval = TimeSpan.FromHours(1);
+    // The rate limit adds this many bytes for each row, so that it also bounds the CPU time for small rows.
+    private const int RowCostBytes = 256;
+    private const int LookupCostBytes = 4096;
 
-    private readonly RocksDirectory _directory;
-    private readonly LargeValueSizes _largeValues;
-    private readonly long _bytesPerSecond;
-    private readonly TimeSpan _passInterval;
-    private readonly Action<Exception> _onFailure;
     private readonly ManualResetEventSlim _stop = new();
-    private readonly Thread _thread;
-    private byte[] _nextKey = [];
+    private readonly ulong[] _digests = new ulong[options.Shards * MerkleTree.LeafCount];
+    private HashSet<int> _suspectedLeaves = [];
+    private Thread? _thread;
+    private byte[] _position = []; // The current pass has read all rows before this row key.
     private long _bytesRead;
     private long _completedPasses;
 
-    /// <summary>Starts the scrub immediately on a low-priority thread.</summary>
-    internal RocksScrub(
-        RocksDirectory directory,
-        LargeValueSizes largeValues,
-        long bytesPerSecond,
-        Action<Exception> onFailure,
-        TimeSpan? passInterval = null
-    )
+    /// <summary>Gets the total number of key and value bytes read so far. This property can be read from any thread.</summary>
+    public long BytesRead => Interlocked.Read(ref _bytesRead);
+
+    /// <summary>Gets the number of completed passes over the store. This property can be read from any thread.</summary>
+    public long CompletedPasses => Interlocked.Read(ref _completedPasses);
+
+    /// <summary>Gets the number of passes after which the digests of the Record and Index tables differed.</summary>
+    public int Mismatches { get; private set; }
+
+    /// <summary>Starts the scrub on a low-priority thread.</summary>
+    public void Start(Action<Exception> onFailure)
     {
-        (_directory, _bytesPerSecond, _onFailure, _passInterval) = (
-            directory,
-            bytesPerSecond,
-            onFailure,
-            passInterval ?? DefaultPassInterval
-        );
-        _largeValues = largeValues;
-        _thread = new Thread(Run)
+        _thread = new Thread(() => Run(onFailure))
         {
             IsBackground = true,
             Priority = ThreadPriority.Lowest,
@@ -57,23 +56,37 @@ internal sealed class RocksScrub : IDisposable
         _thread.Start();
     }
 
-    /// <summary>Gets the total number of key and value bytes read so far. This property can be read from any thread.</summary>
-    public long BytesRead => Interlocked.Read(ref _bytesRead);
-
-    /// <summary>Gets the number of completed passes over the store. This property can be read from any thread.</summary>
-    public long CompletedPasses => Interlocked.Read(ref _completedPasses);
-
-    /// <summary>
-    /// Stops the scrub and waits for the current chunk to be verified. This method must not be called from the failure callback.
-    /// </summary>
+    /// <summary>Stops the scrub and waits for the current step. The failure callback must not call this method.</summary>
     public void Dispose()
     {
         _stop.Set();
-        _thread.Join();
+        _thread?.Join();
         _stop.Dispose();
     }
 
-    private void Run()
+    /// <summary>Verifies the next rows of the store and returns the delay before the following step.</summary>
+    public TimeSpan Step()
+    {
+        using var iterator = directory.OpenTrackedIterator(OnKeyCreatedOrRemoved);
+        var cost = 0L;
+        using (pacer.Measure())
+        {
+            for (iterator.Seek(_position); iterator.Valid(); iterator.Next())
+            {
+                cost += VerifyRow(iterator.GetKeySpan(), iterator.GetValueSpan());
+                if (cost >= StepBytes)
+                    break;
+            }
+        }
+        var seconds = Math.Max((double)cost / options.ScrubBytesPerSecond, pacer.DelayMicros / 1e6);
+        if (iterator.Valid())
+            _position = [.. iterator.GetKeySpan(), 0];
+        else
+            seconds = Math.Max(seconds, CompletePass(iterator).TotalSeconds);
+        return TimeSpan.FromSeconds(seconds);
+    }
+
+    private void Run(Action<Exception> onFailure)
     {
         try
         {
@@ -81,34 +94,57 @@ internal sealed class RocksScrub : IDisposable
         }
         catch (Exception e) when (e is StoreCorruptedException or StoreFailedException)
         {
-            _onFailure(e);
+            directory.StopTracking();
+            onFailure(e);
         }
     }
 
-    // Verifies the next chunk of the store and returns the delay before the following chunk.
-    private TimeSpan Step()
+    // Returns the number of bytes that the rate limit counts for the row.
+    private long VerifyRow(ReadOnlySpan<byte> rowKey, ReadOnlySpan<byte> value)
     {
-        var (bytes, cost) = (0L, 0L);
-        byte[]? resumeKey = null;
-        foreach (var (key, value) in _directory.ScanAll(_nextKey))
-        {
-            if (cost >= StepBytes)
-            {
-                resumeKey = key;
-                break;
-            }
-            _directory.VerifyChecksum(key, value);
-            // After a restart, the scrub is usually the first reader of a large value.
-            if (value.Length >= LargeValueSizes.MinBytes && key[0] == (byte)RocksTable.Record)
-                _largeValues.Set(new Key(key[1..]), value.Length);
-            bytes += key.Length + value.Length;
-            cost += key.Length + value.Length + (_directory.Keys.Verify(key) ? LookupCostBytes : 0);
-        }
-        Interlocked.Add(ref _bytesRead, bytes);
-        _nextKey = resumeKey ?? [];
-        if (resumeKey is null)
-            Interlocked.Increment(ref _completedPasses);
-        var delay = TimeSpan.FromSeconds((double)cost / _bytesPerSecond);
-        return resumeKey is not null || delay > _passInterval ? delay : _passInterval;
+        directory.VerifyChecksum(rowKey, value);
+        Interlocked.Add(ref _bytesRead, rowKey.Length + value.Length);
+        var cost = rowKey.Length + value.Length + RowCostBytes;
+        var isRecord = rowKey[0] == (byte)RocksTable.Record;
+        if (!isRecord && rowKey[0] != (byte)RocksTable.Index)
+            return cost;
+        var key = new Key(rowKey[(isRecord ? 1 : RocksLayout.PrefixLength)..].ToArray());
+        // After a restart, the scrub is usually the first reader of a large value.
+        if (value.Length >= LargeValueSizes.MinBytes)
+            largeValues.Set(key, value.Length);
+        var leafIndex = GetLeafIndex(key);
+        // An index row under another leaf cannot stand in for a missing one.
+        if (isRecord || RocksLayout.ShardOf(rowKey) * MerkleTree.LeafCount + rowKey[RocksLayout.PrefixLength - 1] == leafIndex)
+            _digests[leafIndex] ^= key.Hash;
+        if (!_suspectedLeaves.Contains(leafIndex))
+            return cost;
+        directory.Keys.Verify(key);
+        return cost + LookupCostBytes;
     }
+
+    private void OnKeyCreatedOrRemoved(Key key)
+    {
+        var indexRow = RocksLayout.KeyOf(RocksTable.Index, key.Shard(options.Shards), key.Leaf, key.Span);
+        if (HasPassed(RocksLayout.RecordKey(key.Span)) != HasPassed(indexRow))
+            _digests[GetLeafIndex(key)] ^= key.Hash;
+
+        bool HasPassed(ReadOnlySpan<byte> rowKey) => rowKey.SequenceCompareTo(_position) < 0;
+    }
+
+    // Returns the delay before the next pass.
+    private TimeSpan CompletePass(Iterator iterator)
+    {
+        directory.ThrowIfTruncated(iterator, _position is [.. var lastRow, _] ? lastRow : []);
+        directory.StopTracking();
+        _suspectedLeaves = [.. Enumerable.Range(0, _digests.Length).Where(leafIndex => _digests[leafIndex] != 0)];
+        Array.Clear(_digests);
+        _position = [];
+        Interlocked.Increment(ref _completedPasses);
+        if (_suspectedLeaves.Count == 0)
+            return options.ScrubInterval;
+        Mismatches++;
+        return TimeSpan.Zero;
+    }
+
+    private int GetLeafIndex(Key key) => key.Shard(options.Shards) * MerkleTree.LeafCount + key.Leaf;
 }

@@ -68,6 +68,12 @@ internal sealed record RocksStoreOptions
     /// </summary>
     public long ScrubBytesPerSecond { get; init; } = 4L << 20;
 
+    /// <summary>Gets the pause between two passes of the scrub.</summary>
+    internal TimeSpan ScrubInterval { get; init; } = TimeSpan.FromHours(1);
+
+    /// <summary>Gets the threshold of <see cref="EmptyIntervals"/>.</summary>
+    internal TimeSpan SlowSeek { get; init; } = TimeSpan.FromMilliseconds(1);
+
     /// <summary>Gets the size of the <see cref="RecordCache"/>, in bytes.</summary>
     internal int RecordCacheBytes => (int)Math.Min(BlockCacheBytes / 8, 128 << 20);
 
@@ -80,8 +86,11 @@ internal sealed record RocksStoreOptions
     /// </summary>
     internal int LeafRows { get; init; } = 4096;
 
-    /// <summary>Gets the maximum number of leaves in one row of the on-disk ring buffer of Merkle tree updates.</summary>
-    internal int LeavesPerRow { get; init; } = 512;
+    /// <summary>
+    /// Gets the maximum number of leaves in one row of the on-disk ring buffer of Merkle tree updates. A full row must be smaller
+    /// than <see cref="RocksTuning.MinBlobBytes"/>.
+    /// </summary>
+    internal int LeavesPerRow { get; init; } = 128;
 
     /// <summary>
     /// Gets how long the store waits after a flush before it flushes buffered deletes, even if the write buffer is not full.

@@ -89,7 +89,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         BlockingActorMailbox.SetNonBlockingFilter(Context, CanRunWithoutDiskAccess);
         CheckDiskSpace();
         var self = Self;
-        _store.StartScrub(error => self.Tell(new ScrubFailed(_store, error), ActorRefs.NoSender));
+        _store.StartScrub(_replica.Pacer, error => self.Tell(new ScrubFailed(_store, error), ActorRefs.NoSender));
     }
 
     protected override void PreRestart(Exception reason, object message)

@@ -105,7 +105,7 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
             .ToList();
         foreach (var key in keys)
             _store.StoreRecord(0, key, new StoredRecord(Make.BlindWriteRecord(Make.Version(1, 1), "v"), IsUnaccepted: false));
-        Assert.Equal(keys, _store.GetKeys(0, leaf: 0));
+        Assert.Equal(keys.Order(Key.ByBytes), _store.GetKeys(0, leaf: 0));
     }
 
     private StoredRecord RandomRecord(Random random)

@@ -26,7 +26,7 @@ public sealed class NewerStoreTests : IDisposable
     public async Task Store_refuses_to_open_when_a_row_has_a_valid_checksum_but_an_unknown_format(char table, string tableName)
     {
         if (table == 'F')
-            _fixture.LeavesPerRow = 0; // Store each Merkle tree leaf in its own row.
+            (_fixture.LeafRows, _fixture.LeavesPerRow) = (1, 1); // All leaves but the last get their own rows.
         await FillAsync();
         _fixture.ModifyDatabase(db => AppendUnknownByte(db, table));
         var error = Assert.Throws<StoreRefusedException>(() => RocksRecordStore.OpenOrRecreate(_fixture.Options).Dispose());
@@ -39,7 +39,7 @@ public sealed class NewerStoreTests : IDisposable
     public async Task Store_refuses_to_read_a_record_in_an_unknown_format()
     {
         await FillAsync();
-        _fixture.ModifyDatabase(db => AppendUnknownByte(db, 'R'));
+        _fixture.ModifyDatabase(db => AppendUnknownByte(db, (char)RocksTable.Record));
         using var store = _fixture.Open();
         var error = Assert.Throws<StoreRefusedException>(() =>
             store.Get(StoreFixture.ShardOf(StoreFixture.KeyOf(1)), StoreFixture.KeyOf(1))
@@ -99,6 +99,7 @@ public sealed class NewerStoreTests : IDisposable
     {
         using var store = _fixture.Open();
         StoreFixture.Put(store, StoreFixture.KeyOf(1), StoreFixture.Value(1, "x"));
+        StoreFixture.Put(store, StoreFixture.KeyOf(2), StoreFixture.Value(2, "x"));
         store.CrashVector = store.CrashVector.WithIncarnation(0, 1);
         store.RaisePurgeWatermark(0, Make.Version(1, 1));
         await store.SyncAsync();

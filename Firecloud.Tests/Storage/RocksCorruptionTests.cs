@@ -62,7 +62,7 @@ public sealed class RocksCorruptionTests : IDisposable
     public async Task Store_detects_corrupt_metadata_rows_when_it_opens(char table, string tableName)
     {
         if (table == 'F')
-            _fixture.LeavesPerRow = 0; // Store each Merkle tree leaf in its own row.
+            (_fixture.LeafRows, _fixture.LeavesPerRow) = (1, 1); // All leaves but the last get their own rows.
         await FillAsync(3);
         FlipBitInFirstRow(table);
         var error = Assert.Throws<StoreCorruptedException>(() => _fixture.Open());

@@ -28,7 +28,7 @@ public sealed class RocksModelTests
         private readonly StoreFixture _fixture = new()
         {
             LeafRows = seed % 2 == 0 ? 1 + seed % 5 : 4096,
-            LeavesPerRow = seed % 4 == 0 ? 2 : 512,
+            LeavesPerRow = seed % 4 == 0 ? 2 : 128,
         };
         private readonly SimStore _model = new(StoreFixture.Shards, StoreFixture.Members, Rules.Protocol);
         private readonly SemaphoreSlim _diskGate = new(0);

@@ -1,6 +1,7 @@
 // Verifies that the background scrub detects corruption in data that no client reads, and that the scrub respects its rate limit.
 using System.Diagnostics;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Xunit;
@@ -13,14 +14,17 @@ public sealed class RocksScrubTests : IDisposable
     private static readonly TimeSpan WaitTimeout = TimeSpan.FromMinutes(1);
     private readonly StoreFixture _fixture = new();
 
+    private static Pacer IdlePacer => new(() => 0);
+
     public void Dispose() => _fixture.Dispose();
 
     [Fact]
     public async Task Scrub_reads_an_intact_store_repeatedly_without_reporting_errors()
     {
         await FillAsync();
-        var store = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30 });
-        var scrub = store.StartScrub(e => Assert.Fail(e.ToString()), TimeSpan.Zero)!;
+        var store = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30, ScrubInterval = TimeSpan.Zero });
+        store.StartScrub(IdlePacer, e => Assert.Fail(e.ToString()));
+        var scrub = store.Scrub!;
         await WaitUntilAsync(() => scrub.CompletedPasses >= 3);
         Assert.True(
             scrub.BytesRead > 3L * KeyCount * 500,
@@ -30,7 +34,7 @@ public sealed class RocksScrubTests : IDisposable
     }
 
     // Only records and tombstones are tested here, because the store verifies the other tables when it opens.
-    [Theory, InlineData('R'), InlineData('T')]
+    [Theory, InlineData('A'), InlineData('T')]
     public async Task Scrub_detects_a_corrupt_record_or_tombstone(char table)
     {
         await FillAsync();
@@ -45,7 +49,7 @@ public sealed class RocksScrubTests : IDisposable
         });
         await AssertScrubDetectsCorruptionAsync(
             _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30 }),
-            table == 'R' ? "Record, key" : "Tombstone of shard"
+            table == 'A' ? "Record, key" : "Tombstone of shard"
         );
     }
 
@@ -71,9 +75,10 @@ public sealed class RocksScrubTests : IDisposable
     [Fact]
     public async Task Scrub_reports_no_error_while_keys_are_created_and_purged()
     {
-        var store = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 40 });
+        var store = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 40, ScrubInterval = TimeSpan.Zero });
         var failure = new TaskCompletionSource<Exception>();
-        var scrub = store.StartScrub(failure.SetResult, TimeSpan.Zero)!;
+        store.StartScrub(IdlePacer, failure.SetResult);
+        var scrub = store.Scrub!;
         Key[] keys = [.. Enumerable.Range(0, 100).Select(StoreFixture.KeyOf)];
         for (var round = 1UL; (round < 50 || scrub.CompletedPasses < 50) && !failure.Task.IsCompleted; round++)
         {
@@ -83,6 +88,28 @@ public sealed class RocksScrubTests : IDisposable
             await store.SyncAsync();
         }
         Assert.Null(failure.Task.IsCompleted ? await failure.Task : null);
+        Assert.Equal(0, scrub.Mismatches);
+    }
+
+    // The store is large enough for steps to end inside both the Record table and the Index table.
+    [Fact]
+    public async Task Scrub_needs_no_lookups_if_keys_are_created_and_removed_between_its_steps()
+    {
+        await FillAsync(keyCount: 8000, valueBytes: 1);
+        var (store, random) = (_fixture.Open(), new Random(1));
+        var scrub = store.CreateScrub(IdlePacer);
+        while (scrub.CompletedPasses < 2)
+        {
+            scrub.Step();
+            for (var i = 0; i < 200; i++)
+            {
+                var key = StoreFixture.KeyOf(random.Next(16_000));
+                var after = i % 2 == 0 ? StoredRecord.None : new StoredRecord(StoreFixture.Value(10_000, "v"), false);
+                store.ReplaceUncached(StoreFixture.ShardOf(key), key, store.GetMetadata(StoreFixture.ShardOf(key), key), after);
+            }
+            await store.SyncAsync();
+        }
+        Assert.Equal(0, scrub.Mismatches);
     }
 
     [Fact]
@@ -124,7 +151,8 @@ public sealed class RocksScrubTests : IDisposable
         await FillAsync(keyCount: 100, valueBytes: 15_000);
         var store = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1 << 20 });
         var stopwatch = Stopwatch.StartNew();
-        var scrub = store.StartScrub(e => Assert.Fail(e.ToString()), passInterval: null)!;
+        store.StartScrub(IdlePacer, e => Assert.Fail(e.ToString()));
+        var scrub = store.Scrub!;
         await WaitUntilAsync(() => scrub.CompletedPasses == 1);
         // Subtract the last chunk, because the scrub does not pause after reading it.
         var minSeconds = (scrub.BytesRead - (512 << 10)) / (double)(1 << 20);
@@ -138,9 +166,25 @@ public sealed class RocksScrubTests : IDisposable
         );
     }
 
+    [Theory, InlineData(0), InlineData(Pacer.FullLoadRequestsPerSecond)]
+    public async Task Scrub_waits_for_the_pacer_only_under_client_load(int requests)
+    {
+        await FillAsync();
+        var nowMicros = 0L;
+        var pacer = new Pacer(() => nowMicros += 40_000);
+        for (var i = 0; i < requests; i++)
+            pacer.OnClientRequest();
+        var scrub = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 40 }).CreateScrub(pacer);
+        Assert.Equal(requests > 0, scrub.Step() > TimeSpan.FromMilliseconds(1));
+    }
+
     [Fact]
-    public void Scrub_is_disabled_when_the_rate_limit_is_zero() =>
-        Assert.Null(_fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 0 }).StartScrub(_ => { }, passInterval: null));
+    public void Scrub_is_disabled_when_the_rate_limit_is_zero()
+    {
+        var store = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 0 });
+        store.StartScrub(IdlePacer, _ => { });
+        Assert.Null(store.Scrub);
+    }
 
     private static async Task WaitUntilAsync(Func<bool> condition)
     {
@@ -151,7 +195,7 @@ public sealed class RocksScrubTests : IDisposable
     private static async Task AssertScrubDetectsCorruptionAsync(RocksRecordStore store, string expectedFragment)
     {
         var found = new TaskCompletionSource<Exception>(TaskCreationOptions.RunContinuationsAsynchronously);
-        store.StartScrub(found.SetResult);
+        store.StartScrub(IdlePacer, found.SetResult);
         var corruption = Assert.IsType<StoreCorruptedException>(await found.Task.WaitAsync(WaitTimeout));
         Assert.Contains(expectedFragment, corruption.Message, StringComparison.Ordinal);
     }

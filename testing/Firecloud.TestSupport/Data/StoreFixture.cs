@@ -33,13 +33,14 @@ internal sealed class StoreFixture : IDisposable
             BlockCacheBytes = 1 << 20,
             WriteBufferBytes = 1 << 20,
             ReserveBytes = 3 << 20,
+            SlowSeek = TimeSpan.Zero,
             LeafRows = LeafRows,
             LeavesPerRow = LeavesPerRow,
         };
 
-    public int LeafRows { get; init; } = 4096;
+    public int LeafRows { get; set; } = 4096;
 
-    public int LeavesPerRow { get; set; } = 512;
+    public int LeavesPerRow { get; set; } = 128;
 
     public IOpenStore Open(string kind) => kind == "memory" ? new MemoryRecordStore(Shards, Members) : Open();
 
