@@ -121,6 +121,14 @@ public sealed class ModelCheckerTests
     }
 
     [Fact]
+    public void ModelChecker_finds_a_violation_when_a_streamed_repair_accepts_an_undecided_value()
+    {
+        var rules = new ModelRules { RepairAcceptsOnlyDecided = false };
+        var result = Explore("--calls p@0,x@1,r,g@1:3 --rounds 1 --with stream", rules, Limits).Result;
+        Assert.Equal(SearchOutcome.Violation, result.Outcome);
+    }
+
+    [Fact]
     public void ModelChecker_prints_the_steps_that_lead_to_a_violation()
     {
         var (result, trace) = Explore(

@@ -178,7 +178,8 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
             PackedRecord.Version(stored),
             _after.Replica(replica, ReplicaField.PurgeWatermark)
         );
-        var newer = version > storedVersion && (storedVersion != 0 || version > purgeWatermark);
+        // The purge watermark no longer rejects a record after a streamed repair has stored an older one.
+        var newer = version > storedVersion && (storedVersion != 0 || version > purgeWatermark || _scope.StreamsRepairs);
         if (newer && _scope.HasAntiEntropy && (flags & MessageFlags.Stored) != 0)
             return true;
         var accepts =

@@ -38,8 +38,8 @@ internal static class ReplicaField
 
     /// <summary>
     /// The index of the state word that holds the recovery phase: 0 in normal operation, 1 while the replica requests its last
-    /// incarnation number, and 2 + 16 * incarnation during state transfer. This field and the following ones exist only if
-    /// replicas can lose their state.
+    /// incarnation number, 2 while it reads pages, and 3 while it reads purge watermarks. The last two add 16 * incarnation. This
+    /// field and the following ones exist only if replicas can lose their state.
     /// </summary>
     public const int Phase = 7;
 
@@ -192,7 +192,10 @@ internal static class GlobalField
     /// </summary>
     public const int ReReplicatedEpoch = 9;
 
-    public const int Size = 10;
+    /// <summary>The index of the word that describes the current round of <see cref="StreamedRepairSteps"/>.</summary>
+    public const int RepairRound = 10;
+
+    public const int Size = 11;
 }
 
 /// <summary>The progress of a client call in the model.</summary>
@@ -242,7 +245,8 @@ internal sealed class Layout
     public Layout(Scope scope)
     {
         PrepareResponses = scope.CanLoseState ? ReplicaField.RecoveryData + 2 * scope.Members : ReplicaField.Phase;
-        ReplicaSize = PrepareResponses + scope.Coordinators;
+        RepairRound = PrepareResponses + scope.Coordinators;
+        ReplicaSize = RepairRound + (scope.StreamsRepairs ? 1 : 0);
         Owners = scope.Members * ReplicaSize;
         Calls = Owners + scope.Coordinators * OwnerField.Size;
         Attempts = Calls + scope.Calls.Count * CallField.Size;
@@ -254,6 +258,9 @@ internal sealed class Layout
 
     /// <summary>Gets the offset, within a replica's block, of the replica's responses to each coordinator's Prepare.</summary>
     public int PrepareResponses { get; }
+
+    /// <summary>Gets the offset, within a replica's block, of its word for <see cref="StreamedRepairSteps"/>.</summary>
+    public int RepairRound { get; }
 
     public int ReplicaSize { get; }
 

@@ -14,6 +14,7 @@ internal sealed class Model
     private readonly OwnerSteps _owners;
     private readonly TombstoneSteps _tombstones;
     private readonly ReplicaSteps _replicas;
+    private readonly StreamedRepairSteps? _repairs;
     private readonly RecoverySteps _recoveries;
     private readonly ReconfigurationSteps _reconfiguration;
     private readonly Canonicalizer _form;
@@ -34,6 +35,7 @@ internal sealed class Model
         _owners = new OwnerSteps(Step, quorums, messages, requests, history, _reconfiguration);
         _tombstones = new TombstoneSteps(Step, messages, requests);
         _replicas = new ReplicaSteps(Step, messages, requests);
+        _repairs = scope.StreamsRepairs ? new StreamedRepairSteps(Step, quorums) : null;
         _recoveries = new RecoverySteps(Step, quorums);
         _form = new Canonicalizer(Step, messages, _gateways, history);
     }
@@ -89,6 +91,7 @@ internal sealed class Model
             if (scope.CanLoseState && Step.Before.Replica(i, ReplicaField.Phase) != 0)
                 continue;
             _replicas.Expand(i);
+            _repairs?.Expand(i);
             if (scope.PurgesTombstones || scope.PurgesOtherKey)
                 _tombstones.ExpandReplica(i);
         }
@@ -98,6 +101,7 @@ internal sealed class Model
     {
         if (Step.Rules.RepairRaisesPromise)
             CheckPromises();
+        _repairs?.OnStep();
         _form.Canonicalize();
         _onSuccessor(this);
     }

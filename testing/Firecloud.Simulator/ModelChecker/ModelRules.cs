@@ -55,6 +55,7 @@ internal sealed record ModelRules
             ["PurgeTombstoneAfterQuorum"] = new() { PurgeRequiresAllMembers = false },
             ["IgnorePurgeWatermark"] = new() { AcceptChecksPurgeWatermark = false, RepairChecksPurgeWatermark = false },
             ["RepairIgnoresPurgeWatermark"] = new() { RepairChecksPurgeWatermark = false },
+            ["RepairAfterPurge"] = new() { RepairRemembersPurges = false },
             ["AbsentKeyOmitsDedupWatermark"] = new() { AbsentKeySetsDedupWatermark = false },
             ["RewriteRejectedRecord"] = new() { RewritesLatestRecord = false },
         };
@@ -121,6 +122,10 @@ internal sealed record ModelRules
     public bool AcceptChecksPurgeWatermark { get; init; } = true;
 
     public bool RepairChecksPurgeWatermark { get; init; } = true;
+
+    public bool RepairRemembersPurges { get; init; } = true;
+
+    public bool RepairAcceptsOnlyDecided { get; init; } = true;
 
     public bool AbsentKeySetsDedupWatermark { get; init; } = true;
 

@@ -1,18 +1,19 @@
 // Models recovery, in which a replica loses its state and restores it from the other members.
+//
+// The replica reads the key from a quorum of members that have registered its incarnation, and then reads the purge watermark
+// from any quorum.
 namespace Firecloud.Simulator.ModelChecker;
 
 internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
 {
-    // Bit flags that track how far a recovering replica has got in copying the state of one other member. The flags use the
-    // high bits of the word that holds that member's crash vector and promised ballot (bits 8 to 15). A second word holds
-    // that member's record and the version of its newest purged tombstone.
+    // Bit flags that track one other member's responses in the current phase. The flags use the high bits of the word that holds
+    // that member's crash vector and promised ballot (bits 8 to 15). A second word holds its record or its purge watermark.
     private const long Registered = 1L << 60;
-    private const long HasRecord = 1L << 61;
-    private const long TransferComplete = 1L << 62;
-    private const long IncarnationReported = 1L << 59;
+    private const long Responded = 1L << 61;
 
     private const int RequestingIncarnation = 1;
-    private const int RequestingState = 2;
+    private const int ReadingPages = 2;
+    private const int ReadingWatermarks = 3;
     private const int MaxIncarnation = 3;
 
     private readonly Scope _scope = step.Scope;
@@ -37,10 +38,8 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
 
     public void Expand(int replica)
     {
-        var (phase, epoch) = (
-            (int)_before.Replica(replica, ReplicaField.Phase),
-            (int)_before.Replica(replica, ReplicaField.Epoch)
-        );
+        var (incarnation, phase) = Math.DivRem((int)_before.Replica(replica, ReplicaField.Phase), 16);
+        var epoch = (int)_before.Replica(replica, ReplicaField.Epoch);
         if (!_scope.IsMember(replica, epoch))
             return;
         if (_before.Global(GlobalField.StateLosses) < _scope.MaxStateLosses)
@@ -53,21 +52,20 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
                 continue;
             if (_rules.RecoversWithinEpoch && _before.Replica(k, ReplicaField.Epoch) != epoch)
                 continue;
+            if ((GetSourceState(replica, k) & Responded) != 0)
+                continue;
             if (phase == RequestingIncarnation)
                 ReportIncarnation(replica, k);
+            else if (phase == ReadingWatermarks)
+                SendWatermark(replica, k);
             else if (GetSourceState(replica, k) == 0)
-                RegisterIncarnation(replica, k, phase >> 4);
-            else if ((GetSourceState(replica, k) & TransferComplete) == 0)
-                TransferState(replica, k);
+                RegisterIncarnation(replica, k, incarnation);
+            else
+                SendPage(replica, k);
         }
         var completedSources = 0;
         for (var k = 0; k < _scope.Members; k++)
-            completedSources |=
-                (
-                    (GetSourceState(replica, k) & (phase == RequestingIncarnation ? IncarnationReported : TransferComplete)) != 0
-                        ? 1
-                        : 0
-                ) << k;
+            completedSources |= ((GetSourceState(replica, k) & Responded) != 0 ? 1 : 0) << k;
         for (var set = 1; set <= quorums[epoch].AllReplicas; set++)
         {
             if ((set & ~completedSources) != 0)
@@ -77,8 +75,10 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
                 continue;
             if (phase == RequestingIncarnation)
                 StartNextIncarnation(replica, set);
+            else if (phase == ReadingPages)
+                CompleteRound(replica, counted, incarnation);
             else
-                CompleteRecovery(replica, set, counted);
+                CompleteRecovery(replica, counted);
         }
     }
 
@@ -100,13 +100,11 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
 
     private void ReportIncarnation(int replica, int source)
     {
-        if (GetSourceState(replica, source) != 0)
-            return;
         var crashVector = _before.Replica(source, ReplicaField.CrashVector);
         step.Begin(
             $"replica {step.Names[source]} reports incarnation {Quorums.GetIncarnation(crashVector, replica)} for replica {step.Names[replica]}"
         );
-        _after.Replica(replica, ReplicaField.RecoveryData + 2 * source) = IncarnationReported | crashVector;
+        _after.Replica(replica, ReplicaField.RecoveryData + 2 * source) = Responded | crashVector;
         step.End();
     }
 
@@ -139,7 +137,7 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         step.End();
     }
 
-    private void TransferState(int replica, int source)
+    private void SendPage(int replica, int source)
     {
         var (sourceState, crashVector, record) = (
             GetSourceState(replica, source),
@@ -151,25 +149,26 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         if (Quorums.GetIncarnation(sourceState, source) != Quorums.GetIncarnation(crashVector, source))
         {
             step.Begin(
-                $"replica {step.Names[source]} has a new incarnation, so replica {step.Names[replica]} restarts the transfer from it"
+                $"replica {step.Names[source]} has a new incarnation, so replica {step.Names[replica]} registers with it again"
             );
             state = response = 0;
         }
-        else if ((sourceState & HasRecord) == 0)
-        {
-            step.Begin($"replica {step.Names[source]} sends {_scope.FormatRecord(record)} to replica {step.Names[replica]}");
-            state = sourceState & ~255L | crashVector | HasRecord;
-            response |= record;
-        }
         else
         {
-            step.Begin(
-                $"replica {step.Names[source]} sends its highest purged tombstone version to replica {step.Names[replica]}"
-            );
-            state = sourceState & ~255L | crashVector | HasRecord | TransferComplete;
-            if (_rules.SendsPurgeWatermarkLast)
-                response = PackedRecord.WithPurgeWatermark(response, _before.Replica(source, ReplicaField.PurgeWatermark));
+            step.Begin($"replica {step.Names[source]} sends {_scope.FormatRecord(record)} to replica {step.Names[replica]}");
+            state = sourceState & ~255L | crashVector | Responded;
+            response |= record;
         }
+        step.End();
+    }
+
+    private void SendWatermark(int replica, int source)
+    {
+        step.Begin($"replica {step.Names[source]} sends its purge watermark to replica {step.Names[replica]}");
+        var watermark = _rules.SendsPurgeWatermarkLast ? _before.Replica(source, ReplicaField.PurgeWatermark) : 0;
+        _after.Replica(replica, ReplicaField.RecoveryData + 2 * source) =
+            Responded | _before.Replica(source, ReplicaField.CrashVector);
+        _after.Replica(replica, ReplicaField.RecoveryData + 2 * source + 1) = PackedRecord.WithPurgeWatermark(0, watermark);
         step.End();
     }
 
@@ -203,57 +202,64 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
     {
         step.Begin($"replica {step.Names[replica]} starts incarnation {incarnation}");
         ClearSources(_after, replica, _scope.Members);
-        _after.Replica(replica, ReplicaField.Phase) = RequestingState | incarnation << 4;
+        _after.Replica(replica, ReplicaField.Phase) = ReadingPages | incarnation << 4;
         step.End();
     }
 
-    // Completes recovery. The replica keeps the newest record that any source has sent. It takes the promised ballot, highest
-    // purged tombstone version and crash vector only from sources that finished their transfer.
-    private void CompleteRecovery(int replica, int sources, int counted)
+    // Stores the newest record of the pages. It counts as accepted only if it is decided.
+    private void CompleteRound(int replica, int sources, int incarnation)
     {
-        var (newest, crashVector, promised, purgeWatermark, acceptedBy) = (0L, 0L, 0, 0, 0);
+        var (newest, acceptedBy) = (0L, 0);
         for (var k = 0; k < _scope.Members; k++)
         {
-            var (sourceState, record) = (
-                GetSourceState(replica, k),
-                _before.Replica(replica, ReplicaField.RecoveryData + 2 * k + 1)
-            );
-            if ((sourceState & HasRecord) != 0)
-            {
-                if (PackedRecord.Version(record) > PackedRecord.Version(newest))
-                    (newest, acceptedBy) = (record, 0);
-                var isAccepted = !PackedRecord.IsUnaccepted(record) || !_rules.CountsOnlyAcceptedRecords;
-                if (isAccepted && PackedRecord.Version(record) == PackedRecord.Version(newest))
-                    acceptedBy |= 1 << k;
-            }
             if ((sources >> k & 1) == 0)
                 continue;
-            promised = Math.Max(promised, (int)(sourceState >> 8 & 255));
-            purgeWatermark = Math.Max(purgeWatermark, PackedRecord.PurgeWatermark(record));
-            for (var m = 0; m < _scope.Members; m++)
-                crashVector = Quorums.WithIncarnation(crashVector, m, Quorums.GetIncarnation(sourceState, m));
+            var record = _before.Replica(replica, ReplicaField.RecoveryData + 2 * k + 1);
+            if (PackedRecord.Version(record) > PackedRecord.Version(newest))
+                (newest, acceptedBy) = (record & PackedRecord.ContentMask, 0);
+            if (!PackedRecord.IsUnaccepted(record) && PackedRecord.Version(record) == PackedRecord.Version(newest))
+                acceptedBy |= 1 << k;
         }
-        if (_rules.RepairRaisesPromise)
-            promised = Math.Max(promised, PackedRecord.Ballot(newest));
-        var isUnaccepted =
-            PackedRecord.Version(newest) != 0
-            && !quorums[(int)_before.Replica(replica, ReplicaField.Epoch)][acceptedBy & counted]
-            && _rules.CountsOnlyAcceptedRecords;
-        step.Begin(
-            $"replica {step.Names[replica]} has recovered: {_scope.FormatRecord(newest & PackedRecord.ContentMask)}, "
-                + $"promised {_scope.FormatBallot(promised)}"
-        );
-        _after.Replica(replica, ReplicaField.Record) =
-            newest & PackedRecord.ContentMask | (isUnaccepted ? PackedRecord.UnacceptedFlag : 0);
-        _after.Replica(replica, ReplicaField.Promised) = promised;
-        _after.Replica(replica, ReplicaField.PurgeWatermark) = purgeWatermark;
-        _after.Replica(replica, ReplicaField.CrashVector) = Quorums.WithIncarnation(
-            crashVector,
-            replica,
-            (int)_before.Replica(replica, ReplicaField.Phase) >> 4
-        );
-        _after.Replica(replica, ReplicaField.Phase) = 0;
-        ClearSources(_after, replica, _scope.Members);
+        if (!quorums[(int)_before.Replica(replica, ReplicaField.Epoch)][acceptedBy] && _rules.CountsOnlyAcceptedRecords)
+            newest |= PackedRecord.UnacceptedFlag;
+        step.Begin($"replica {step.Names[replica]} merges the pages and stores {_scope.FormatRecord(newest)}");
+        _after.Replica(replica, ReplicaField.Record) = newest;
+        _after.Replica(replica, ReplicaField.Promised) = _rules.RepairRaisesPromise ? PackedRecord.Ballot(newest) : 0;
+        _after.Replica(replica, ReplicaField.CrashVector) = Quorums.WithIncarnation(0, replica, incarnation);
+        _after.Replica(replica, ReplicaField.Phase) = ReadingWatermarks | incarnation << 4;
+        MergeSources(replica, sources);
         step.End();
+    }
+
+    private void CompleteRecovery(int replica, int sources)
+    {
+        step.Begin($"replica {step.Names[replica]} has recovered");
+        _after.Replica(replica, ReplicaField.Phase) = 0;
+        MergeSources(replica, sources);
+        step.End();
+    }
+
+    // Raises the replica's promise, purge watermark and crash vector to those of the responses, and discards the responses.
+    private void MergeSources(int replica, int sources)
+    {
+        ref var promised = ref _after.Replica(replica, ReplicaField.Promised);
+        ref var purgeWatermark = ref _after.Replica(replica, ReplicaField.PurgeWatermark);
+        ref var crashVector = ref _after.Replica(replica, ReplicaField.CrashVector);
+        for (var k = 0; k < _scope.Members; k++)
+        {
+            if ((sources >> k & 1) == 0)
+                continue;
+            var sourceState = GetSourceState(replica, k);
+            var response = _before.Replica(replica, ReplicaField.RecoveryData + 2 * k + 1);
+            promised = Math.Max(promised, sourceState >> 8 & 255);
+            purgeWatermark = Math.Max(purgeWatermark, PackedRecord.PurgeWatermark(response));
+            for (var m = 0; m < _scope.Members; m++)
+            {
+                // The replica must vote with the incarnation that it has registered.
+                if (m != replica)
+                    crashVector = Quorums.WithIncarnation(crashVector, m, Quorums.GetIncarnation(sourceState, m));
+            }
+        }
+        ClearSources(_after, replica, _scope.Members);
     }
 }

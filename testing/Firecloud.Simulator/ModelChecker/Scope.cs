@@ -34,7 +34,8 @@ internal sealed class Scope
           --with a,b       optional features. repair: anti-entropy and read repair. cache: owners cache the key while it is idle.
                            evict: as cache, with eviction at any time. purge: owners purge tombstones and rewrite old ones. purge-other: a tombstone
                            of another key in the shard is purged. reorder: attempts can be reordered. version-checks: also check that returned versions
-                           never decrease in real time and that a Prepare finds every chosen version of a lower ballot
+                           never decrease in real time and that a Prepare finds every chosen version of a lower ballot.
+                           stream: a streamed repair stores decided values as accepted
         """;
 
     private static readonly string[] OptionNames =
@@ -53,7 +54,17 @@ internal sealed class Scope
         "with",
     ];
 
-    private static readonly string[] Features = ["repair", "cache", "evict", "purge", "purge-other", "reorder", "version-checks"];
+    private static readonly string[] Features =
+    [
+        "repair",
+        "stream",
+        "cache",
+        "evict",
+        "purge",
+        "purge-other",
+        "reorder",
+        "version-checks",
+    ];
 
     private readonly Dictionary<string, string> _values = [];
 
@@ -105,6 +116,7 @@ internal sealed class Scope
             with.Contains("reorder"),
             with.Contains("version-checks")
         );
+        StreamsRepairs = with.Contains("stream");
         // Ballots are listed in ascending order (by epoch, round, node and boot ID), so that comparing indexes compares ballots.
         Ballots =
         [
@@ -178,6 +190,8 @@ internal sealed class Scope
     public int MaxRewrites { get; }
 
     public bool HasAntiEntropy { get; }
+
+    public bool StreamsRepairs { get; }
 
     public bool CachesIdleKey { get; }
 

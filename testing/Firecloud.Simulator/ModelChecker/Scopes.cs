@@ -17,6 +17,8 @@ internal sealed record NamedScope(string Name, string Flags)
         new("reordering", "--calls p@0,x@0:1!,g@0:2 --attempts 2 --with reorder"),
         new("state-loss", "--calls p@0,g@1 --state-losses 1 --rounds 1"),
         new("purge", "--calls p@0,d@0,g@1 --rounds 1 --with purge,repair"),
+        new("stream", "--calls p@0,x@1,r:2 --rounds 1 --with stream,repair"),
+        new("stream-purge", "--calls p@0,d@0:1,g@0:2 --coordinators 1 --rounds 1 --rewrites 0 --with stream,purge,purge-other"),
         new("master", "--votes 2,1,1,1 --calls p@1,x@0,g@0 --rounds 1 --with repair,version-checks"),
         new("vote-move", "--votes 1,0 --changes +1,-0 --calls p@0,x@1,g --rounds 1"),
         new("replacement", "--changes 2=3 --calls p@0,x@1 --rounds 1"),
@@ -31,6 +33,15 @@ internal sealed record NamedScope(string Name, string Flags)
         new("state-loss-repair", "--calls x@0,x@1 --state-losses 1 --rounds 1 --with repair"),
         new("two-state-losses", "--calls x@0,x@1 --state-losses 2 --rounds 1"),
         new("purge-state-loss", "--calls p@0,d@0,g@1 --state-losses 1 --rounds 1 --rewrites 0 --with purge"),
+        // Only with four members can a recovery read the key and the purge watermark from different quorums.
+        new(
+            "master-purge-state-loss",
+            "--votes 2,1,1,1 --calls p@0,d@0:1,g@0:2 --state-losses 1 --rounds 1 --rewrites 0 --with purge"
+        ),
+        new("stream-cache", "--calls p@0,d,g:2 --rounds 1 --rewrites 0 --with stream,repair,purge,evict"),
+        new("stream-master", "--votes 2,1,1,1 --calls p@0,d@0,g@1:2 --rounds 1 --rewrites 0 --with stream,repair,purge"),
+        new("stream-state-loss", "--calls p@0,d@0:1,g@0:2 --state-losses 1 --rounds 1 --rewrites 0 --with stream,purge"),
+        new("stream-vote-move", "--votes 1,0 --changes +1,-0 --calls p@0,d@1,r:2 --rounds 1 --rewrites 0 --with stream,purge"),
         new("retries-two-rounds", "--calls x,g --attempts 2"),
         new("retries-dedup-eviction", "--calls x@0,x@1 --attempts 2 --dedup-entries 1 --rounds 1"),
         new("retries-purge", "--calls x@0,e@0 --attempts 2 --rounds 1 --rewrites 0 --with purge"),
@@ -79,6 +90,7 @@ internal sealed record NamedScope(string Name, string Flags)
             ["PurgeTombstoneAfterQuorum"] = "--calls p@0,d@0:1,g@1:2 --rounds 1 --rewrites 0 --with purge,repair",
             ["IgnorePurgeWatermark"] = "--calls p@0,d@0:1,g@0:2 --rounds 1 --rewrites 0 --with purge",
             ["RepairIgnoresPurgeWatermark"] = "--calls p@0,d@0:1,g@0:2 --rounds 1 --rewrites 0 --with purge,repair",
+            ["RepairAfterPurge"] = "--calls p@0,d@0:1,g@0:2 --rounds 1 --rewrites 0 --with purge,stream",
             ["AbsentKeyOmitsDedupWatermark"] =
                 "--calls x@0,e@0!,g@0:2 --coordinators 1 --attempts 2 --rounds 1 --rewrites 0 --with purge",
             ["RewriteRejectedRecord"] = "--calls p@0,x@0,g@0:2 --coordinators 1 --rounds 1 --rewrites 0 --with purge,purge-other",

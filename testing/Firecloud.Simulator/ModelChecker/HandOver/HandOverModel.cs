@@ -1,8 +1,9 @@
 // A model of the move of a shard (docs/internals/cells.md) for one key and two cells of three replicas. Each replica installs the
-// epochs of its cell at any time, and may skip them. Each Accept and each Purge reaches each replica at any time or never.
+// epochs of its cell at any time, and may skip them. Each Accept, Ingest and Purge reaches each replica at any time or never.
 //
-// The quorum protocol has its own model, so this one simplifies it. Every attempt runs at a new owner without a cache. A Prepare,
-// a quorum read, a pull and a scan each read two replicas in one step, and a configuration record is committed in one step.
+// The quorum protocol has its own model, so this one simplifies it. Every attempt except a cached get runs at a new owner. A
+// Prepare, a Confirm, a quorum read, a pull, a scan and a recovery each read two replicas in one step, and a configuration
+// record is committed in one step.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using static Firecloud.Simulator.ModelChecker.HandOver.HandOverState;
@@ -14,6 +15,7 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
     private readonly HandOverRules _rules = new(moveRules);
     private readonly HandOverCall[] _calls = scope.Calls;
     private readonly int _retriedCall = Array.FindIndex(scope.Calls, call => call.IsRetried);
+    private readonly bool _hasCachedGet = Array.Exists(scope.Calls, call => call.Kind == 'c');
     private HandOverState _before;
     private HandOverState _after = CreateInitialState(scope);
     private (int Cell, int Attempt, string Action) _step;
@@ -43,7 +45,7 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         var state = default(HandOverState);
         (state.Epoch(0, 0), state.Epoch(1, 0)) = (3, 1);
         if (scope.HasValue)
-            state.GetReplicas(0).Fill(new ReplicaState { Record = new KeyRecord(Version: 2 << 4 | 1, Value: 1, false, 0) });
+            state.GetReplicas(0).Fill(new ReplicaState { Record = new KeyRecord(Version: 2 << 4 | 2, Value: 1, false, 0) });
         return state;
     }
 
@@ -121,16 +123,19 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
             var arrival = GetPlacement(cell, stage).GetArrivalEpoch(0);
             if (replica.PurgeWatermark >> 4 < arrival)
             {
-                after.Record = _rules.IsFromEarlierMove(replica.Record, arrival) ? default : replica.Record;
+                if (_rules.IsFromEarlierMove(replica.Record, arrival))
+                    after.Store(default);
                 after.PurgeWatermark = Math.Max(replica.PurgeWatermark, _rules.GetArrivalWatermark(arrival));
             }
             Emit(cell, "a replica installs an epoch");
         }
         if (replica.Record.Version != 0 && GetPlacement(cell, replica.Stage).GetRole(0) == ShardRole.Absent)
         {
-            after.Record = default;
+            after.Store(default);
             Emit(cell, "a replica erases its record");
         }
+        if (_before.Ingests[cell].Version != 0)
+            HandleIngest(cell, ref after);
         for (var i = 0; i < AttemptCount; i++)
         {
             var attempt = _before.Attempts[i];
@@ -148,13 +153,37 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         }
     }
 
+    // A promise does not reject an Ingest. The message stays in flight, because any driver can repeat it.
+    private void HandleIngest(int cell, ref ReplicaState replica)
+    {
+        var (record, sealedStage) = (_before.Ingests[cell], cell == 1 ? 1 : 3);
+        if (!_rules.Moves.AcceptsIngest(GetPlacement(cell, replica.Stage), 0, _before.Epoch(1 - cell, sealedStage)))
+            return;
+        if (_rules.StoresIngested(replica.Record, record))
+            replica.Store(record);
+        if (_before.GetStage(1 - cell) == sealedStage && _before.Copy != CopyPhase.Done)
+        {
+            replica.Acknowledged |= 1 << Ingest;
+            if (_rules.IsIngested(CountAcknowledgements(ref _after, Ingest)))
+                CompleteCopy();
+        }
+        Emit(cell, "a replica handles the Ingest");
+    }
+
+    private void CompleteCopy()
+    {
+        _after.Copy = CopyPhase.Done;
+        foreach (ref var replica in _after.Replicas)
+            replica.Acknowledged &= byte.MaxValue ^ 1 << Ingest;
+    }
+
     private void Accept(ref ReplicaState replica, int index, AttemptState attempt)
     {
         replica.Promised = attempt.Record.Version;
         replica.Acknowledged |= (byte)(1 << index);
-        if (replica.Record.Version < attempt.Record.Version)
-            replica.Record = attempt.Record;
-        if (CountAcknowledgements(ref _after, index) == 2)
+        if (replica.Record.Version <= attempt.Record.Version)
+            replica.Store(attempt.Record);
+        if (attempt.Phase == AttemptPhase.Accepting && CountAcknowledgements(ref _after, index) == 2)
         {
             (_after.Attempts[index].Phase, _after.Attempts[index].Result) = (AttemptPhase.Chosen, 0);
             Respond(index, attempt.Result);
@@ -170,13 +199,24 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
             return;
         var placement = GetPlacement(cell, a.Stage);
         var (role, newest) = (placement.GetRole(0), a.Record.Version > b.Record.Version ? a.Record : b.Record);
-        var (isChosen, purgeWatermark) = (a.Record.Version == b.Record.Version, Math.Max(a.PurgeWatermark, b.PurgeWatermark));
+        var isChosen = a.Record.Version == b.Record.Version && !a.IsUnaccepted && !b.IsUnaccepted;
+        var purgeWatermark = Math.Max(a.PurgeWatermark, b.PurgeWatermark);
         // The copy counts only the pages of the epoch in which it has started.
-        if (role == ShardRole.Exporting && a.Stage == _before.GetStage(cell) && _before.Copy == CopyPhase.NotScanned)
+        if (role == ShardRole.Exporting && a.Stage == _before.GetStage(cell))
+            Scan(cell, a.Stage, newest, isChosen);
+        if (scope.LosesState && !_before.HasLostState)
         {
-            var isDecided = newest.Version == 0 || (isChosen && !_rules.IsUndecidedInPage(role, newest));
-            _after.Copy = isDecided ? CopyPhase.Done : CopyPhase.NeedsGet;
-            Emit(cell, "the copy scans a quorum");
+            // The crash vectors of the other two replicas invalidate the acknowledgements of the earlier incarnation.
+            _after.HasLostState = true;
+            _after.GetReplicas(cell)[(second + 1) % ReplicasPerCell] = new ReplicaState
+            {
+                Record = newest,
+                IsUnaccepted = !isChosen,
+                Promised = Math.Max(a.Promised, b.Promised),
+                PurgeWatermark = purgeWatermark,
+                Stage = a.Stage,
+            };
+            Emit(cell, "a replica loses its state and recovers");
         }
         for (var i = 0; i < AttemptCount; i++)
         {
@@ -192,8 +232,28 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
                 );
                 Emit(attempt.Cell, "pulls the record from a quorum of the other cell", i);
             }
+            else if (role == ShardRole.Exporting && IsDue(i, cell, a.Stage) && GetKind(i) == 'r')
+            {
+                if (!isChosen || newest.Value == 0 || _rules.IsUndecidedInPage(role, newest))
+                    continue;
+                Start(i, cell, a.Stage);
+                Execute(i, newest, isChosen);
+                Emit(cell, "finds the key in the pages of a range read", i);
+            }
             else if (!CanStart(i, cell, a.Stage))
                 continue;
+            else if (GetKind(i) == 'c')
+            {
+                var cache = _before.Cache;
+                if (cache.Phase != AttemptPhase.Chosen || cache.Cell != cell || cache.Stage != a.Stage)
+                    continue;
+                if (Math.Max(a.Promised, b.Promised) > cache.Record.Version)
+                    continue;
+                Start(i, cell, a.Stage);
+                _after.GetReplicas(cell)[first].Promised = _after.GetReplicas(cell)[second].Promised = cache.Record.Version;
+                Execute(i, cache.Record, isChosen: true);
+                Emit(cell, "confirms the ballot of a cached value", i);
+            }
             else if (GetKind(i) != 'r')
             {
                 var ballot = Start(i, cell, a.Stage);
@@ -209,6 +269,22 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
                 Emit(cell, "reads a quorum", i);
             }
         }
+    }
+
+    // A scan can be repeated with another quorum, which models competing drivers.
+    private void Scan(int cell, int stage, KeyRecord newest, bool isChosen)
+    {
+        if (isChosen && newest.Value == 0)
+            CompleteCopy();
+        else if (!scope.HasLease && _rules.CanIngest(newest, isChosen))
+        {
+            _after.Ingests[1 - cell] = _rules.AdoptIngested(newest, _before.Epoch(cell, stage));
+            if (_before.Ingests[1 - cell].Version != 0 && _before.Ingests[1 - cell] != _after.Ingests[1 - cell])
+                Violation = "two ingested records have the same version";
+        }
+        else if (_before.Copy == CopyPhase.NotScanned)
+            _after.Copy = CopyPhase.NeedsGet;
+        Emit(cell, "the copy scans a quorum");
     }
 
     private void WriteBlindly(int cell)
@@ -228,7 +304,10 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         }
     }
 
-    private bool CanStart(int index, int cell, int stage)
+    private bool CanStart(int index, int cell, int stage) =>
+        IsDue(index, cell, stage) && _rules.Serves(GetPlacement(cell, stage));
+
+    private bool IsDue(int index, int cell, int stage)
     {
         var isDue = index switch
         {
@@ -238,7 +317,7 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
             _ => index < _calls.Length
                 && (_calls[index].After < 0 || _before.Calls[_calls[index].After].Status >= CallStatus.Done),
         };
-        return isDue && _before.Attempts[index].Phase == AttemptPhase.NotStarted && _rules.Serves(GetPlacement(cell, stage));
+        return isDue && _before.Attempts[index].Phase == AttemptPhase.NotStarted;
     }
 
     // Starts an attempt and returns its ballot. The attempt waits for a pull unless the same step executes it.
@@ -263,7 +342,7 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         ref var attempt = ref _after.Attempts[index];
         var call = index == Retry ? _retriedCall : index;
         var isDuplicate = index == Retry && latest.HasRetriedCall;
-        var isRead = isDuplicate || GetKind(index) is 'g' or 'r';
+        var isRead = isDuplicate || GetKind(index) is 'g' or 'r' or 'c';
         var (value, result) = isDuplicate
             ? (latest.Value, HandOverHistory.AnyResult)
             : HandOverHistory.Apply(GetKind(index), call, latest.Value);
@@ -276,8 +355,9 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
         }
         else if (isRead && isChosen)
         {
-            _after.ResetAttempt(index, AttemptPhase.Ended);
+            attempt.Record = attempt.Record with { Value = value };
             Respond(index, result);
+            _after.ResetAttempt(index, AttemptPhase.Ended);
         }
         else
         {
@@ -296,7 +376,9 @@ internal sealed class HandOverModel(HandOverScope scope, MoveRules moveRules, Ac
     private void Respond(int index, byte result)
     {
         if (index == CopyGet)
-            _after.Copy = CopyPhase.Done;
+            CompleteCopy();
+        if (index == 0 && _hasCachedGet)
+            _after.Cache = _after.Attempts[0] with { Phase = AttemptPhase.Chosen };
         if (index == CopyGet || index == _retriedCall)
             return;
         ref var call = ref _after.Calls[index == Retry ? _retriedCall : index];

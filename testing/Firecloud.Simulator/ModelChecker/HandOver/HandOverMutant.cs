@@ -47,4 +47,23 @@ internal sealed class HandOverMutant(string name) : MoveRules
 
     public override bool IsUndecidedInPage(ShardRole role, Record record) =>
         name != "SealedRecordIsDecided" && base.IsUndecidedInPage(role, record);
+
+    public override bool CanIngest(Record record, bool isDecided) =>
+        base.CanIngest(record, isDecided || name == "IngestUndecided");
+
+    public override bool AcceptsIngest(Placement placement, int shard, uint moveEpoch) =>
+        base.AcceptsIngest(placement, shard, moveEpoch)
+        || (name == "IngestAfterSettle" && placement.GetRole(shard) == ShardRole.Serving);
+
+    public override Record AdoptIngested(Record record, uint moveEpoch) =>
+        base.AdoptIngested(
+            name == "IngestDropsDedupList" ? new Record { Version = record.Version, Value = record.Value } : record,
+            moveEpoch
+        );
+
+    public override bool StoresIngested(RecordVersion stored, RecordVersion ingested) =>
+        name == "IngestOverwrites" || base.StoresIngested(stored, ingested);
+
+    public override bool IsIngested(Votes votes, MemberSet counted) =>
+        name == "IngestAtMinority" || base.IsIngested(votes, counted);
 }

@@ -9,6 +9,7 @@ namespace Firecloud.Simulator.ModelChecker.HandOver;
 internal sealed class HandOverRules(MoveRules rules)
 {
     private static readonly Key Key = new("k");
+    private static readonly Votes Votes = new([1, 1, 1]);
 
     private readonly Placement?[] _placements = new Placement?[2 * HandOverState.Stages << 8];
     private readonly Dictionary<(KeyRecord, byte), KeyRecord> _adopted = [];
@@ -44,17 +45,36 @@ internal sealed class HandOverRules(MoveRules rules)
         if (_adopted.TryGetValue((pulled, purgeWatermark), out var known))
             return known;
         var record = rules.AdoptPulled(ToRecord(pulled), ToVersion(purgeWatermark));
-        return _adopted[(pulled, purgeWatermark)] = new KeyRecord(
-            ToByte(record.Version),
-            record.Value?[0] ?? 0,
-            record.TryFindRequest(default, out _),
-            ToByte(record.DedupWatermark)
-        );
+        return _adopted[(pulled, purgeWatermark)] = ToKeyRecord(record);
     }
 
-    private static RecordVersion ToVersion(byte version) => new(new Ballot((uint)version >> 4, version & 15u, 0, 0), 0);
+    public bool CanIngest(KeyRecord record, bool isDecided) => rules.CanIngest(ToRecord(record), isDecided);
 
-    private static byte ToByte(RecordVersion version) => (byte)((version.Ballot.Epoch << 4) | version.Ballot.Round);
+    public KeyRecord AdoptIngested(KeyRecord record, uint moveEpoch) =>
+        ToKeyRecord(rules.AdoptIngested(ToRecord(record), moveEpoch));
+
+    public bool StoresIngested(KeyRecord stored, KeyRecord ingested) =>
+        rules.StoresIngested(ToVersion(stored.Version), ToVersion(ingested.Version));
+
+    public bool IsIngested(int acknowledgements)
+    {
+        var members = MemberSet.Empty;
+        for (var i = 0; i < acknowledgements; i++)
+            members = members.With(i);
+        return rules.IsIngested(Votes, members);
+    }
+
+    // The model's round 1 stands for sequence 1 of round 0, which is the version of an ingested record.
+    private static RecordVersion ToVersion(byte version) =>
+        (version & 15) == 1
+            ? new(new Ballot((uint)version >> 4, 0, 0, 0), 1)
+            : new(new Ballot((uint)version >> 4, version & 15u, 0, 0), 0);
+
+    private static byte ToByte(RecordVersion version) =>
+        (byte)((version.Ballot.Epoch << 4) | version.Ballot.Round | (uint)version.Sequence);
+
+    private static KeyRecord ToKeyRecord(Record record) =>
+        new(ToByte(record.Version), record.Value?[0] ?? 0, record.TryFindRequest(default, out _), ToByte(record.DedupWatermark));
 
     private static Record ToRecord(KeyRecord record) =>
         record.Version == 0

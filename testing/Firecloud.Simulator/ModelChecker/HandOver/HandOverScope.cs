@@ -3,7 +3,8 @@ namespace Firecloud.Simulator.ModelChecker.HandOver;
 
 /// <summary>A call of a client.</summary>
 /// <param name="Kind">
-/// The operation: p is a put, i an increment, d a delete that returns the old value, g a get at the owner, and r a quorum read.
+/// The operation: p is a put, i an increment, d a delete that returns the old value, g a get at a new owner, r a quorum read,
+/// and c a get from the cache of the owner that has executed the first call.
 /// </param>
 /// <param name="IsRetried">True if the reply to the first attempt is lost, and a second attempt starts at any time.</param>
 /// <param name="After">The index of the call that must end before this call starts, or -1.</param>
@@ -25,6 +26,8 @@ internal sealed record HandOverScope(string Name, int Moves, string Script)
         new("move-read", 1, "i,r:1"),
         new("move-retry", 1, "i*") { HasValue = true },
         new("move-delete", 1, "d,g:1") { HasValue = true, Purges = true },
+        new("move-lease", 1, "p,r:1") { HasValue = true, HasLease = true },
+        new("move-state-loss", 1, "g") { HasValue = true, LosesState = true },
         new("move-back", 2, "d,g:1") { HasValue = true, Purges = true },
     ];
 
@@ -34,6 +37,14 @@ internal sealed record HandOverScope(string Name, int Moves, string Script)
         new("move-two-gets", 1, "i,g,g:2") { HasValue = true },
         new("move-race", 1, "p,i,g:1") { HasValue = true },
         new("move-retry-purge", 1, "i*,d,g:1") { Purges = true },
+        new("move-cache", 1, "g,p,c:2") { HasValue = true },
+        new("move-cache-read", 1, "g,p,r,c:3") { HasValue = true },
+        new("move-delete-state-loss", 1, "d,g:1")
+        {
+            HasValue = true,
+            Purges = true,
+            LosesState = true,
+        },
         new("move-back-retry", 2, "i*,g:1"),
     ];
 
@@ -53,7 +64,12 @@ internal sealed record HandOverScope(string Name, int Moves, string Script)
             ["ImportInLowerEpoch"] = "move-put",
             ["KeepRecordFromEarlierMove"] = "move-back",
             ["ArrivalWithoutPurgeWatermark"] = "move-retry-purge",
-            ["SealedRecordIsDecided"] = "move-put",
+            ["SealedRecordIsDecided"] = "move-lease",
+            ["IngestUndecided"] = "move-two-gets",
+            ["IngestOverwrites"] = "move-put",
+            ["IngestAfterSettle"] = "move-delete",
+            ["IngestAtMinority"] = "move-delete",
+            ["IngestDropsDedupList"] = "move-retry",
         };
 
     /// <summary>Gets a value indicating whether the key starts with a value on all replicas of cell 0.</summary>
@@ -61,6 +77,12 @@ internal sealed record HandOverScope(string Name, int Moves, string Script)
 
     /// <summary>Gets a value indicating whether tombstones are purged.</summary>
     public bool Purges { get; init; }
+
+    /// <summary>Gets a value indicating whether the key has a lease, so that a get copies it instead of an Ingest.</summary>
+    public bool HasLease { get; init; }
+
+    /// <summary>Gets a value indicating whether one replica of either cell can lose its state.</summary>
+    public bool LosesState { get; init; }
 
     public HandOverCall[] Calls { get; } =
     [

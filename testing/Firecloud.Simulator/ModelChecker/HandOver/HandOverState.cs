@@ -1,7 +1,7 @@
 // The state of the hand-over model. It consists only of bytes, so it can be copied, hashed and stored as 64-bit words.
 //
 // A ballot or a version is one byte, with the epoch in the high four bits and the round in the low four bits. Every attempt has
-// its own ballot and writes at most one record, so versions need no sequence number.
+// its own ballot and writes at most one record, so versions need no sequence number. Round 1 is reserved for ingested records.
 //
 // A stage is one version of the shard's location: 0 in cell 0, 1 sealed for cell 1, 2 in cell 1, 3 sealed for cell 0, and 4 in
 // cell 0.
@@ -23,13 +23,25 @@ internal readonly record struct KeyRecord(byte Version, byte Value, bool HasRetr
 
 internal struct ReplicaState
 {
+    // The flag uses the spare bit of Acknowledged, because a replica must fit into one word to be sorted.
+    private const int UnacceptedFlag = 1 << 7;
+
     public KeyRecord Record;
 
-    /// <summary>One bit for each attempt whose Accept the replica has acknowledged.</summary>
+    /// <summary>One bit for each attempt whose Accept the replica has acknowledged, and one for the Ingest.</summary>
     public byte Acknowledged;
     public byte Promised;
     public byte PurgeWatermark;
     public byte Stage;
+
+    /// <summary>Gets or sets a value indicating whether a recovery has stored the record although it was undecided.</summary>
+    public bool IsUnaccepted
+    {
+        readonly get => (Acknowledged & UnacceptedFlag) != 0;
+        set => Acknowledged = (byte)(value ? Acknowledged | UnacceptedFlag : Acknowledged & ~UnacceptedFlag);
+    }
+
+    public void Store(KeyRecord record) => (Record, IsUnaccepted) = (record, false);
 }
 
 internal enum AttemptPhase : byte
@@ -78,7 +90,7 @@ internal enum CopyPhase : byte
     Done,
 }
 
-[StructLayout(LayoutKind.Sequential, Size = 128)]
+[StructLayout(LayoutKind.Sequential, Size = 144)]
 internal struct HandOverState
 {
     public const int ReplicasPerCell = 3;
@@ -91,6 +103,9 @@ internal struct HandOverState
     public const int CopyGet = 5;
     public const int AttemptCount = 6;
 
+    /// <summary>The index of the Ingest in <see cref="ReplicaState.Acknowledged"/>.</summary>
+    public const int Ingest = 6;
+
     public InlineArray6<ReplicaState> Replicas;
     public InlineArray6<AttemptState> Attempts;
     public InlineArray4<CallState> Calls;
@@ -98,6 +113,13 @@ internal struct HandOverState
     /// <summary>For each cell and stage, the epoch in which the cell has committed the stage, or 0 if it has not.</summary>
     public InlineArray10<byte> Epochs;
     public CopyPhase Copy;
+
+    /// <summary>For each target cell, the record of the Ingest that has been sent to it, if any.</summary>
+    public InlineArray2<KeyRecord> Ingests;
+
+    /// <summary>The ballot and the value that the owner of the first call has cached, once that call is done.</summary>
+    public AttemptState Cache;
+    public bool HasLostState;
 
     /// <summary>The first-attempt ballot of the call that is retried.</summary>
     public byte FirstBallot;
@@ -127,7 +149,7 @@ internal struct HandOverState
     /// <summary>Returns a ballot of an epoch that is higher than all of its earlier ballots.</summary>
     public byte GetNextBallot(int epoch)
     {
-        var highest = Raise(epoch << 4, FirstBallot);
+        var highest = Raise(Raise(epoch << 4 | 1, FirstBallot), Cache.Record.Version);
         foreach (var replica in Replicas)
             highest = Raise(Raise(Raise(highest, replica.Promised), replica.Record.Version), replica.PurgeWatermark);
         foreach (var attempt in Attempts)
