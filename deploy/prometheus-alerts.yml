@@ -109,6 +109,59 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk or in-memory store of {{ $labels.instance }} is predicted to be full within 24 hours."
+      # A large backlog is normal after an outage or a move, so these rules fire only if it does not shrink.
+      - alert: FirecloudReplicaBehind
+        expr: >
+          firecloud_records_behind > 100000
+          and firecloud_records_behind >= 0.99 * firecloud_records_behind offset 15m
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backlog of {{ $labels.instance }} does not shrink: {{ $value | humanize }} records behind."
+          description: "Wait before you stop another member. If the number does not fall, check the node's links and free space."
+      - alert: FirecloudExpirationBehind
+        expr: >
+          firecloud_expiration_lag_seconds > 60
+          and firecloud_expiration_lag_seconds >= 0.99 * firecloud_expiration_lag_seconds offset 15m
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backlog of {{ $labels.instance }} does not shrink: {{ $value | humanize }} seconds of expiration lag."
+          description: "Check the clocks and the health of all cells. Then write fewer keys that expire, or add a cell."
+      - alert: FirecloudPurgingBehind
+        expr: >
+          firecloud_tombstones > 1000000
+          and firecloud_tombstones >= 0.99 * firecloud_tombstones offset 15m
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backlog of {{ $labels.instance }} does not shrink: {{ $value | humanize }} tombstones."
+          description: "Purging needs every member. Start or replace the members that are down or slow."
+      - alert: FirecloudSlotCleanupBehind
+        expr: >
+          firecloud_commit_slots_stale > 10000
+          and firecloud_commit_slots_stale >= 0.99 * firecloud_commit_slots_stale offset 15m
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backlog of {{ $labels.instance }} does not shrink: {{ $value | humanize }} stale commit slots."
+          description: "Let running backups finish, restore unavailable cells, and reuse .NET clients for many transactions."
+      - alert: FirecloudErasingBehind
+        expr: >
+          firecloud_records_to_erase > 100000
+          and firecloud_records_to_erase >= 0.99 * firecloud_records_to_erase offset 15m
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backlog of {{ $labels.instance }} does not shrink: {{ $value | humanize }} records to erase."
+          description: "Wait for the node to erase the moved shards. If the number does not fall, check the node's disk."
+      - alert: FirecloudWritesThrottled
+        expr: rate(firecloud_writes_throttled_total[5m]) > 0
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} delays writes so that expiration and purging can keep up."
+          description: "Check for a slow member. Then expire or delete fewer keys, or add a cell."
       - alert: FirecloudReloadFailed
         expr: firecloud_reload_failed == 1
         for: 1m

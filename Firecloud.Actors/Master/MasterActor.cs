@@ -327,6 +327,11 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         {
             ["badFrames"] = counters.BadFrames,
             ["behind"] = counters.RecordsBehind,
+            ["expirationLagSeconds"] = counters.ExpirationLagMs / 1000,
+            ["tombstones"] = counters.Tombstones,
+            ["staleCommitSlots"] = counters.StaleCommitSlots,
+            ["recordsToErase"] = counters.RecordsToErase,
+            ["throttledWrites"] = counters.ThrottledWrites,
             ["cleanupFallbacks"] = counters.CleanupFallbacks,
             ["cleanupsScheduled"] = counters.CleanupsScheduled,
             ["clientRequests"] = counters.ClientRequests,

@@ -72,13 +72,10 @@ internal sealed class NodeCounters
     /// <summary>Gets the time for which the oldest expired record in the local replica has awaited its deletion.</summary>
     public long ExpirationLagMs { get; internal set; }
 
-    /// <summary>Gets the number of records in the local replica that have expired but are not yet deleted.</summary>
-    public long ExpiredRecords { get; internal set; }
-
     /// <summary>Gets the number of tombstones in the local replica.</summary>
     public long Tombstones { get; internal set; }
 
-    /// <summary>Gets the number of commit slots of earlier processes that are not yet deleted.</summary>
+    /// <summary>Gets the number of idle commit slots that the slot cleaner has found but not yet deleted.</summary>
     public long StaleCommitSlots { get; internal set; }
 
     /// <summary>Gets the number of writes that were delayed because background work had fallen behind.</summary>

@@ -64,6 +64,7 @@ internal static class ClusterChecks
                     "Correct the file. The previous credentials stay in effect until then."
                 )),
             .. responding.SelectMany(FindResourceProblems),
+            .. responding.SelectMany(FindBacklogs),
             .. responding.SelectMany(FindLinkProblems),
             .. responding.SelectMany(n => TlsChecks.FindExpiring(n.Node, n.Status!.Tls, n.Status.ClockMs)),
             .. FindClockSkew(responding),
@@ -249,6 +250,18 @@ internal static class ClusterChecks
                 "Check the health of the disk (for example with smartctl), and then delete the corrupt data."
             );
     }
+
+    private static IEnumerable<Finding> FindBacklogs(NodeProbeResult node) =>
+        Backlog
+            .All.Where(backlog => backlog.GetAmount(node.Status!) > backlog.Threshold)
+            .Select(backlog => new Finding(
+                node.Node,
+                string.Create(
+                    CultureInfo.InvariantCulture,
+                    $"The node has a large backlog: {backlog.Describe(node.Status!)} (threshold: {backlog.Threshold:N0})."
+                ),
+                backlog.Remedy
+            ));
 
     private static IEnumerable<Finding> FindLinkProblems(NodeProbeResult node)
     {

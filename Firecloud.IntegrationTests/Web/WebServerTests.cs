@@ -3,6 +3,7 @@ using System.Net;
 using System.Text.Json.Nodes;
 using System.Text.RegularExpressions;
 using Firecloud.Client;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
@@ -169,6 +170,10 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         var alerts = Path.Combine(Command.Root, "deploy", "prometheus-alerts.yml");
         var checkedAlerts = await Command.RunAsync(Command.Program("promtool", "check", "rules", alerts));
         Assert.True(checkedAlerts.ExitCode == 0, $"{checkedAlerts}");
+        var tested = await Command.RunAsync(
+            Command.Program("promtool", "test", "rules", Path.ChangeExtension(alerts, "test.yml"))
+        );
+        Assert.True(tested.ExitCode == 0, $"{tested}");
         foreach (var file in new[] { alerts, Path.Combine(Command.Root, "deploy", "grafana-dashboard.json") })
         {
             var names = ReferencedMetricName()
@@ -179,6 +184,22 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
             Assert.NotEmpty(names);
             Assert.All(names, name => Assert.Contains($"\n{name}{{", metrics, StringComparison.Ordinal));
         }
+    }
+
+    [Fact]
+    public void Every_backlog_has_a_panel_and_the_same_threshold_in_its_alert_and_on_the_status_page()
+    {
+        foreach (var backlog in Backlog.All)
+        {
+            var metric = backlog.Metric.Replace('.', '_') + (backlog.Unit == "s" ? "_seconds" : "");
+            AssertContains("deploy/grafana-dashboard.json", metric);
+            AssertContains("deploy/prometheus-alerts.yml", $"{metric} > {backlog.Threshold}\n");
+            AssertContains("deploy/prometheus-alerts.yml", backlog.Remedy);
+            AssertContains("Firecloud.Server/Web/Page/page.js", $"[\"{backlog.Counter}\", {backlog.Threshold},");
+        }
+
+        static void AssertContains(string file, string text) =>
+            Assert.Contains(text, File.ReadAllText(Path.Combine(Command.Root, file)), StringComparison.Ordinal);
     }
 
     // The request metrics appear after the first request, and the metrics of cells appear when the cluster has a map.

@@ -64,11 +64,13 @@ internal sealed class NodeMetrics : IDisposable
         AddGauge("firecloud.shards.owned", "{shard}", "The number of shards that this node owns.", s =>
             s.Counters["shardsOwned"]
         );
-        AddGauge(
-            "firecloud.records.behind",
-            "{record}",
-            "The number of records that were missing or outdated on this node at the last anti-entropy comparison.",
-            s => s.Counters["behind"]
+        foreach (var backlog in Backlog.All)
+            AddGauge(backlog.Metric, backlog.Unit, backlog.Description, s => s.Counters[backlog.Counter]);
+        AddCounter(
+            "firecloud.writes.throttled",
+            "{write}",
+            "The number of writes to this node's shards that were delayed because expiration or purging had fallen behind.",
+            "throttledWrites"
         );
         AddGauge("firecloud.store.free", "By", "The free space on the disk or below the memory limit, in bytes.", s =>
             s.Store?.FreeBytes ?? -1

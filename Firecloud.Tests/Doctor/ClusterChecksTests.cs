@@ -57,6 +57,13 @@ public sealed class ClusterChecksTests
                 }
             },
             { "The disk that contains /data is full", Healthy with { Store = new StoreStatus("disk", "/data", 0, true, []) } },
+            {
+                "The node has a large backlog: 1,000,001 tombstones (threshold: 1,000,000)",
+                Healthy with
+                {
+                    Counters = new Dictionary<string, long> { ["tombstones"] = 1_000_001, ["behind"] = 100_000 },
+                }
+            },
             { "The in-memory store is full (100 of 100 MiB used)", WithMemoryStore(100) },
             { "The in-memory store is nearly full (91 of 100 MiB used)", WithMemoryStore(91) },
             {

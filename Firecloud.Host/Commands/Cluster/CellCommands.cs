@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Client;
 using Firecloud.Client.Connections;
@@ -16,6 +17,7 @@ namespace Firecloud.Host.Commands.Cluster;
 internal static class CellCommands
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan PrintInterval = TimeSpan.FromSeconds(10);
 
     private static readonly Dictionary<string, BalancerMode> Modes = new()
     {
@@ -180,7 +182,7 @@ internal static class CellCommands
         var (map, isRemoval) = (committed.Configuration.Placement.Map, request.Command == CellCommand.Drain);
         var progress = new CellProgress(isRemoval ? request.Cell : map.Cells[^1].Id, isRemoval, committed);
         IReadOnlyList<string> seeds = [.. map.Cells[0].Members.Select(member => member.ToString())];
-        string? printed = null;
+        var (printed, sincePrinted) = ("", Stopwatch.StartNew());
         return ChangeTracker.WaitAsync(PollAsync, PollInterval, parseResult, json, cancellationToken);
 
         async Task<CellOverview?> PollAsync(Action<string> report, CancellationToken stop)
@@ -193,8 +195,15 @@ internal static class CellCommands
             if (state != ChangeState.Pending)
                 return state == ChangeState.Completed ? cluster : throw new FirecloudOutcomeUnknownException(detail!);
             report(detail!);
-            if (!json && !ChangeTracker.IsInteractive && detail != printed)
+            // The rate and the remaining time differ in every poll, which would flood a log.
+            var isDue =
+                sincePrinted.Elapsed >= PrintInterval
+                || !printed.Where(char.IsLetter).SequenceEqual(detail!.Where(char.IsLetter));
+            if (!json && !ChangeTracker.IsInteractive && detail != printed && isDue)
+            {
                 ChangeTracker.PrintProgress(Console.Error, printed = detail!);
+                sincePrinted.Restart();
+            }
             return null;
         }
     }

@@ -41,7 +41,7 @@ internal static class StatusTable
     }
 
     private static void PrintCell(
-        IEnumerable<NodeProbeResult> nodes,
+        IReadOnlyList<NodeProbeResult> nodes,
         IReadOnlyList<MemberStatus> members,
         IEnumerable<Finding> faults
     )
@@ -56,6 +56,12 @@ internal static class StatusTable
         AnsiConsole.Write(table);
         foreach (var fault in faults)
             AnsiConsole.MarkupLineInterpolated($"[yellow]{fault.Address}: {fault.Problem}[/]");
+        foreach (var status in nodes.Select(node => node.Status).OfType<NodeStatus>())
+        {
+            string[] backlogs = [.. Backlog.All.Where(b => b.GetAmount(status) > 0).Select(b => b.Describe(status))];
+            if (backlogs.Length > 0)
+                AnsiConsole.WriteLine($"Backlog of {status.Address}: {string.Join("; ", backlogs)}.");
+        }
         if (members.Count == 0)
             return;
         AnsiConsole.WriteLine();

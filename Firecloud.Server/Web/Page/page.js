@@ -285,6 +285,15 @@ function showDiagram(routes) {
 
 // ---- Nodes, requests, events ----
 
+// The counters and thresholds are those of Backlog.cs.
+const BACKLOGS = [
+    ["behind", 100000, "Records behind"],
+    ["expirationLagSeconds", 60, "Expiration lag (s)"],
+    ["tombstones", 1000000, "Tombstones"],
+    ["staleCommitSlots", 10000, "Stale commit slots"],
+    ["recordsToErase", 100000, "Records to erase"],
+];
+
 function describeStream({ kind, progress, recordsPerSecond, remainingMs }) {
     return `The ${kind} is ${Math.floor(progress * 100)}% complete`
         + (recordsPerSecond ? `, ${formatNumber(recordsPerSecond)} records/s` : "")
@@ -309,7 +318,9 @@ function showNodes() {
                 detailRow("Shards owned", s && c.shardsOwned !== undefined
                     ? `${c.shardsOwned} of ${s.scaleOut?.cells.find(cell => cell.id === s.scaleOut.cell)?.shards ?? s.shards}` : null),
                 detailRow("Keys", c.keys?.toLocaleString("en")),
-                detailRow("Records behind", c.behind?.toLocaleString("en"), c.behind > 0),
+                ...BACKLOGS.filter(([counter]) => c[counter] > 0).map(([counter, threshold, name]) =>
+                    detailRow(name, c[counter].toLocaleString("en"), c[counter] > threshold)),
+                detailRow("Throttled writes", c.throttledWrites ? c.throttledWrites.toLocaleString("en") : null),
                 detailRow("Memory", s?.memoryBytes ? formatBytes(s.memoryBytes) : null),
                 detailRow(s?.store?.kind === "memory" ? "Memory free" : "Disk free", s?.store && (s.store.freeBytes < 0 ? "unknown"
                     : formatBytes(s.store.freeBytes) + (s.store.full ? ", full" : "")), s?.store?.full),

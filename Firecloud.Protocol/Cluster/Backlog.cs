@@ -1,0 +1,78 @@
+using System.Globalization;
+
+namespace Firecloud.Protocol.Cluster;
+
+/// <summary>Defines how one kind of pending background work appears in the status, the metrics and the diagnosis.</summary>
+/// <param name="Counter">The key of the amount in <see cref="NodeStatus.Counters"/>.</param>
+/// <param name="Label">The words that follow the amount in a sentence.</param>
+/// <param name="Metric">The name of the gauge.</param>
+/// <param name="Unit">The unit of the gauge.</param>
+/// <param name="Threshold">The amount above which <c>firecloud doctor</c> and the alert report the backlog.</param>
+/// <param name="Description">The description of the gauge.</param>
+/// <param name="Remedy">The recommended action for the operator.</param>
+internal sealed record Backlog(
+    string Counter,
+    string Label,
+    string Metric,
+    string Unit,
+    long Threshold,
+    string Description,
+    string Remedy
+)
+{
+    /// <summary>Gets all kinds of backlog.</summary>
+    public static IReadOnlyList<Backlog> All { get; } =
+    [
+        new(
+            "behind",
+            "records behind",
+            "firecloud.records.behind",
+            "{record}",
+            100_000,
+            "The estimated number of records that recovery or anti-entropy still has to copy to this node.",
+            "Wait before you stop another member. If the number does not fall, check the node's links and free space."
+        ),
+        new(
+            "expirationLagSeconds",
+            "seconds of expiration lag",
+            "firecloud.expiration.lag",
+            "s",
+            60,
+            "The time for which the oldest expired record on this node has awaited its deletion, in seconds.",
+            "Check the clocks and the health of all cells. Then write fewer keys that expire, or add a cell."
+        ),
+        new(
+            "tombstones",
+            "tombstones",
+            "firecloud.tombstones",
+            "{record}",
+            1_000_000,
+            "The number of tombstones on this node that have not been purged yet.",
+            "Purging needs every member. Start or replace the members that are down or slow."
+        ),
+        new(
+            "staleCommitSlots",
+            "stale commit slots",
+            "firecloud.commit_slots.stale",
+            "{slot}",
+            10_000,
+            "The number of idle commit slots that this node has found but not yet deleted.",
+            "Let running backups finish, restore unavailable cells, and reuse .NET clients for many transactions."
+        ),
+        new(
+            "recordsToErase",
+            "records to erase",
+            "firecloud.records.to_erase",
+            "{record}",
+            100_000,
+            "The number of records of moved shards that this node still has to erase.",
+            "Wait for the node to erase the moved shards. If the number does not fall, check the node's disk."
+        ),
+    ];
+
+    /// <summary>Returns the amount on a node, or 0 if the user may not see it.</summary>
+    public long GetAmount(NodeStatus status) => status.Counters.GetValueOrDefault(Counter);
+
+    /// <summary>Returns the amount on a node, followed by the label.</summary>
+    public string Describe(NodeStatus status) => string.Create(CultureInfo.InvariantCulture, $"{GetAmount(status):N0} {Label}");
+}
