@@ -43,13 +43,13 @@ internal sealed class IngestQueue(IRecordStore store, Configuration configuratio
         // Each key is looked up separately, because the store may have any number of other keys between them.
         foreach (var (key, sent) in ingest.Records)
         {
-            var (shard, record) = (key.Shard(configuration.Shards), rules.Moves.AdoptIngested(sent, ingest.MoveEpoch));
+            var (shard, adopted) = (key.Shard(configuration.Shards), rules.Moves.AdoptIngested(sent, ingest.MoveEpoch));
             var local = store.GetMetadata(shard, key);
-            var isRepeated = local.Version == record.Version && !local.IsUnaccepted;
-            if (isRepeated || !rules.Moves.StoresIngested(local.Version, record.Version))
+            var isRepeated = local.Version == adopted.Version && !local.IsUnaccepted;
+            if (isRepeated || !rules.Moves.StoresIngested(local.Version, adopted.Version))
                 continue;
-            store.RaisePromised(shard, record.Version.Ballot);
-            store.ReplaceUncached(shard, key, local, new StoredRecord(record, IsUnaccepted: false));
+            store.RaisePromised(shard, adopted.Version.Ballot);
+            store.ReplaceUncached(shard, key, local, new StoredRecord(adopted, IsUnaccepted: false));
         }
         var ack = new IngestAck(self, configuration.Epoch, ingest.Nonce, configuration.Votes, store.CrashVector);
         afterSync.Add(ReplicaReceiver.OtherCell, self, new IngestReply(sender, ack));
