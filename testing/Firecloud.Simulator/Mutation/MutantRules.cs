@@ -252,17 +252,18 @@ internal static class MutantRules
         public override bool IsStoreOf(uint storeJoinedInEpoch, Member member) => true;
     }
 
+    // Only the first slots exist in every epoch. A response from another slot would merely crash the recovery.
     internal sealed class StateTransferAcrossEpochs : ReconfigurationRules
     {
         public override bool CanCrossEpochs(object message) =>
             base.CanCrossEpochs(message)
             || message
                 is RangePageRequest
-                    or RangePage
+                    or RangePage { From: < 3 }
                     or IncarnationRequest
-                    or IncarnationResponse
+                    or IncarnationResponse { From: < 3 }
                     or RegisterIncarnation
-                    or RegisterIncarnationAck;
+                    or RegisterIncarnationAck { From: < 3 };
     }
 
     internal sealed class ReconfigureWithoutQuorumOverlap : ReconfigurationRules

@@ -54,7 +54,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         {
             PreferredSwarm = Swarms.Deleting,
         },
-        new("RepairAfterPurge", () => new Rules { Purging = new RepairAfterPurge() }) { PreferredSwarm = Swarms.Deleting },
+        new("RepairAfterPurge", () => new Rules { Purging = new RepairAfterPurge() }) { PreferredSwarm = Swarms.Streaming },
         new("AbsentKeyOmitsDedupWatermark", () => new Rules { Purging = new AbsentKeyOmitsDedupWatermark() })
         {
             PreferredSwarm = Swarms.Deleting,

@@ -103,6 +103,31 @@ internal static class Swarms
         );
 
     /// <summary>
+    /// Gets the swarm in which repair passes run almost continuously, with delayed pages, while keys are deleted and purged and
+    /// disks are lost.
+    /// </summary>
+    public static Swarm Streaming { get; } =
+        new("streams", (options, random) =>
+            options with
+            {
+                Keys = random.Pick(1, 3, 6),
+                Operations = 24,
+                Weights = [2, 4, 1, 4, 1, 0, 0, 0],
+                MeanCallIntervalMs = 60,
+                MaxDelayMs = random.Pick(2, 10),
+                Fifo = false,
+                ExtraDelayRate = 0.15,
+                MaxExtraDelayMs = 300,
+                AntiEntropyIntervalMs = 50,
+                MinRecordsForRepairPass = 0,
+                Stream = options.Stream with { RetryMs = 400 },
+                Proposer = options.Proposer with { TombstonePurgeDelayMs = 0 },
+                RecoversLostState = true,
+                Faults = options.Faults | Faults.LoseState,
+            }
+        );
+
+    /// <summary>
     /// Gets the swarm with slow disk syncs and frequent crashes, so that nodes crash before a sync
     /// completes.
     /// </summary>
@@ -419,6 +444,7 @@ internal static class Swarms
         RangeSwarms.Expiring,
         OverloadSwarms.AllFaults,
         OverloadSwarms.Eviction,
+        Streaming,
     ];
 
     /// <summary>Gets every swarm (simulation profile), including those that run only on request.</summary>
