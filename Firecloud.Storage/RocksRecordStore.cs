@@ -266,6 +266,7 @@ internal sealed class RocksRecordStore : IOpenStore
     public DiskSpaceStatus Poll()
     {
         EnsureUsable(_directory).Space.Refresh(0);
+        Scrub?.Pace();
         // After a flush fails for lack of space, RocksDB blocks all writes until it has retried the flush. Keep reporting that
         // the disk is out of space until no flush is pending.
         _isExhausted = _directory.Space.IsExhausted || (_isExhausted && _directory.IsFlushPending);

@@ -8,6 +8,7 @@
 //
 // Each step uses a new iterator, because a snapshot for the whole pass would prevent RocksDB from reclaiming disk space. A step
 // therefore first corrects the digests for the rows that were created or deleted behind the scrub's position.
+using System.Diagnostics;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -32,6 +33,8 @@ internal sealed class RocksScrub(RocksDirectory directory, RocksStoreOptions opt
     private HashSet<int> _suspectedLeaves = [];
     private Thread? _thread;
     private byte[] _position = []; // The current pass has read all rows before this row key.
+    private long _unchargedMicros;
+    private long _pacerDelayMicros;
     private long _bytesRead;
     private long _completedPasses;
 
@@ -64,21 +67,28 @@ internal sealed class RocksScrub(RocksDirectory directory, RocksStoreOptions opt
         _stop.Dispose();
     }
 
+    /// <summary>Charges the recent steps to the pacer and adopts its delay. Only the replica's thread may call this.</summary>
+    public void Pace()
+    {
+        if (Interlocked.Exchange(ref _unchargedMicros, 0) is > 0 and var elapsedMicros)
+            pacer.Charge(elapsedMicros);
+        Interlocked.Exchange(ref _pacerDelayMicros, pacer.DelayMicros);
+    }
+
     /// <summary>Verifies the next rows of the store and returns the delay before the following step.</summary>
     public TimeSpan Step()
     {
         using var iterator = directory.OpenTrackedIterator(OnKeyCreatedOrRemoved);
         var cost = 0L;
-        using (pacer.Measure())
+        var started = Stopwatch.GetTimestamp();
+        for (iterator.Seek(_position); iterator.Valid(); iterator.Next())
         {
-            for (iterator.Seek(_position); iterator.Valid(); iterator.Next())
-            {
-                cost += VerifyRow(iterator.GetKeySpan(), iterator.GetValueSpan());
-                if (cost >= StepBytes)
-                    break;
-            }
+            cost += VerifyRow(iterator.GetKeySpan(), iterator.GetValueSpan());
+            if (cost >= StepBytes)
+                break;
         }
-        var seconds = Math.Max((double)cost / options.ScrubBytesPerSecond, pacer.DelayMicros / 1e6);
+        Interlocked.Add(ref _unchargedMicros, (long)Stopwatch.GetElapsedTime(started).TotalMicroseconds);
+        var seconds = (double)cost / options.ScrubBytesPerSecond + Interlocked.Read(ref _pacerDelayMicros) / 1e6;
         if (iterator.Valid())
             _position = [.. iterator.GetKeySpan(), 0];
         else

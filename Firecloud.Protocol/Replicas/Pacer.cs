@@ -14,12 +14,11 @@ internal interface IBulkTask
 /// Limits all bulk work of a replica to a share of the time while clients are active. A share of the time, unlike a rate in
 /// bytes, suits any machine and any record size without a setting.
 /// </summary>
-/// <remarks>All members are thread-safe.</remarks>
 /// <param name="nowMicros">A monotonic clock, in microseconds.</param>
 internal sealed class Pacer(Func<long> nowMicros)
 {
     /// <summary>The share of the time that bulk work may use under full client load.</summary>
-    public const double ShareUnderLoad = 0.15;
+    public const double ShareUnderLoad = 0.1;
 
     /// <summary>
     /// The request rate that counts as full load. Below it, the pauses shrink in proportion, so that a health check does not
@@ -35,42 +34,38 @@ internal sealed class Pacer(Func<long> nowMicros)
     // A longer step was probably interrupted by a pause of the whole process.
     private const long MaxChargedStepMicros = 50_000;
 
-    private readonly Lock _lock = new();
     private long _newRequests;
     private double _requestsPerSecond;
     private long _lastStepMicros = nowMicros();
     private long _nextStepMicros;
 
     /// <summary>Gets the time until the next step may start, in microseconds, or 0 if it may start now.</summary>
-    public long DelayMicros => Math.Max(0, Volatile.Read(ref _nextStepMicros) - nowMicros());
+    public long DelayMicros => Math.Max(0, _nextStepMicros - nowMicros());
 
     /// <summary>Counts a message with the requests of clients.</summary>
-    public void OnClientRequest() => Interlocked.Increment(ref _newRequests);
+    public void OnClientRequest() => _newRequests++;
 
     /// <summary>Starts to measure a step. Disposing of the result charges the elapsed time.</summary>
-    public Measurement Measure() => new(this, nowMicros());
+    public Measurement Measure() => new(this, nowMicros, nowMicros());
 
-    private void Charge(long startedMicros)
+    /// <summary>Charges the duration of bulk work that has just ended.</summary>
+    public void Charge(long elapsedMicros)
     {
-        lock (_lock)
-        {
-            var now = nowMicros();
-            // A moving average over one second. It is capped, so that the limit is lifted soon after heavy load has ended.
-            var seconds = (now - _lastStepMicros) / MicrosPerSecond;
-            var added = Interlocked.Exchange(ref _newRequests, 0) / Math.Max(1, seconds);
-            _requestsPerSecond = Math.Min(FullLoadRequestsPerSecond, _requestsPerSecond * Math.Max(0, 1 - seconds) + added);
-            _lastStepMicros = now;
+        var now = nowMicros();
+        // A moving average over one second. It is capped, so that the limit is lifted soon after heavy load has ended.
+        var seconds = (now - _lastStepMicros) / MicrosPerSecond;
+        var average = _requestsPerSecond * Math.Max(0, 1 - seconds) + _newRequests / Math.Max(1, seconds);
+        (_requestsPerSecond, _newRequests, _lastStepMicros) = (Math.Min(average, FullLoadRequestsPerSecond), 0, now);
 
-            var elapsed = now - startedMicros;
-            var pauseFactor = _requestsPerSecond / FullLoadRequestsPerSecond * (1 / ShareUnderLoad - 1);
-            var pause = (long)(Math.Min(elapsed, MaxChargedStepMicros) * pauseFactor);
-            Volatile.Write(ref _nextStepMicros, Math.Max(_nextStepMicros, startedMicros - MaxCreditMicros) + elapsed + pause);
-        }
+        var pauseFactor = _requestsPerSecond / FullLoadRequestsPerSecond * (1 / ShareUnderLoad - 1);
+        var pauseMicros = (long)(Math.Min(elapsedMicros, MaxChargedStepMicros) * pauseFactor);
+        var startMicros = Math.Max(_nextStepMicros, now - elapsedMicros - MaxCreditMicros);
+        _nextStepMicros = startMicros + elapsedMicros + pauseMicros;
     }
 
     /// <summary>A step of bulk work that is being measured.</summary>
-    internal readonly struct Measurement(Pacer pacer, long startedMicros) : IDisposable
+    internal readonly struct Measurement(Pacer pacer, Func<long> nowMicros, long startedMicros) : IDisposable
     {
-        public void Dispose() => pacer.Charge(startedMicros);
+        public void Dispose() => pacer.Charge(Math.Max(0, nowMicros() - startedMicros));
     }
 }

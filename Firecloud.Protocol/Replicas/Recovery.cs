@@ -26,8 +26,8 @@ internal sealed class Recovery : IBulkTask
 {
     private const long RetryIntervalMs = 400;
 
-    // The time without a response after which a forced recovery continues without a member.
-    private const long UnresponsiveAfterMs = 2000;
+    // A member is unresponsive after this many requests in a row. A time limit would also expire if this process were paused.
+    private const int MaxRequestsWithoutResponse = 5;
 
     private readonly Configuration _configuration;
     private readonly int _self;
@@ -41,12 +41,13 @@ internal sealed class Recovery : IBulkTask
 
     // For each member, the incarnation number that it had when it agreed to send its state, or null if it has not agreed.
     private readonly long?[] _sourceIncarnations;
-    private readonly long[] _lastResponseMs;
-    private readonly long[] _lastRequestMs;
+    private readonly long[] _lastMessageMs; // For each member, the time of the last request or response.
+    private readonly int[] _requestsWithoutResponse;
     private CrashVector _knownCrashVector; // The highest incarnation of each member that any response has reported.
     private StreamJoin _join;
     private MemberSet _pageSenders; // The members that have contributed to the stream.
     private MemberSet _watermarkSenders; // The members that have responded after the end of the stream.
+    private MemberSet _abandoned; // The members that were unresponsive when the operator last forced the recovery.
     private ulong _nonce;
     private long _nowMs;
 
@@ -72,7 +73,7 @@ internal sealed class Recovery : IBulkTask
         _nonce = (ulong)random.NextInt64();
         var members = configuration.Members.Count;
         (_incarnationResponses, _sourceIncarnations) = (new CrashVector?[members], new long?[members]);
-        (_lastResponseMs, _lastRequestMs) = (new long[members], new long[members]);
+        (_lastMessageMs, _requestsWithoutResponse) = (new long[members], new int[members]);
         _knownCrashVector = new CrashVector(members);
         _join = CreateJoin();
     }
@@ -98,7 +99,7 @@ internal sealed class Recovery : IBulkTask
     public bool HasWork => _join.HasWork;
 
     /// <summary>Gets the other members that have responded recently.</summary>
-    public MemberSet RespondingMembers => OtherMembersWhere(i => _nowMs - _lastResponseMs[i] < UnresponsiveAfterMs);
+    public MemberSet RespondingMembers => OtherMembersWhere(i => _requestsWithoutResponse[i] <= MaxRequestsWithoutResponse);
 
     private MemberSet Sources => OtherMembersWhere(i => _sourceIncarnations[i] is not null);
 
@@ -107,7 +108,6 @@ internal sealed class Recovery : IBulkTask
     public void Start(long nowMs)
     {
         _nowMs = nowMs;
-        Array.Fill(_lastResponseMs, nowMs);
         SendRequests(_ => true);
     }
 
@@ -118,7 +118,7 @@ internal sealed class Recovery : IBulkTask
         if (IsDone)
             return;
         // A silent member is asked even if it has registered the incarnation. The response shows that it is still alive.
-        SendRequests(member => nowMs - Math.Max(_lastResponseMs[member], _lastRequestMs[member]) >= RetryIntervalMs);
+        SendRequests(member => nowMs - _lastMessageMs[member] >= RetryIntervalMs);
         Advance();
     }
 
@@ -204,7 +204,7 @@ internal sealed class Recovery : IBulkTask
     {
         if (IsDone)
             return;
-        IsForced = true;
+        (IsForced, _abandoned) = (true, _pageSenders - RespondingMembers);
         if (Incarnation == 0)
             RegisterNewIncarnation();
         Advance();
@@ -216,9 +216,7 @@ internal sealed class Recovery : IBulkTask
     /// <param name="getMemberName">A function that returns the display name of a member index.</param>
     public string DescribeProgress(Func<int, string> getMemberName)
     {
-        var ready = OtherMembersWhere(i =>
-            Incarnation == 0 ? _incarnationResponses[i] is not null : _sourceIncarnations[i] is not null
-        );
+        var ready = Incarnation == 0 ? OtherMembersWhere(i => _incarnationResponses[i] is not null) : Sources & RespondingMembers;
         var votes = _configuration.Votes;
         var missingMembers = string.Join(
             ", ",
@@ -226,7 +224,7 @@ internal sealed class Recovery : IBulkTask
         );
         var state = $"Recovering: {RecordsCopied} records copied, {(int)(100 * Stream.Progress)}% complete.";
         var missing = missingMembers.Length > 0 ? missingMembers : "none";
-        return IsForced || votes.IsQuorum(ready)
+        return AreSourcesSufficient(ready)
             ? state
             : $"{state} Recovery needs the state of other members with {votes.Quorum} votes. Unresponsive or without state: {missing}. "
                 + "Restart those members, or discard the data that only they hold with 'firecloud recover --force'.";
@@ -247,7 +245,7 @@ internal sealed class Recovery : IBulkTask
     // replica must then register a new number with a quorum, or a later recovery could reuse the number with which it votes.
     private void ObserveCrashVector(int from, CrashVector crashVector)
     {
-        _lastResponseMs[from] = _nowMs;
+        (_lastMessageMs[from], _requestsWithoutResponse[from]) = (_nowMs, 0);
         _knownCrashVector = _knownCrashVector.Merge(crashVector);
         var (mustRestart, isSuperseded) = (false, Incarnation > 0 && _knownCrashVector[_self] > Incarnation);
         for (var i = 0; i < _sourceIncarnations.Length; i++)
@@ -274,6 +272,7 @@ internal sealed class Recovery : IBulkTask
         return new StreamJoin(stream, _store, _limits);
     }
 
+    // A member that has not registered the incarnation can still complete a quorum with a lost vote after it has read its page.
     private bool IsAfterRegistration(RangePage page) => page.CrashVector[_self] >= Incarnation;
 
     private bool IsOutdated(int member, long incarnation) => _rules.Quorums.IsOutdated(_knownCrashVector[member], incarnation);
@@ -284,7 +283,8 @@ internal sealed class Recovery : IBulkTask
         {
             if (member == _self || !shouldSend(member))
                 continue;
-            _lastRequestMs[member] = _nowMs;
+            _lastMessageMs[member] = _nowMs;
+            _requestsWithoutResponse[member]++;
             if (Incarnation == 0)
                 Outbox.Add((member, new IncarnationRequest(_self, _nonce)));
             else
@@ -299,8 +299,10 @@ internal sealed class Recovery : IBulkTask
             Finish();
     }
 
+    // A forced recovery waits for a member that pauses during the stream, because the operator has counted on its data.
     private bool AreSourcesSufficient(MemberSet members) =>
-        _rules.Quorums.IsQuorum(_configuration.Votes, members) || (IsForced && (RespondingMembers - members).IsEmpty);
+        _rules.Quorums.IsQuorum(_configuration.Votes, members)
+        || (IsForced && ((RespondingMembers | (_pageSenders - _abandoned)) - members).IsEmpty);
 
     private void Finish()
     {

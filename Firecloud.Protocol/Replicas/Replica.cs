@@ -191,9 +191,7 @@ internal sealed class Replica
                     SendToReplica(m.From, _antiEntropy.OnRequest(m));
                 break;
             case VersionsRequest m when m.From != self:
-                if (!CanVote)
-                    break;
-                using (Pacer.Measure())
+                if (CanVote)
                     SendToReplica(m.From, _antiEntropy.OnRequest(m));
                 break;
             case RecordsRequest m when m.From != self:
@@ -210,8 +208,7 @@ internal sealed class Replica
                 _antiEntropy.OnResponse(m);
                 break;
             case VersionsResponse m when m.From != self:
-                using (Pacer.Measure())
-                    _antiEntropy.OnResponse(m);
+                _antiEntropy.OnResponse(m);
                 break;
             case RecordsResponse m when m.From != self:
                 _antiEntropy.OnResponse(m);

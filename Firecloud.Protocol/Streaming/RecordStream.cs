@@ -90,8 +90,8 @@ internal sealed class RecordStream(
         _late = _late.Without(page.From);
         if (page.Nonce == _leadRead?.Request.Nonce && !page.IsSame && _leadRead.Add(page))
             AddRound(page);
-        else if (_rounds.FirstOrDefault(r => r.Pages.Request.Nonce == page.Nonce) is { Lead: { } lead } round)
-            round.Pages.Add(page.IsSame ? page with { Entries = lead.Entries } : page);
+        else if (_rounds.FirstOrDefault(r => r.Pages.Request.Nonce == page.Nonce) is { } round)
+            round.Pages.Add(page.IsSame ? page with { Entries = round.Lead?.Entries ?? [] } : page);
         SendRequests();
     }
 
@@ -108,7 +108,7 @@ internal sealed class RecordStream(
         run = new StreamRun(interval, records)
         {
             Round = number,
-            MatchesLocalPage = round.Counted.Contains(self) && Array.TrueForAll(pages, p => p.Entries == lead!.Entries),
+            MatchesLocalPage = round.Counted.Contains(self) && Array.TrueForAll(pages, p => p.Entries == lead?.Entries),
         };
         if (last is not null)
         {

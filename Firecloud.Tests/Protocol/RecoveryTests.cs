@@ -187,6 +187,26 @@ public class RecoveryTests
         Assert.InRange(recovery.Incarnation, CrashVector.NextIncarnation(0, Configuration.FirstEpoch + 1), long.MaxValue);
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Forced_recovery_waits_for_a_sender_until_it_returns_or_the_operator_forces_again(bool returns)
+    {
+        _group.Unresponsive = [0, 1];
+        var recovery = _group.StartRecovery();
+        _group.Observed.ForceRecovery();
+        _group.RunUntil(() => recovery.RecordsCopied > 0);
+        _group.Unresponsive = [0, 1, 2];
+        _group.RunFor(10_000);
+        Assert.False(recovery.IsDone);
+        if (returns)
+            _group.Unresponsive = [0, 1];
+        else
+            _group.Observed.ForceRecovery();
+        _group.RunUntil(() => recovery.IsDone);
+        Assert.Equal(returns, _group.Stores[3].Count == KeyCount);
+    }
+
     private Recovery StartAndCopyHalf()
     {
         var recovery = _group.StartRecovery();
