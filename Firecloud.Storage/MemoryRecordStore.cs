@@ -24,7 +24,7 @@ internal sealed class MemoryRecordStore : IOpenStore
     private readonly MerkleTree[] _trees;
     private readonly Ballot[] _promised;
     private readonly RecordVersion[] _purgeWatermarks;
-    private readonly Dictionary<Key, int> _tombstones = []; // Maps the key of each tombstone to its shard.
+    private readonly SortedKeySet?[] _tombstones; // The keys of the tombstones of each shard.
     private readonly SortedSet<(long At, Key Key)> _expiring = new(Comparer<(long At, Key Key)>.Create(Compare));
 
     /// <summary>Creates an empty store.</summary>
@@ -38,6 +38,7 @@ internal sealed class MemoryRecordStore : IOpenStore
             _trees[i] = new MerkleTree();
         _promised = new Ballot[shards];
         _purgeWatermarks = new RecordVersion[shards];
+        (_tombstones, Tombstones) = (new SortedKeySet?[shards], new TombstoneCounts(shards));
         CrashVector = new CrashVector(members);
     }
 
@@ -73,6 +74,9 @@ internal sealed class MemoryRecordStore : IOpenStore
 
     /// <inheritdoc/>
     public KeyTotals Totals { get; private set; }
+
+    /// <inheritdoc/>
+    public TombstoneCounts Tombstones { get; }
 
     /// <inheritdoc/>
     public LargeValueSizes LargeValues { private get; set; } = new();
@@ -152,16 +156,20 @@ internal sealed class MemoryRecordStore : IOpenStore
     public ulong GetLeafHash(int shard, int leaf) => _trees[shard][leaf];
 
     /// <inheritdoc/>
-    public IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> GetTombstones(int maxCount) =>
-        [.. _tombstones.Take(maxCount).Select(t => (t.Value, t.Key, Get(t.Value, t.Key).Record.Version))];
+    public IReadOnlyList<(Key Key, RecordVersion Version)> GetTombstones(int shard, Key? after, int maxCount)
+    {
+        var rest = after is { } last ? new KeyInterval([.. last.Span, 0], null) : KeyInterval.All;
+        var keys = _tombstones[shard]?.Enumerate(rest, isReverse: false) ?? [];
+        return [.. keys.Take(maxCount).Select(key => (key, GetMetadata(shard, key).Version))];
+    }
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount, (long At, Key Key)? after = null)
+    public IReadOnlyList<(long At, Key Key)> GetDueKeys(long untilMs, int maxCount, (long At, Key Key)? after = null)
     {
         if (_expiring.Count == 0 || (after is { } last && Compare(last, _expiring.Max) >= 0))
             return [];
         var rest = after is { } start ? _expiring.GetViewBetween(start, _expiring.Max) : _expiring;
-        return [.. rest.SkipWhile(e => e == after).TakeWhile(e => e.At <= untilMs).Take(maxCount).Select(e => e.Key)];
+        return [.. rest.SkipWhile(e => e == after).TakeWhile(e => e.At <= untilMs).Take(maxCount)];
     }
 
     /// <inheritdoc/>
@@ -213,10 +221,11 @@ internal sealed class MemoryRecordStore : IOpenStore
         else if (slot >= 0)
             Remove(leaf, slot, key);
         _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);
-        if (metadata.IsTombstone)
-            _tombstones[key] = shard;
-        else if (before.IsTombstone)
-            _tombstones.Remove(key);
+        Tombstones.OnReplaced(shard, before, metadata);
+        if (metadata.IsTombstone && !before.IsTombstone)
+            (_tombstones[shard] ??= new SortedKeySet()).Add(key.Span);
+        else if (before.IsTombstone && !metadata.IsTombstone)
+            _tombstones[shard]!.Remove(key.Span);
         if (before.Expires != 0)
             _expiring.Remove((before.Expires, key));
         if (metadata.Expires != 0)

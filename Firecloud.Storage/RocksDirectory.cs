@@ -216,19 +216,19 @@ internal sealed class RocksDirectory : IDisposable
     }
 
     /// <summary>
-    /// Enumerates the entries whose keys start with a prefix, in key order, optionally starting at a given key.
+    /// Enumerates the entries whose keys start with a prefix, in key order, optionally between two given keys.
     /// </summary>
-    public IEnumerable<(byte[] Key, byte[] Value)> Scan(byte[] prefix, byte[]? from = null) =>
-        Iterate(prefix, from ?? prefix).Select(entry => (entry.Key, entry.Iterator.Value()));
+    public IEnumerable<(byte[] Key, byte[] Value)> Scan(byte[] prefix, byte[]? from = null, byte[]? before = null) =>
+        Iterate(prefix, from ?? prefix, before).Select(entry => (entry.Key, entry.Iterator.Value()));
 
     /// <summary>Enumerates the keys that start with a prefix, in order, starting at a given key.</summary>
     public IEnumerable<byte[]> ScanKeys(byte[] prefix, byte[] from) => Iterate(prefix, from).Select(entry => entry.Key);
 
-    private IEnumerable<(byte[] Key, Iterator Iterator)> Iterate(byte[] prefix, byte[] from)
+    private IEnumerable<(byte[] Key, Iterator Iterator)> Iterate(byte[] prefix, byte[] from, byte[]? before = null)
     {
         // The bound keeps RocksDB from stepping over the deletion markers that follow the prefix.
         var options = new ReadOptions();
-        if (KeyInterval.ForPrefix(prefix).End is { } end)
+        if ((before ?? KeyInterval.ForPrefix(prefix).End) is { } end)
             options.SetIterateUpperBound(end);
         try
         {

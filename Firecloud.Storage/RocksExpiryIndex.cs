@@ -2,23 +2,38 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Storage;
 
-/// <summary>Finds the expired keys of a RocksDB store in the Expiry table and in the changes that are not synced yet.</summary>
+/// <summary>Finds the due keys of a RocksDB store in the Expiry table and in the changes that are not synced yet.</summary>
+/// <remarks>
+/// RocksDB keeps a marker for each deleted row until a compaction, and an iterator must step over every marker. The start of the
+/// table consists almost only of markers. The index therefore keeps the live rows of the part that it has read in memory.
+/// </remarks>
 /// <param name="shards">The number of shards.</param>
-internal sealed class RocksExpiryIndex(int shards)
+/// <param name="maxCachedRows">The maximum number of rows in memory.</param>
+internal sealed class RocksExpiryIndex(int shards, int maxCachedRows)
 {
-    // A lower bound on the expiration times of all stored records. Scans start at this time to skip the deleted rows of the
-    // table, and no scan is needed before this time.
-    private long _earliestExpiryMs = long.MinValue;
+    private static readonly Comparer<byte[]> Order = Comparer<byte[]>.Create((a, b) => a.AsSpan().SequenceCompareTo(b));
+    private static readonly byte[] TableStart = RocksLayout.ExpiryKey(long.MinValue);
 
-    /// <summary>Notes a record that the store has written.</summary>
-    public void OnWritten(Record record)
+    private readonly SortedSet<byte[]> _cached = new(Order); // All live rows before _unread.
+    private byte[] _unread = TableStart;
+
+    /// <summary>Gets the number of times that the index has read the table.</summary>
+    public int Scans { get; private set; }
+
+    /// <summary>Notes a change of a key's <see cref="Record.DueAt"/> time.</summary>
+    public void OnReplaced(Key key, long before, long after)
     {
-        if (record.DueAt != 0)
-            _earliestExpiryMs = Math.Min(_earliestExpiryMs, record.DueAt);
+        if (before == after)
+            return;
+        if (GetCachedRow(before, key) is { } removed)
+            _cached.Remove(removed);
+        if (GetCachedRow(after, key) is { } added)
+            _cached.Add(added);
+        Trim();
     }
 
-    /// <inheritdoc cref="Protocol.Replicas.IRecordStore.GetExpiredKeys" path="/summary"/>
-    public List<Key> GetExpiredKeys(
+    /// <inheritdoc cref="Protocol.Replicas.IRecordStore.GetDueKeys" path="/summary"/>
+    public List<(long At, Key Key)> GetDueKeys(
         RocksDirectory directory,
         RocksChanges syncing,
         RocksChanges pending,
@@ -27,35 +42,69 @@ internal sealed class RocksExpiryIndex(int shards)
         (long At, Key Key)? after
     )
     {
-        if (untilMs < _earliestExpiryMs)
+        byte[] start = after is var (at, last) ? [.. GetRow(at, last), 0] : TableStart;
+        var end = RocksLayout.ExpiryKey(untilMs, shard: int.MaxValue);
+        if (Order.Compare(start, end) >= 0)
             return [];
-        var table = RocksLayout.KeyOf(RocksTable.Expiry);
-        var firstRow = directory.ScanKeys(table, RocksLayout.ExpiryKey(_earliestExpiryMs)).FirstOrDefault();
-        _earliestExpiryMs = firstRow is null ? long.MaxValue : RocksLayout.ExpiryTimeOf(firstRow);
-        byte[] start = after is var (at, last) ? [.. GetRow(at, last), 0] : table;
-        var rows = new List<byte[]>();
-        foreach (
-            var (row, value) in firstRow is null ? [] : directory.Scan(table, Compare(start, firstRow) > 0 ? start : firstRow)
-        )
+        var rows = _cached.GetViewBetween(start, end).Take(maxCount).ToList();
+        if (rows.Count < maxCount && Order.Compare(_unread, end) < 0)
         {
-            if (RocksLayout.ExpiryTimeOf(row) > untilMs || rows.Count >= maxCount)
-                break;
+            var isContiguous = Order.Compare(start, _unread) <= 0;
+            var read = Read(directory, syncing, pending, new(isContiguous ? _unread : start, end), maxCount - rows.Count);
+            rows.AddRange(read);
+            if (isContiguous)
+            {
+                _cached.UnionWith(read);
+                _unread = rows.Count < maxCount ? end : [.. read[^1], 0];
+                Trim();
+            }
+        }
+        return rows.ConvertAll(row => (RocksLayout.ExpiryTimeOf(row), GetKey(row)));
+    }
+
+    private List<byte[]> Read(
+        RocksDirectory directory,
+        RocksChanges syncing,
+        RocksChanges pending,
+        KeyInterval rows,
+        int maxCount
+    )
+    {
+        Scans++;
+        var (found, untilMs) = (new List<byte[]>(), RocksLayout.ExpiryTimeOf(rows.End));
+        foreach (var (row, value) in directory.Scan(RocksLayout.KeyOf(RocksTable.Expiry), rows.Start, rows.End))
+        {
             directory.VerifyChecksum(row, value);
             var key = GetKey(row);
             if (!pending.Records.ContainsKey(key) && !syncing.Records.ContainsKey(key))
-                rows.Add(row);
+                found.Add(row);
+            if (found.Count == maxCount)
+                break;
         }
         foreach (var (key, stored) in RocksChanges.Combine(syncing, pending, _ => true))
         {
-            OnWritten(stored.Record);
-            if (stored.Record.DueAt is not 0 and var time && time <= untilMs)
-                rows.Add(GetRow(time, key));
+            if (
+                stored.Record.DueAt is not 0 and var time
+                && time <= untilMs
+                && GetRow(time, key) is var row
+                && rows.Contains(row)
+            )
+                found.Add(row);
         }
-        rows.Sort(Compare);
-        return [.. rows.Where(row => Compare(row, start) >= 0).Take(maxCount).Select(GetKey)];
+        return [.. found.Order(Order).Take(maxCount)];
     }
 
-    private static int Compare(byte[] left, byte[] right) => left.AsSpan().SequenceCompareTo(right);
+    private void Trim()
+    {
+        while (_cached.Count > maxCachedRows)
+            _cached.Remove(_unread = _cached.Max!);
+    }
+
+    // The time is compared first, so that the write of a value that expires in the future allocates no row.
+    private byte[]? GetCachedRow(long time, Key key) =>
+        time != 0 && time <= RocksLayout.ExpiryTimeOf(_unread) && GetRow(time, key) is var row && Order.Compare(row, _unread) < 0
+            ? row
+            : null;
 
     private static Key GetKey(byte[] row) => new(row[RocksLayout.ExpiryPrefixLength..]);
 

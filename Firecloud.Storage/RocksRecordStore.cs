@@ -28,7 +28,6 @@ internal sealed class RocksRecordStore : IOpenStore
     private readonly int[] _keyCountByLeaf; // Holds the number of keys in each Merkle tree leaf of each shard.
     private readonly Ballot[] _promised;
     private readonly RecordVersion[] _purgeWatermarks;
-    private readonly TombstoneCache _tombstones;
     private readonly RocksExpiryIndex _expiry;
     private readonly RocksStoreOptions _options;
     private RocksHeader _header;
@@ -59,12 +58,12 @@ internal sealed class RocksRecordStore : IOpenStore
         ArgumentNullException.ThrowIfNull(options);
         (_directoryPath, _members, _shards) = (options.DataDirectory, Votes.MaxMembers, options.Shards);
         _trees = [.. Enumerable.Range(0, _shards).Select(_ => new MerkleTree())];
-        _expiry = new RocksExpiryIndex(_shards);
+        _expiry = new RocksExpiryIndex(_shards, options.MaxCachedDueKeys);
         _keyCountByLeaf = new int[_shards * MerkleTree.LeafCount];
         _promised = new Ballot[_shards];
         _purgeWatermarks = new RecordVersion[_shards];
         _options = options;
-        _tombstones = new TombstoneCache(options.MaxCachedTombstones);
+        Tombstones = new TombstoneCounts(_shards);
         _cache = new RecordCache(options.RecordCacheBytes);
         _emptyIntervals = new EmptyIntervals(options.SlowSeek);
         _directory = RocksDirectory.OpenDiscardingIncomplete(options);
@@ -121,6 +120,9 @@ internal sealed class RocksRecordStore : IOpenStore
     public KeyTotals Totals => EnsureUsable(_totals);
 
     /// <inheritdoc/>
+    public TombstoneCounts Tombstones { get; }
+
+    /// <inheritdoc/>
     public LargeValueSizes LargeValues { private get; set; } = new();
 
     /// <inheritdoc/>
@@ -147,7 +149,10 @@ internal sealed class RocksRecordStore : IOpenStore
     private RocksChanges Syncing => _syncTask.IsCompleted ? RocksChanges.None : _syncing;
 
     /// <summary>Gets the number of times that the disk was scanned for tombstones.</summary>
-    internal int TombstoneScans => _tombstones.Scans;
+    internal int TombstoneScans { get; private set; }
+
+    /// <inheritdoc cref="RocksExpiryIndex.Scans"/>
+    internal int ExpiryScans => _expiry.Scans;
 
     /// <summary>Gets the number of record lookups that were passed to RocksDB.</summary>
     internal long RecordsRead { get; private set; }
@@ -243,20 +248,29 @@ internal sealed class RocksRecordStore : IOpenStore
     public ulong GetLeafHash(int shard, int leaf) => EnsureUsable(_trees)[shard][leaf];
 
     /// <inheritdoc/>
-    public IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> GetTombstones(int maxCount)
+    public IReadOnlyList<(Key Key, RecordVersion Version)> GetTombstones(int shard, Key? after, int maxCount)
     {
-        var unsynced = EnsureUsable(_pending)
-            .Records.Concat(_syncing.Records.Where(w => !_pending.Records.ContainsKey(w.Key)))
-            .Where(u => u.Value.Stored.Record.IsTombstone)
-            .Select(u => (u.Value.Shard, u.Key, u.Value.Stored.Record.Version));
-        return _tombstones.Take(maxCount, unsynced, ScanTombstones, key =>
-            _pending.Records.ContainsKey(key) || _syncing.Records.ContainsKey(key)
+        var prefix = RocksLayout.KeyOf(RocksTable.Tombstone, shard);
+        byte[] start = after is { } last ? [.. GetRow(last), 0] : prefix;
+        var found = RocksChanges
+            .Combine(_syncing, EnsureUsable(_pending), key => key.Shard(_shards) == shard)
+            .Where(change => change.Stored.Record.IsTombstone)
+            .Select(change => (Row: GetRow(change.Key), change.Key, change.Stored.Record.Version))
+            .Where(tombstone => tombstone.Row.AsSpan().SequenceCompareTo(start) >= 0)
+            .ToList();
+        var onDisk = ScanTombstones(prefix, start);
+        found.AddRange(
+            onDisk.Where(t => !_pending.Records.ContainsKey(t.Key) && !_syncing.Records.ContainsKey(t.Key)).Take(maxCount)
         );
+        found.Sort((left, right) => left.Row.AsSpan().SequenceCompareTo(right.Row));
+        return [.. found.Take(maxCount).Select(tombstone => (tombstone.Key, tombstone.Version))];
+
+        byte[] GetRow(Key key) => RocksLayout.KeyOf(RocksTable.Tombstone, shard, key.Leaf, key.Span);
     }
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount, (long At, Key Key)? after = null) =>
-        _expiry.GetExpiredKeys(EnsureUsable(_directory), _syncing, _pending, untilMs, maxCount, after);
+    public IReadOnlyList<(long At, Key Key)> GetDueKeys(long untilMs, int maxCount, (long At, Key Key)? after = null) =>
+        _expiry.GetDueKeys(EnsureUsable(_directory), _syncing, _pending, untilMs, maxCount, after);
 
     /// <inheritdoc/>
     /// <remarks>
@@ -376,12 +390,13 @@ internal sealed class RocksRecordStore : IOpenStore
 
     private static int GetLeafIndex(int shard, int leaf) => shard * MerkleTree.LeafCount + leaf;
 
-    private IEnumerable<(byte[] RowKey, int Shard, Key Key, RecordVersion Version)> ScanTombstones(byte[] from)
+    private IEnumerable<(byte[] Row, Key Key, RecordVersion Version)> ScanTombstones(byte[] prefix, byte[]? from = null)
     {
-        foreach (var (rowKey, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.Tombstone), from))
+        TombstoneScans++;
+        foreach (var (rowKey, value) in _directory.Scan(prefix, from))
         {
             var version = _directory.Parse(rowKey, value, _members, _shards, ReadVersion);
-            yield return (rowKey, RocksLayout.ShardOf(rowKey), new Key(rowKey[RocksLayout.PrefixLength..]), version);
+            yield return (rowKey, new Key(rowKey[RocksLayout.PrefixLength..]), version);
         }
     }
 
@@ -408,16 +423,13 @@ internal sealed class RocksRecordStore : IOpenStore
                 WasTombstone = wasTombstone,
             }
             : new RocksChanges.Entry(shard, after, wasTombstone, before.Expires, before.Exists);
-        _expiry.OnWritten(after.Record);
+        _expiry.OnReplaced(key, before.Expires, metadata.Expires);
         _pending.Leaves[leafIndex] = new LeafState(_trees[shard][key.Leaf], _keyCountByLeaf[leafIndex]);
         if (before.Exists)
             _pending.GarbageBytes += RocksChanges.EstimateGarbageBytes(key, before);
         if (before.ValueBytes >= RocksTuning.MinBlobBytes)
             _pending.BlobGarbageBytes += before.ValueBytes;
-        if (after.Record.IsTombstone)
-            _tombstones.Put(shard, key, after.Record.Version);
-        else if (wasTombstone)
-            _tombstones.Remove(key);
+        Tombstones.OnReplaced(shard, before, metadata);
         return metadata;
     }
 
@@ -455,6 +467,8 @@ internal sealed class RocksRecordStore : IOpenStore
             _keyCountByLeaf[leafIndex] = leaf.Count;
             _count += leaf.Count;
         }
+        foreach (var (row, _, version) in ScanTombstones(RocksLayout.KeyOf(RocksTable.Tombstone)))
+            Tombstones.Add(RocksLayout.ShardOf(row, _shards), version, 1);
         _totals = _directory.Read(RocksLayout.KeyOf(RocksTable.Totals), _members, _shards, KeyTotals.Read);
         _configuration = _directory.Read(RocksLayout.KeyOf(RocksTable.Configuration), _members, _shards, ConfigurationCodec.Read);
         return _directory.Read(RocksLayout.KeyOf(RocksTable.CrashVector), _members, _shards, RocksLayout.ReadCrashVector)

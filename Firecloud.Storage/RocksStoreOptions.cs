@@ -77,8 +77,8 @@ internal sealed record RocksStoreOptions
     /// <summary>Gets the size of the <see cref="RecordCache"/>, in bytes.</summary>
     internal int RecordCacheBytes => (int)Math.Min(BlockCacheBytes / 8, 128 << 20);
 
-    /// <summary>Gets the maximum number of tombstones that are cached in memory.</summary>
-    internal int MaxCachedTombstones { get; init; } = 10_000;
+    /// <summary>Gets the maximum number of rows that <see cref="RocksExpiryIndex"/> keeps in memory.</summary>
+    internal int MaxCachedDueKeys { get; init; } = 10_000;
 
     /// <summary>
     /// Gets the number of rows in the on-disk ring buffer of Merkle tree updates. The number is part of the storage format and

@@ -394,13 +394,14 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _otherCells.Links.OnTick(now);
         _audit?.OnTick(now);
         ReleaseStartupRequests();
+        _node.Counters.ThrottledWrites = _coordinator.Proposer.Context.ThrottledWrites;
         _node.Counters.ShardsOwned = _coordinator.Proposer.OwnedShardCount;
         if (_ownership.TakeChange(_coordinator.Proposer) is { } owned)
             Context.Parent.Tell(owned, Self);
-        _node.Counters.RequestsPending = _coordinator.Gateway.Queue.Count;
+        _node.Counters.RequestsPending = _coordinator.Gateway.UnfinishedCount;
         if (_meter.TakeSummary(now) is { } operations)
             _node.Counters.Operations = operations;
-        if (now - _lastActivityMs > IdleAfterMs && _coordinator.Gateway.Queue.Count == 0 && !_coordinator.HasClientRequests)
+        if (now - _lastActivityMs > IdleAfterMs && _coordinator.Gateway.UnfinishedCount == 0 && !_coordinator.HasClientRequests)
             _ticker.IsBusy = false;
         // Every member stores every value, so a node without large values knows that no member has requests to pace.
         if (_node.LargeValues.HasRecordedAny && _pacer.TakeReport() is { } principalIds)
@@ -435,6 +436,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _node.Counters.RequestsForwarded++;
             _node.EncodeToSend(batch).SendTo(_node.Peers[member].Coordinator, Self);
         }
+        foreach (var (member, response) in output.RefreshResponses)
+            _node.Peers[member].Replica.Tell(member == _node.Self ? response : _node.Encode(response), ActorRefs.NoSender);
         _replies.SendQueued();
         foreach (var (gateway, batch) in output.ToGateway)
             _replies.Send(gateway.GetAddress<IActorRef>(), batch);

@@ -23,7 +23,7 @@ namespace Firecloud.Actors.Node;
 internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActorRef coordinator) : UntypedActor, IWithTimers
 {
     /// <summary>The maximum number of slots that are deleted at the same time.</summary>
-    public const int MaxConcurrentSlots = 16;
+    public const int MaxConcurrentSlots = 64;
 
     private const int PageSize = 1024;
     private const int PageTimeoutMs = 5000;
@@ -85,6 +85,8 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
 
     private bool TryStartPass()
     {
+        if (!_isRunning && !_isResponsible)
+            node.Counters.StaleCommitSlots = 0;
         if (_isRunning || !_isResponsible)
             return false;
         _isRunning = true;
@@ -92,36 +94,54 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
         return true;
     }
 
-    // A refused page ends the pass, and a slot that could not be deleted stays until the next pass.
+    // The slots are counted first, because listing them is much faster than deleting them. A slot that could not be deleted stays
+    // until the next pass.
     private async Task RunPassAsync()
     {
         RecordVersion[] idleUpTo = [.. _highestListed];
+        var (stale, options) = (0L, new ParallelOptions { MaxDegreeOfParallelism = MaxConcurrentSlots });
+        await foreach (var _ in ListIdleAsync(idleUpTo).ConfigureAwait(false))
+            stale++;
+        node.Counters.StaleCommitSlots = stale;
+        if (stale == 0)
+            return;
+        await Parallel.ForEachAsync(ListIdleAsync(idleUpTo), options, CleanAsync).ConfigureAwait(false);
+        node.Counters.StaleCommitSlots = Math.Max(0, stale);
+
+        async ValueTask CleanAsync(RangeEntry slot, CancellationToken _)
+        {
+            if (await TryDeleteAsync(slot).ConfigureAwait(false))
+                node.Counters.StaleCommitSlots = Math.Max(0, Interlocked.Decrement(ref stale));
+        }
+    }
+
+    // A refused page ends the list.
+    private async IAsyncEnumerable<RangeEntry> ListIdleAsync(RecordVersion[] idleUpTo)
+    {
         for (var remaining = TransactionKeys.Slots; remaining is not null && !_isStopped; )
         {
             var request = new RangeRequest(remaining, PageSize, PageTimeoutMs) { ReadsReservedKeys = true };
             var read = new LocalRangeRequest(request, RangeScope.Reserved, _flow) { IsCellOnly = true };
             ranges.Tell(read, ActorRefs.NoSender);
             var page = await read.Completion.Task.ConfigureAwait(false);
-            var idle = new List<RangeEntry>();
             foreach (var slot in page.Entries.Where(entry => TransactionKeys.IsSlot(entry.Key.Span)))
             {
                 var shard = slot.Key.Shard(idleUpTo.Length);
                 _highestListed[shard] = RecordVersion.Max(_highestListed[shard], slot.Version);
                 if (slot.Version <= idleUpTo[shard])
-                    idle.Add(slot);
+                    yield return slot;
             }
-            var options = new ParallelOptions { MaxDegreeOfParallelism = MaxConcurrentSlots };
-            await Parallel.ForEachAsync(idle, options, (slot, _) => DeleteAsync(slot)).ConfigureAwait(false);
             remaining = page.Remaining;
         }
     }
 
-    private async ValueTask DeleteAsync(RangeEntry slot)
+    private async ValueTask<bool> TryDeleteAsync(RangeEntry slot)
     {
+        var isGone = false;
         foreach (var phase in SlotCleaner.Delete(slot.Key, slot.Version, node.Configuration.Shards, Rules.Protocol))
         {
             if (_isStopped)
-                return;
+                return false;
             PendingCall[] calls =
             [
                 .. phase.Requests.Select(r => new PendingCall(r.Key, r.Operation, phase.TimeoutMs)
@@ -132,7 +152,10 @@ internal sealed class SlotCleanerActor(NodeContext node, IActorRef ranges, IActo
             ];
             coordinator.Tell(calls, ActorRefs.NoSender);
             phase.Results = await Task.WhenAll(calls.Select(call => call.Task)).ConfigureAwait(false);
+            // The last phase accesses the slot itself only if it deletes the slot or finds that the slot has changed.
+            isGone = phase.IsDone && phase.Requests is [var only] && only.Key == slot.Key;
         }
+        return isGone;
     }
 
     private sealed class PassEnded

@@ -64,6 +64,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             new AntiEntropyLimits(node.Settings.AntiEntropyIntervalMs, BusyAntiEntropyIntervalMs, frame)
         )
         {
+            TombstonePurgeDelayMs = node.Settings.Proposer.TombstonePurgeDelayMs,
             NowMicros = () => (long)Stopwatch.GetElapsedTime(0).TotalMicroseconds,
         };
         _replica = new Firecloud.Protocol.Replicas.Replica(
@@ -143,6 +144,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             case Frame frame:
                 OnFrame(frame);
                 frame.Release();
+                break;
+            case RefreshResponse:
+                _replica.TryHandle(message);
                 break;
             case ChangesRequest local:
                 _replica.OnChangesRequest(local);
@@ -284,6 +288,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         if (now - _lastDiskCheckMs >= DiskCheckIntervalMs)
             CheckDiskSpace();
         _replica.OnTick(now, _node.Time.UnixMs());
+        _node.Counters.Tombstones = _store.Tombstones.Total;
+        _node.Counters.ExpirationLagMs = RefreshScanner.GetLagMs(_store, _node.Time.UnixMs());
         if (_replica.CanVote)
             ReportAntiEntropy(_replica.AntiEntropy);
         if (_replica.Recovery is { } recovery)

@@ -133,7 +133,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                         : flow;
                 var sending = SendAsync(phase, phaseFlow, filter, phase.IsCancellable ? cancellationToken : default);
                 // The caller continues only now, so that its next request follows the removal of the locks.
-                if (transaction.Result is { } early)
+                if (transaction.Result is { } early && !_context.IsThrottled)
                     result.TrySetResult(early);
                 phase.Results = await sending.ConfigureAwait(false);
             }

@@ -33,6 +33,7 @@ internal sealed class Gateway
     private readonly Rules _rules;
     private readonly Dictionary<RequestId, PendingRequest> _pending = [];
     private readonly GatewayQueue _queue;
+    private readonly DelayedResults _delayed;
     private readonly CellRoute _home;
     private ulong _lastNumber;
     private ulong _lastSerial;
@@ -59,6 +60,7 @@ internal sealed class Gateway
         _limits = limits;
         _jitter = jitter;
         _queue = new GatewayQueue(limits, Start, Deliver);
+        _delayed = new DelayedResults(Deliver);
         _home = new CellRoute(configuration, self, gatewayId, limits.MaxBatches, _queue.HomeWindow);
         Router = new CellRouter(_home, other => new CellRoute(other, -1, gatewayId, limits.MaxBatches, _queue.AddWindow()));
     }
@@ -70,6 +72,9 @@ internal sealed class Gateway
 
     /// <summary>Gets the queue, which counts the pending requests.</summary>
     public GatewayQueue Queue => _queue;
+
+    /// <summary>Gets the number of requests whose callers have not received a result. Such requests need ticks.</summary>
+    public int UnfinishedCount => _queue.Count + _delayed.Count;
 
     /// <summary>Gets or sets the factor for failure detection timeouts, which exceeds 1 while processes are starved.</summary>
     public int TimeoutMultiplier { get; set; } = 1;
@@ -128,6 +133,8 @@ internal sealed class Gateway
         _queue.Refuse(pending, FailureResults.Cancelled);
         if (IsPending(pending))
             Abandon(pending, RefusalCode.Cancelled, "The request was cancelled.");
+        else
+            pending.RetryAtMs = long.MinValue; // The next tick delivers a delayed result.
     }
 
     /// <summary>Completes a get with the result of a later get of the same key, unless it has already completed.</summary>
@@ -151,6 +158,7 @@ internal sealed class Gateway
         _queue.Close(OperationResult.Refused(RefusalCode.NotReady, $"{reason} Nothing was written, so it is safe to retry."));
         foreach (var pending in _pending.Values.ToArray())
             Abandon(pending, RefusalCode.NotReady, reason);
+        _delayed.Release(long.MaxValue);
     }
 
     public void OnReply(int from, Reply reply) => OnReply(_home, from, reply);
@@ -256,6 +264,7 @@ internal sealed class Gateway
         // Requests then wait for the grace period before they are refused.
         _home.QuorumLostMs ??= nowMs;
         _queue.OnTick(nowMs);
+        _delayed.Release(nowMs);
         foreach (var pending in _pending.Values.ToArray())
         {
             if (pending.DeadlineMs <= nowMs)
@@ -324,7 +333,15 @@ internal sealed class Gateway
         var isConditionFailed = reply.Outcome != Outcome.Applied && !isLastConflict;
         if (isConditionFailed && !pending.Operation.IsRead && !_rules.AtMostOnce.IsFailedConditionFinal(reply, pending.Attempt))
             return;
-        Finish(pending, reply.ToResult());
+        if (reply.DelayMs == 0 || pending.DeadlineMs - _nowMs < DelayedResults.MinRemainingMs)
+        {
+            Finish(pending, reply.ToResult());
+            return;
+        }
+        _pending.Remove(pending.Id);
+        _queue.Release(pending);
+        _delayed.Add(pending, reply, _nowMs);
+        _queue.StartWaiting(pending.Window, _nowMs);
     }
 
     // Sends an attempt to the cell that currently serves the key. The request keeps its ID, attempt number, first-attempt ballot

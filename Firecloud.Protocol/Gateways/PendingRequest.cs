@@ -157,6 +157,7 @@ internal abstract class PendingRequest(Key key, Operation operation, int timeout
     /// </summary>
     internal long QueuedMs { get; set; }
 
+    /// <summary>Gets or sets the time of the next attempt, or the latest time for delivering a delayed result.</summary>
     internal long RetryAtMs { get; set; }
 
     /// <summary>Returns the identity of this write after its last attempt.</summary>

@@ -78,18 +78,41 @@ internal sealed record RefreshRequest(int From, IReadOnlyList<Key> TooOld, IRead
     /// </summary>
     public IReadOnlyList<Key> Expired { get; init; } = [];
 
-    /// <summary>Splits the request into one request per shard owner. Keys without a reachable owner are omitted.</summary>
-    /// <param name="ownerOf">A function that returns the member index of a key's owner, or -1 if no owner is reachable.</param>
-    internal IEnumerable<(int Owner, RefreshRequest Request)> SplitByOwner(Func<Key, int> ownerOf)
-    {
-        foreach (var owner in TooOld.Concat(Tombstones).Concat(Expired).Select(ownerOf).Where(o => o >= 0).Distinct())
-        {
-            yield return (
-                owner,
-                new RefreshRequest(From, FilterByOwner(TooOld), FilterByOwner(Tombstones)) { Expired = FilterByOwner(Expired) }
-            );
+    /// <summary>Gets the scan that waits for a <see cref="RefreshResponse"/>.</summary>
+    public RefreshScan Scan { get; init; } = RefreshScan.None;
 
-            Key[] FilterByOwner(IReadOnlyList<Key> keys) => [.. keys.Where(k => ownerOf(k) == owner)];
-        }
-    }
+    /// <summary>Gets the ID of the batch, which the response echoes.</summary>
+    public ulong Id { get; init; }
+
+    /// <summary>Gets a value indicating whether more keys were waiting when the batch was full.</summary>
+    public bool HasMore { get; init; }
+}
+
+/// <summary>The scans with which a replica finds work for the shard owners.</summary>
+internal enum RefreshScan : byte
+{
+    /// <summary>The request belongs to no scan and needs no response.</summary>
+    None = 1,
+
+    /// <summary>Reports each due key of the local owner's shards once.</summary>
+    NewlyDue = 2,
+
+    /// <summary>Repeatedly reports the keys that have remained due, including those of other owners.</summary>
+    StillDue = 3,
+
+    /// <summary>Reports each due key of a sealed shard once.</summary>
+    Sealed = 4,
+
+    /// <summary>Repeatedly reports the tombstones that have outlasted the purge delay.</summary>
+    Tombstones = 5,
+}
+
+/// <summary>Notifies a replica that an owner has finished with the keys of a <see cref="RefreshRequest"/>.</summary>
+/// <param name="From">The member index of the owner.</param>
+/// <param name="Id">The ID of the batch.</param>
+/// <param name="HasWritten">True if any of the keys has received a new record.</param>
+/// <param name="BatchFactor">The size of the next batch, as a multiple of the normal size.</param>
+internal sealed record RefreshResponse(int From, ulong Id, bool HasWritten, int BatchFactor)
+{
+    public const int MaxBatchFactor = 16;
 }

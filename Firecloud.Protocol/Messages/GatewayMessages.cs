@@ -156,6 +156,9 @@ internal enum ReplyStatus : byte
 /// <summary>A coordinator's reply to one attempt of a request.</summary>
 internal sealed record Reply
 {
+    /// <summary>The highest <see cref="DelayMs"/>.</summary>
+    public const int MaxDelayMs = 2000;
+
     private readonly object? _assignedVersion; // Boxed to keep replies small, because the struct is large and rarely set.
 
     /// <summary>Gets the ID of the request.</summary>
@@ -228,6 +231,9 @@ internal sealed record Reply
     /// </summary>
     public bool IsOutcomeRecorded { get; init; }
 
+    /// <summary>Gets the time for which the gateway should hold the result back, in order to slow down the writer.</summary>
+    public int DelayMs { get; init; }
+
     /// <summary>
     /// Gets the version that the coordinator assigned to this attempt before losing its ballot, or none if no such version is
     /// known, if the status is <see cref="ReplyStatus.Deposed"/>. For a completed Lock or Peek operation, gets the read version.
@@ -265,6 +271,7 @@ internal sealed record Reply
             ExpiresAt = ExpiresAt,
             LeaseMs = LeaseMs,
             HasExpired = HasExpired,
+            IsThrottled = DelayMs > 0,
         };
 
     // An absent key has no visible version, so the reply to a Lock or Peek uses that field for the last deletion.

@@ -24,6 +24,9 @@ internal sealed class CoordinatorOutput
 
     /// <summary>Gets the reply batches for remote gateways, each with its destination.</summary>
     public List<(ReplyTarget Gateway, ReplyBatch Batch)> ToGateway { get; } = [];
+
+    /// <summary>Gets or sets the responses for replicas, which may include the local replica.</summary>
+    public (int Member, RefreshResponse Response)[] RefreshResponses { get; set; } = [];
 }
 
 /// <summary>The capacity limits and intervals of a coordinator.</summary>
@@ -224,15 +227,10 @@ internal sealed class Coordinator
     /// <summary>Handles a replica's request to rewrite records or to check expired values.</summary>
     public void OnRefresh(RefreshRequest request)
     {
-        foreach (var key in request.TooOld)
-            Proposer.Refresh(key, isTombstone: false);
-        foreach (var key in request.Tombstones)
-            Proposer.Refresh(key, isTombstone: true);
+        Proposer.Refreshes.Start(request);
         foreach (var key in request.Expired)
         {
-            if (_configuration.GetRole(key.Shard(_configuration.Shards)) != ShardRole.Exporting)
-                Proposer.Expire(key);
-            else if (request.From == _self)
+            if (request.From == _self && _configuration.GetRole(key.Shard(_configuration.Shards)) == ShardRole.Exporting)
                 // The target may not have the record yet. A get makes the target pull it and check its expiration.
                 Gateway.Submit(new PendingCall(key, Operation.Get, ExpirationGetTimeoutMs) { IsInternal = true });
         }
@@ -333,6 +331,7 @@ internal sealed class Coordinator
         _clientRequests.StartWaiting(_context.NowMs);
         RunLocally();
         Proposer.Flush();
+        Proposer.Refreshes.Complete(output);
         var writes = Proposer.Outbox.TakeToAll(_context.NowMs);
         SendToReplicas(_context.DelayedAccepts.Add(writes, _context.NowMs), writes);
         var (otherMembers, delayed) = _context.DelayedAccepts.TakeDue(_context.NowMs);

@@ -40,6 +40,8 @@ internal sealed class Proposer
 
     public ProposerOutbox Outbox => Context.Outbox;
 
+    public RefreshBatches Refreshes => field ??= new RefreshBatches(this);
+
     public int PendingPurgeCount => _purger.PendingCount;
 
     public int OwnedShardCount => _shards.Count(s => s is { IsOwner: true });
@@ -200,23 +202,16 @@ internal sealed class Proposer
     /// True if the record is a tombstone. A tombstone is rewritten only when all members are reachable, because purging it
     /// requires every member.
     /// </param>
-    public void Refresh(Key key, bool isTombstone)
-    {
-        var isPurgeImpossible = isTombstone && !Reachability.AreAllReachable;
-        if (
-            !isPurgeImpossible
-            && ShouldHandleMaintenance(key, out var owner)
-            && (!isTombstone || Rules.Moves.AllowsPurge(owner.Role))
-        )
-            owner.Refresh(key);
-    }
+    /// <returns>The state of the key, or null if the request was ignored.</returns>
+    public KeyState? Refresh(Key key, bool isTombstone) =>
+        ShouldHandleMaintenance(key, out var owner)
+        && (!isTombstone || (Reachability.AreAllReachable && Rules.Moves.AllowsPurge(owner.Role)))
+            ? owner.Refresh(key)
+            : null;
 
     /// <summary>Handles a replica's report that a value has expired according to the replica's clock.</summary>
-    public void Expire(Key key)
-    {
-        if (ShouldHandleMaintenance(key, out var owner))
-            owner.Expire(key);
-    }
+    /// <returns>The state of the key, or null if the request was ignored.</returns>
+    public KeyState? Expire(Key key) => ShouldHandleMaintenance(key, out var owner) ? owner.Expire(key) : null;
 
     /// <summary>Records a ballot that another owner has announced or that the local replica has promised.</summary>
     public void ObserveBallot(int shard, Ballot ballot) => GetOwner(shard).ObserveBallot(ballot);

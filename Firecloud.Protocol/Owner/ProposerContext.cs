@@ -27,7 +27,11 @@ internal sealed class ProposerContext
         Reachability = new Reachability(configuration, self);
         (LastSequence, WallMs) = (previous?.LastSequence ?? 0, previous?.WallMs ?? 0);
         Router = previous?.Router;
+        ThrottledWrites = previous?.ThrottledWrites ?? 0;
         Leases = previous?.Leases ?? new LeaseClock();
+        // A faster writer causes more expirations only after its time to live, so that limit is lifted slowly.
+        ExpirationThrottle = previous?.ExpirationThrottle ?? new(limits.ThrottleAfterMs, releaseMs: 30_000, maxMsPerItem: 50);
+        PurgeThrottle = previous?.PurgeThrottle ?? new(limits.ThrottleAfterMs, releaseMs: 3000, maxMsPerItem: 1);
         (LockWaits, TransactionCounters) = (
             new LockWaitTable(limits),
             previous?.TransactionCounters ?? new TransactionCounters()
@@ -66,6 +70,15 @@ internal sealed class ProposerContext
     public long WallMs { get; set; }
 
     public LeaseClock Leases { get; }
+
+    /// <summary>Gets the throttle for the writes that give a key an expiration time.</summary>
+    public WriteThrottle ExpirationThrottle { get; }
+
+    /// <summary>Gets the throttle for deletes, which follows the rate at which the slowest member accepts tombstones.</summary>
+    public WriteThrottle PurgeThrottle { get; }
+
+    /// <summary>Gets or sets the number of writes whose replies have asked for a delay.</summary>
+    public long ThrottledWrites { get; set; }
 
     /// <summary>Gets or sets the router of the local gateway, which knows the cells that are unavailable.</summary>
     public CellRouter? Router { get; set; }

@@ -58,6 +58,9 @@ internal sealed record ProposerLimits(
     /// </summary>
     public int ReclaimAfterGets { get; init; }
 
+    /// <summary>Gets the time for which expiration or purging must be behind before writers slow down, in milliseconds.</summary>
+    public int ThrottleAfterMs { get; init; } = 500;
+
     /// <summary>
     /// Gets the maximum number of unacknowledged batches. Reads and writes are counted separately. At the limit, further
     /// operations are queued and later sent as one batch.

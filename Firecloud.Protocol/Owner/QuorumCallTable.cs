@@ -52,9 +52,12 @@ internal sealed class QuorumCallTable(
 
     /// <summary>
     /// Gets a value indicating whether the table is at half capacity. Maintenance requests from replicas are then ignored to
-    /// leave capacity for clients.
+    /// leave capacity for clients. The bytes of the backlog do not count, because a failed member would stop all expiration.
     /// </summary>
-    public bool IsHalfFull => Count >= limits.MaxInFlightCalls / 2 || Bytes >= limits.MaxMemoryBytes / 4;
+    public bool IsHalfFull => Count >= limits.MaxInFlightCalls / 2 || Bytes - _backlogBytes >= limits.MaxMemoryBytes / 4;
+
+    /// <summary>Gets a value indicating whether a member is so far behind that its retransmissions may be discarded.</summary>
+    public bool IsBacklogHalfFull => _backlog.Count > limits.MaxRetransmitBacklog / 2;
 
     /// <summary>Gets a snapshot of the unfinished quorum reads. These reads do not depend on the ownership of a shard.</summary>
     public RecordCall[] PendingReads => [.. _calls.Values.OfType<RecordCall>().Where(r => r.Owner is null && !r.IsDone)];

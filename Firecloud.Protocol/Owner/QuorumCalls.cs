@@ -101,6 +101,9 @@ internal sealed class AcceptCall(
     /// </summary>
     public bool AwaitsPurge { get; set; }
 
+    /// <inheritdoc cref="Reply.DelayMs"/>
+    public int DelayMs { get; set; }
+
     public override ReplicaItem Item => new(ReplicaOperation.Accept, Id, Shard, Record.Version.Ballot, State.Key, Record);
 }
 

@@ -162,7 +162,13 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             var accept = state.InFlight[decided++];
             accept.IsDone = true;
             if (accept.PendingOperation is { } pendingOperation)
-                context.Outbox.Reply(pendingOperation.Origin, Replies.ForWrite(pendingOperation.Request, accept));
+            {
+                var reply = Replies.ForWrite(pendingOperation.Request, accept);
+                context.Outbox.Reply(
+                    pendingOperation.Origin,
+                    accept.DelayMs == 0 ? reply : reply with { DelayMs = accept.DelayMs }
+                );
+            }
         }
         state.InFlight.RemoveFirst(decided);
         DeferredReplies.SendReady(state);
@@ -184,34 +190,38 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>Rewrites the latest record of a key under the current ballot, so that every member can store it.</summary>
-    public void Refresh(Key key)
+    /// <returns>The state of the key, or null if the request was ignored.</returns>
+    public KeyState? Refresh(Key key)
     {
         BecomeOwner();
         var state = _keys.GetOrAdd(key);
         if (!state.IsIdle)
-            return;
+            return null;
         state.NeedsRewrite = true;
         if (state.Latest is null)
             Loader.Start(state);
         else
             RefreshCached(state);
+        return state;
     }
 
     /// <summary>
     /// Handles a replica's report that a value has expired or a lock is overdue. The owner writes a tombstone only if the value
     /// has also expired according to the owner's clock.
     /// </summary>
-    public void Expire(Key key)
+    /// <returns>The state of the key, or null if the request was ignored.</returns>
+    public KeyState? Expire(Key key)
     {
         BecomeOwner();
         var state = _keys.GetOrAdd(key);
         if (state.PendingPrepare is not null || state.InFlight.Count > 0)
-            return; // The replica will report the key again.
+            return null; // The replica will report the key again.
         state.NeedsExpiryCheck = true;
         if (state.Latest is null)
             Loader.Start(state);
         else
             CheckReportedExpiry(state);
+        return state;
     }
 
     /// <summary>
@@ -439,12 +449,28 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <summary>Starts the write of a key's next record.</summary>
     public void Accept(KeyState state, Record record, PendingOperation? pendingOperation, Decision decision)
     {
+        var delayMs = pendingOperation is { } write ? Throttle(write.Request, state.Latest, record) : 0;
         state.Latest = record;
         if (record.Modified == record.Version)
             state.KnownSinceMs = context.NowMs;
         var call = context.Calls.StartAccept(this, state, record, pendingOperation, decision);
         state.InFlight.Add(call);
         state.LastAccept = call;
+        call.DelayMs = delayMs;
+    }
+
+    // Returns the delay of a write. A renewal adds no background work, and delaying a distributed lock would use up its lease.
+    private int Throttle(Request request, Record? previous, Record record)
+    {
+        var throttle =
+            record.IsTombstone && request.Operation.DeletesKey ? context.PurgeThrottle
+            : record.EffectiveExpiresAt != 0 && previous is not { EffectiveExpiresAt: not 0 } ? context.ExpirationThrottle
+            : null;
+        if (throttle is null || ReservedKeys.Contains(request.Key))
+            return 0;
+        var delayMs = throttle.Charge(request.Id.Client, writes: 1, context.NowMs);
+        context.ThrottledWrites += delayMs > 0 ? 1 : 0;
+        return delayMs;
     }
 
     /// <inheritdoc cref="ProposerContext.NextVersion"/>

@@ -18,6 +18,7 @@ internal sealed class TombstonePurger(ProposerContext context)
     // that a retried request can return that value.
     private readonly long _maxBytes = context.Limits.MaxMemoryBytes / 8;
     private long _bytes;
+    private long _lastOutageMs = long.MinValue;
 
     public int PendingCount => _pending.Count;
 
@@ -33,6 +34,7 @@ internal sealed class TombstonePurger(ProposerContext context)
         if (call.AwaitsPurge || !context.Rules.Purging.CanPurge(votes, call.Tally.GetCountedMembers(votes, context.Rules)))
             return;
         call.AwaitsPurge = true;
+        Measure(call);
         _pending.Enqueue((call, context.NowMs + _delayMs));
         _bytes += call.Record.SizeInBytes;
         while (_pending.Count > 0 && (_delayMs == 0 || _pending.Count > _maxCount || _bytes > _maxBytes))
@@ -45,10 +47,23 @@ internal sealed class TombstonePurger(ProposerContext context)
     /// </summary>
     public void OnTick()
     {
+        if (context.Reachability.Responsive != context.Configuration.Votes.AllMembers)
+            _lastOutageMs = context.NowMs;
         if (!context.Reachability.AreAllReachable)
             return;
         while (_pending.TryPeek(out var oldest) && oldest.DueMs <= context.NowMs)
             PurgeOldest();
+    }
+
+    // A member that is slower than the quorum would fall ever further behind, and no tombstone could be purged. The writes that
+    // a member has missed during an outage do not show its speed.
+    private void Measure(AcceptCall call)
+    {
+        var isLate = context.NowMs - call.StartedMs > 2 * context.Limits.ThrottleAfterMs || context.Calls.IsBacklogHalfFull;
+        if (call.IsInBacklog && isLate && call.StartedMs > _lastOutageMs)
+            context.PurgeThrottle.OnProgress(1, context.NowMs);
+        else
+            context.PurgeThrottle.OnCaughtUp();
     }
 
     // Removes the oldest tombstone from the queue, and purges it if it is still the latest record of its key.

@@ -37,6 +37,9 @@ internal interface IRecordStore
     /// <summary>Returns the number of stored keys of a shard, including tombstones, without reading any record.</summary>
     long GetCount(int shard);
 
+    /// <summary>Gets the counts of the stored tombstones.</summary>
+    TombstoneCounts Tombstones { get; }
+
     /// <summary>Returns the record of a key, or <see cref="StoredRecord.None"/> if the key has no record.</summary>
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to look up.</param>
@@ -130,15 +133,17 @@ internal interface IRecordStore
     /// <param name="leaf">The leaf index, from 0 to <see cref="MerkleTree.LeafCount"/> - 1.</param>
     ulong GetLeafHash(int shard, int leaf);
 
-    /// <summary>Returns a sample of the stored tombstones as candidates for purging. See <c>Proposer.Refresh</c>.</summary>
+    /// <summary>Returns one page of the tombstones of a shard, in a fixed order that the store chooses.</summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="after">The key after which the page starts, or null to start at the first tombstone.</param>
     /// <param name="maxCount">The maximum number of tombstones to return.</param>
-    IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> GetTombstones(int maxCount);
+    IReadOnlyList<(Key Key, RecordVersion Version)> GetTombstones(int shard, Key? after, int maxCount);
 
-    /// <summary>Returns the keys whose values have expired by the given time, oldest first. See <c>Proposer.Expire</c>.</summary>
+    /// <summary>Returns the keys whose values have expired or whose locks are overdue at a time, oldest first.</summary>
     /// <param name="untilMs">The cutoff time, in milliseconds since the Unix epoch.</param>
     /// <param name="maxCount">The maximum number of keys to return.</param>
     /// <param name="after">The <see cref="Record.DueAt"/> time and the key after which the result starts, or null.</param>
-    IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount, (long At, Key Key)? after = null);
+    IReadOnlyList<(long At, Key Key)> GetDueKeys(long untilMs, int maxCount, (long At, Key Key)? after = null);
 
     /// <summary>
     /// Returns true if the key's record is durable, so that it can be sent in a response without waiting for a sync.

@@ -3,29 +3,232 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Replicas;
 
-/// <summary>Collects the keys that a replica asks the shard owners to purge, expire or rewrite.</summary>
+/// <summary>
+/// Finds the expired values, overdue locks and leftover tombstones of a replica, and reports them to the shard owners. See
+/// "Keeping up with the writers" in docs/internals/protocol.md.
+/// </summary>
+/// <remarks>
+/// Each <see cref="RefreshScan"/> has its own position and one batch in flight, so blocked work cannot delay the other scans.
+/// </remarks>
 /// <param name="store">The replica's record store.</param>
 /// <param name="self">The replica's member index.</param>
-/// <param name="keysPerScan">The initial maximum number of keys that one scan of the store returns.</param>
-internal sealed class RefreshScanner(IRecordStore store, int self, int keysPerScan)
+/// <param name="limits">The limits of the replica.</param>
+/// <param name="send">Sends a request to the coordinator of a member.</param>
+internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits limits, Action<int, RefreshRequest> send)
 {
-    private readonly TombstoneScanner _tombstones = new(store, keysPerScan);
-    private readonly ExpirationScanner _expirations = new(store, keysPerScan);
-
     /// <summary>
-    /// Runs the scans that are due. Returns a request that lists the keys for the shard owners to purge, expire or rewrite, or
-    /// null if there are none.
+    /// The time in milliseconds that the scanner waits after a value expires before reporting it. The wait gives a client request
+    /// the chance to delete the value first.
     /// </summary>
+    public const int GraceMs = 1000;
+
+    /// <summary>The total size of the keys at which a batch ends, because it must fit into one message.</summary>
+    public const int MaxKeyBytes = 96 << 10;
+
+    /// <summary>The total size of the values at which a batch ends, because the owner reads them from a quorum.</summary>
+    public const int MaxValueBytes = 1 << 20;
+
+    /// <summary>The time for which a scan rests at its end, or after a batch that has changed nothing.</summary>
+    public const int RestMs = 200;
+
+    /// <summary>The time after which a scan continues without a response.</summary>
+    public const int ResponseTimeoutMs = 3000;
+
+    private const int MaxSkippedRows = 2048;
+
+    private readonly Scan[] _scans =
+    [
+        new(RefreshScan.NewlyDue),
+        new(RefreshScan.StillDue),
+        new(RefreshScan.Sealed),
+        new(RefreshScan.Tombstones),
+    ];
+    private Configuration _configuration = null!;
+    private MemberSet _usable;
+    private bool _ownsShards;
+    private bool _hasSealedShards;
+    private ulong _lastId;
+    private long _nowMs;
+    private long _wallMs;
+
+    /// <summary>Returns the time for which the oldest due record has waited beyond the grace period.</summary>
+    public static long GetLagMs(IRecordStore store, long wallMs) =>
+        store.GetDueKeys(wallMs - GraceMs, 1) is [var oldest] ? wallMs - GraceMs - oldest.At : 0;
+
+    /// <summary>Continues the scans whose rest or timeout has ended.</summary>
     /// <param name="configuration">The installed configuration.</param>
-    /// <param name="tooOld">The keys whose records anti-entropy did not copy, because they may predate a purge.</param>
+    /// <param name="usable">The members that are reachable and voting.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
-    /// <param name="wallMs">The node's wall-clock time, in milliseconds since the Unix epoch.</param>
-    public RefreshRequest? Scan(Configuration configuration, IReadOnlyCollection<Key> tooOld, long nowMs, long wallMs)
+    /// <param name="wallMs">The node's wall-clock time, in Unix milliseconds. It only selects candidates.</param>
+    public void OnTick(Configuration configuration, MemberSet usable, long nowMs, long wallMs)
     {
-        var tombstones = _tombstones.FindOldTombstones(nowMs);
-        var expired = _expirations.FindExpiredKeys(configuration, nowMs, wallMs);
-        return tooOld.Count + tombstones.Count + expired.Count == 0
-            ? null
-            : new RefreshRequest(self, [.. tooOld], tombstones) { Expired = expired };
+        if (configuration.Epoch != _configuration?.Epoch || usable != _usable || wallMs < _wallMs - GraceMs)
+            Restart(configuration, usable);
+        (_nowMs, _wallMs) = (nowMs, wallMs);
+        foreach (var scan in _scans)
+        {
+            if (nowMs >= scan.NextMs && configuration.Votes.IsQuorum(usable))
+                SendBatch(scan);
+        }
+    }
+
+    /// <summary>Handles the completion of a batch, and sends the next one unless the scan must rest.</summary>
+    public void OnResponse(RefreshResponse response)
+    {
+        if (Array.Find(_scans, s => s.Id == response.Id && s.Awaited.Contains(response.From)) is not { } scan)
+            return;
+        scan.Awaited = scan.Awaited.Without(response.From);
+        scan.MayContinue |= response.HasWritten;
+        // This scan visits each key only once, so it cannot spin. Its batches stay on this node, so they may exceed a frame.
+        if (scan.Kind == RefreshScan.NewlyDue)
+            (scan.MayContinue, scan.BatchFactor) = (true, response.BatchFactor);
+        if (scan is { Awaited.IsEmpty: true, HasMore: true, MayContinue: true })
+            SendBatch(scan);
+        else if (scan.Awaited.IsEmpty)
+            Rest(scan);
+    }
+
+    /// <summary>Asks the owners to rewrite the keys whose records anti-entropy could not copy.</summary>
+    public void ReportTooOld(IEnumerable<Key> keys)
+    {
+        foreach (var owned in keys.GroupBy(GetOwner).Where(owned => owned.Key >= 0))
+            send(owned.Key, new RefreshRequest(self, [.. owned], []));
+    }
+
+    // Keys that a scan has passed may now have another owner, or may not be due yet because the clock was set back.
+    private void Restart(Configuration configuration, MemberSet usable)
+    {
+        (_configuration, _usable) = (configuration, usable);
+        int[] owned =
+        [
+            .. Enumerable.Range(0, configuration.Shards).Where(s => configuration.GetPreferredOwner(s, usable) == self),
+        ];
+        _ownsShards = owned.Length > 0;
+        _hasSealedShards = owned.Any(shard => configuration.GetRole(shard) == ShardRole.Exporting);
+        foreach (var scan in _scans.Where(scan => scan.Kind != RefreshScan.Tombstones))
+            (scan.Position, scan.Awaited, scan.NextMs) = (null, MemberSet.Empty, long.MinValue);
+    }
+
+    private void SendBatch(Scan scan)
+    {
+        var (keys, isPurge) = (ReadBatch(scan), scan.Kind == RefreshScan.Tombstones);
+        (scan.Id, scan.Awaited, scan.MayContinue) = (++_lastId, MemberSet.Empty, false);
+        scan.NextMs = _nowMs + ResponseTimeoutMs;
+        foreach (var owned in keys.GroupBy(GetOwner))
+            Send(owned.Key, [.. owned]);
+        if (keys.Count == 0 && scan is { HasMore: true, Kind: RefreshScan.NewlyDue })
+            Send(self, []); // The response continues the scan after the waiting requests have been served.
+        else if (keys.Count == 0)
+            Rest(scan);
+
+        void Send(int owner, Key[] owned)
+        {
+            scan.Awaited = scan.Awaited.With(owner);
+            var request = isPurge ? new RefreshRequest(self, [], owned) : new RefreshRequest(self, [], []) { Expired = owned };
+            send(owner, request with { Scan = scan.Kind, Id = scan.Id, HasMore = scan.HasMore });
+        }
+    }
+
+    private void Rest(Scan scan)
+    {
+        scan.NextMs = _nowMs + RestMs;
+        if (scan.HasMore || scan.Kind is RefreshScan.NewlyDue or RefreshScan.Sealed)
+            return;
+        scan.Position = null;
+        if (scan.Kind != RefreshScan.Tombstones)
+            return;
+        store.Tombstones.Mark();
+        scan.NextMs = _nowMs + limits.TombstonePurgeDelayMs + GraceMs;
+    }
+
+    private List<Key> ReadBatch(Scan scan)
+    {
+        var (keys, keyBytes, valueBytes, skipped, factor) = (new List<Key>(), 0L, 0L, 0, scan.BatchFactor);
+        foreach (var (at, key, isReported) in scan.Kind == RefreshScan.Tombstones ? ReadTombstones(scan) : ReadDue(scan))
+        {
+            scan.HasMore =
+                keys.Count >= factor * limits.KeysPerRefresh
+                || keyBytes >= factor * MaxKeyBytes
+                || valueBytes >= factor * MaxValueBytes
+                || skipped >= MaxSkippedRows;
+            if (scan.HasMore)
+                return keys;
+            scan.Position = (at, key);
+            if (!isReported)
+            {
+                skipped++;
+                continue;
+            }
+            keys.Add(key);
+            keyBytes += key.Length;
+            valueBytes += store.GetMetadata(key.Shard(_configuration.Shards), key).ValueBytes;
+        }
+        scan.HasMore = false;
+        return keys;
+    }
+
+    private IEnumerable<(long At, Key Key, bool IsReported)> ReadDue(Scan scan)
+    {
+        if ((scan.Kind == RefreshScan.NewlyDue && !_ownsShards) || (scan.Kind == RefreshScan.Sealed && !_hasSealedShards))
+            yield break;
+        var untilMs = _wallMs - GraceMs;
+        // The repetition stays behind the first report of each key, so that the two scans do not compete for a backlog.
+        if (scan.Kind == RefreshScan.StillDue)
+            untilMs = (_scans[0] is { HasMore: true, Position: { } first } ? first.At : untilMs) - (2 * RestMs);
+        while (store.GetDueKeys(untilMs, limits.KeysPerRefresh + 1, scan.Position) is { Count: > 0 } page)
+        {
+            foreach (var (at, key) in page)
+                yield return (at, key, IsReported(scan.Kind, at, key));
+        }
+    }
+
+    private bool IsReported(RefreshScan scan, long dueAt, Key key)
+    {
+        var (shard, isOwn) = (key.Shard(_configuration.Shards), GetOwner(key) == self);
+        if (scan == RefreshScan.Sealed)
+            return isOwn && _configuration.GetRole(shard) == ShardRole.Exporting;
+        return _configuration.Placement.Serves(key, shard)
+            && (isOwn || (scan == RefreshScan.StillDue && dueAt <= _wallMs - limits.RemoteReportDelayMs));
+    }
+
+    private IEnumerable<(long At, Key Key, bool IsReported)> ReadTombstones(Scan scan)
+    {
+        if (!(_configuration.Votes.AllMembers - _usable).IsEmpty || _configuration.Placement.IsSuspended)
+            yield break;
+        var after = scan.Position?.Key;
+        for (var shard = after?.Shard(_configuration.Shards) ?? 0; shard < _configuration.Shards; shard++, after = null)
+        {
+            if (!store.Tombstones.HasMarked(shard) || _configuration.GetRole(shard) != ShardRole.Serving)
+                continue;
+            while (store.GetTombstones(shard, after, limits.KeysPerRefresh + 1) is { Count: > 0 } page)
+            {
+                foreach (var (key, version) in page)
+                    yield return (0, key, store.Tombstones.IsMarked(shard, version));
+                after = page[^1].Key;
+            }
+        }
+    }
+
+    private int GetOwner(Key key) => _configuration.GetPreferredOwner(key.Shard(_configuration.Shards), _usable);
+
+    private sealed class Scan(RefreshScan kind)
+    {
+        public RefreshScan Kind => kind;
+
+        // The last row that the scan has examined. A tombstone has no time.
+        public (long At, Key Key)? Position { get; set; }
+
+        public bool HasMore { get; set; }
+
+        public long NextMs { get; set; } = long.MinValue;
+
+        public int BatchFactor { get; set; } = 1;
+
+        public ulong Id { get; set; }
+
+        // The owners that have not completed their parts of the current batch.
+        public MemberSet Awaited { get; set; }
+
+        public bool MayContinue { get; set; }
     }
 }

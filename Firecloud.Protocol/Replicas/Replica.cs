@@ -77,7 +77,7 @@ internal sealed class Replica
         (_configuration, _self, _store) = (configuration, self, store);
         (_limits, _random, _rules) = (limits, random, rules ?? Rules.Protocol);
         Pacer = new Pacer(limits.NowMicros);
-        _refreshScanner = new RefreshScanner(store, self, limits.KeysPerScan);
+        _refreshScanner = new RefreshScanner(store, self, limits, SendToCoordinator);
         _changeLog = new ChangeLog(random, self, limits.ChangeLog);
         StartEpoch(configuration);
         _member = address is null ? SlotOccupant : address with { JoinedInEpoch = SlotOccupant.JoinedInEpoch };
@@ -198,6 +198,10 @@ internal sealed class Replica
                 if (CanVote)
                     SendToReplica(m.From, _antiEntropy.OnRequest(m));
                 break;
+            case RefreshResponse m:
+                if (CanVote)
+                    _refreshScanner.OnResponse(m);
+                return true;
             case ChangesRequest m when m.From != self:
                 OnChangesRequest(m);
                 return true;
@@ -312,9 +316,8 @@ internal sealed class Replica
         if (CanVote)
         {
             _antiEntropy.OnTick(nowMs);
-            var refresh = _refreshScanner.Scan(_configuration, _antiEntropy.TooOldKeys, nowMs, wallMs);
-            foreach (var (owner, request) in refresh?.SplitByOwner(GetPreferredOwner) ?? [])
-                _afterSync.Add(ReplicaReceiver.Coordinator, owner, request);
+            _refreshScanner.OnTick(_configuration, _view.Usable, nowMs, wallMs);
+            _refreshScanner.ReportTooOld(_antiEntropy.TooOldKeys);
             _antiEntropy.TooOldKeys.Clear();
         }
         CollectOutput();
@@ -495,7 +498,7 @@ internal sealed class Replica
         _immediate.Add(ReplicaReceiver.Coordinator, _self, new PromisedBallots(promised));
     }
 
-    private int GetPreferredOwner(Key key) => _configuration.GetPreferredOwner(key.Shard(_configuration.Shards), _view.Usable);
+    private void SendToCoordinator(int member, object message) => _immediate.Add(ReplicaReceiver.Coordinator, member, message);
 
     private void SendToReplica(int member, object message) => _afterSync.Add(ReplicaReceiver.Replica, member, message);
 

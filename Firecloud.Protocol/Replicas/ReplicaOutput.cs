@@ -11,11 +11,14 @@ namespace Firecloud.Protocol.Replicas;
 /// <param name="AntiEntropy">The limits for anti-entropy with the other members.</param>
 internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntropy)
 {
-    /// <summary>
-    /// Gets the number of keys that one scan for expired values or old tombstones normally returns at most. Tombstone scans raise
-    /// this limit while there is a large backlog.
-    /// </summary>
-    public int KeysPerScan { get; init; } = 300;
+    /// <summary>Gets the number of keys in a batch of the <see cref="RefreshScanner"/>. Clients wait behind a batch.</summary>
+    public int KeysPerRefresh { get; init; } = 256;
+
+    /// <summary>Gets the time after which a replica reports a due key that another member owns, in milliseconds.</summary>
+    public int RemoteReportDelayMs { get; init; } = 5000;
+
+    /// <summary>Gets the time for which owners keep a tombstone that every member has accepted, in milliseconds.</summary>
+    public int TombstonePurgeDelayMs { get; init; }
 
     /// <summary>
     /// Gets the size in bytes above which a value is omitted from a read response to another member. See

@@ -203,6 +203,8 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             yield break;
         var finish = new Phase(requests, timeoutMs) { IsUrgent = true };
         yield return finish;
+        if (Array.Exists(finish.Results, result => result.IsThrottled))
+            context.OnThrottled();
         if (!finish.IsDone)
             parts.ForEach(part => part.ReusesSlot &= part.Outcome != ResultKind.Done);
     }

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
@@ -40,6 +41,7 @@ internal sealed class TransactionContext(
 
     // With several cells, commit slots are pooled per shard, so that a slot always moves between cells together with its keys.
     private readonly ConcurrentDictionary<int, ConcurrentStack<CommitSlot>> _idleSlotsByShard = new();
+    private long _throttledUntilMs = long.MinValue;
 
     public Rules Rules { get; init; } = Rules.Protocol;
 
@@ -52,6 +54,14 @@ internal sealed class TransactionContext(
 
     /// <summary>Gets the cluster map if it has several cells, and null otherwise.</summary>
     public ClusterMap? MultiCellMap => getMap() is { Cells.Count: > 1 } map && map.LiveCells.Skip(1).Any() ? map : null;
+
+    /// <summary>
+    /// Gets a value indicating whether an owner has recently throttled a Finish. That phase normally runs in the background, but
+    /// its delay slows down a client only if the client waits for it. Delaying an earlier phase would prolong the locks.
+    /// </summary>
+    public bool IsThrottled => NowMs < Volatile.Read(ref _throttledUntilMs);
+
+    public void OnThrottled() => Volatile.Write(ref _throttledUntilMs, NowMs + (2 * Reply.MaxDelayMs));
 
     /// <summary>Returns the priority of a transaction that starts now. Clock errors affect only who waits for whom.</summary>
     /// <param name="wallMs">The wall-clock time, in Unix milliseconds.</param>

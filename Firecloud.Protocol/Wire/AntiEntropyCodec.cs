@@ -110,10 +110,30 @@ internal static class AntiEntropyCodec
         Write(writer, message.TooOld);
         Write(writer, message.Tombstones);
         Write(writer, message.Expired);
+        writer.WriteByte((byte)message.Scan);
+        writer.WriteVarint(message.Id);
+        writer.WriteByte(message.HasMore ? (byte)1 : (byte)0);
     }
 
     public static RefreshRequest ReadRefreshRequest(ref ByteReader reader) =>
-        new(reader.ReadMember(), ReadKeys(ref reader), ReadKeys(ref reader)) { Expired = ReadKeys(ref reader) };
+        new(reader.ReadMember(), ReadKeys(ref reader), ReadKeys(ref reader))
+        {
+            Expired = ReadKeys(ref reader),
+            Scan = (RefreshScan)reader.ReadEnum((byte)RefreshScan.Tombstones),
+            Id = reader.ReadVarint(),
+            HasMore = reader.ReadFlags(1) != 0,
+        };
+
+    public static void Write(ByteWriter writer, RefreshResponse message)
+    {
+        writer.WriteMember(message.From);
+        writer.WriteVarint(message.Id);
+        writer.WriteByte(message.HasWritten ? (byte)1 : (byte)0);
+        writer.WriteByte((byte)message.BatchFactor);
+    }
+
+    public static RefreshResponse ReadRefreshResponse(ref ByteReader reader) =>
+        new(reader.ReadMember(), reader.ReadVarint(), reader.ReadFlags(1) != 0, reader.ReadEnum(RefreshResponse.MaxBatchFactor));
 
     private static void Write(ByteWriter writer, IReadOnlyList<Key> keys)
     {

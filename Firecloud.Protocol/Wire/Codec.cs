@@ -169,6 +169,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 or MessageKind.HeartbeatResponse
                 or (>= MessageKind.IncarnationRequest and <= MessageKind.RecordsResponse)
                 or MessageKind.RefreshRequest
+                or MessageKind.RefreshResponse
                 or MessageKind.RangePageRequest
                 or MessageKind.RangePage
                 or MessageKind.ChangesRequest
@@ -274,6 +275,10 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
                 break;
             case RefreshRequest m:
                 WriteHeader(MessageKind.RefreshRequest);
+                AntiEntropyCodec.Write(writer, m);
+                break;
+            case RefreshResponse m:
+                WriteHeader(MessageKind.RefreshResponse);
                 AntiEntropyCodec.Write(writer, m);
                 break;
             case AdminRequest m:
@@ -429,6 +434,7 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
             MessageKind.RecordsRequest => AntiEntropyCodec.ReadRecordsRequest(ref reader),
             MessageKind.RecordsResponse => AntiEntropyCodec.ReadRecordsResponse(ref reader),
             MessageKind.RefreshRequest => AntiEntropyCodec.ReadRefreshRequest(ref reader),
+            MessageKind.RefreshResponse => AntiEntropyCodec.ReadRefreshResponse(ref reader),
             MessageKind.AdminRequest => NodeCodec.ReadAdminRequest(ref reader),
             MessageKind.AdminReply => NodeCodec.ReadAdminReply(ref reader),
             MessageKind.MemberRequest => NodeCodec.ReadMemberRequest(ref reader),

@@ -12,7 +12,8 @@ internal static class GatewayCodec
     private const byte HasExpiry = 8;
     private const byte HasExpired = 16;
 
-    // The flag in a reply's outcome byte that marks a read version.
+    // The flags in a reply's outcome byte that mark its optional fields.
+    private const byte HasDelay = 64;
     private const byte HasReadVersion = 128;
 
     // The bits of an operation's flags byte.
@@ -350,9 +351,12 @@ internal static class GatewayCodec
             writer.WriteString(reply.Reason);
         if (reply.Status != ReplyStatus.Done)
             return;
-        writer.WriteByte((byte)((byte)reply.Outcome | (reply.AssignedVersion.IsNone ? 0 : HasReadVersion)));
+        var optional = (reply.AssignedVersion.IsNone ? 0 : HasReadVersion) | (reply.DelayMs == 0 ? 0 : HasDelay);
+        writer.WriteByte((byte)((byte)reply.Outcome | optional));
         if (!reply.AssignedVersion.IsNone)
             writer.WriteVersion(reply.AssignedVersion);
+        if (reply.DelayMs != 0)
+            writer.WriteInt32(reply.DelayMs);
         writer.WriteByte(
             (byte)(
                 (reply.Value is null ? 0 : HasValue)
@@ -371,12 +375,14 @@ internal static class GatewayCodec
             writer.WriteExpiry(reply.ExpiresAt, reply.LeaseMs);
     }
 
-    private static (Outcome Outcome, RecordVersion ReadVersion) ReadOutcome(ref ByteReader reader)
+    private static (Outcome Outcome, RecordVersion ReadVersion, int DelayMs) ReadOutcome(ref ByteReader reader)
     {
         var bits = reader.ReadByte();
-        return (Outcome)(bits & ~HasReadVersion) is >= Outcome.Applied and <= Outcome.Conflict and var outcome
-            ? (outcome, (bits & HasReadVersion) != 0 ? reader.ReadVersion() : RecordVersion.None)
-            : throw new MalformedBytesException($"A reply has the unknown outcome {bits & ~HasReadVersion}.");
+        var outcome = (Outcome)(bits & ~(HasReadVersion | HasDelay));
+        if (outcome is < Outcome.Applied or > Outcome.Conflict)
+            throw new MalformedBytesException($"A reply has the unknown outcome {(byte)outcome}.");
+        var readVersion = (bits & HasReadVersion) != 0 ? reader.ReadVersion() : RecordVersion.None;
+        return (outcome, readVersion, (bits & HasDelay) != 0 ? (int)Math.Min(reader.ReadVarint(), Reply.MaxDelayMs) : 0);
     }
 
     private static Reply ReadReply(ref ByteReader reader)
@@ -386,7 +392,7 @@ internal static class GatewayCodec
         var attempt = (int)Math.Min(reader.ReadVarint(), int.MaxValue);
         var (shard, ballot, chosen) = (reader.ReadShard(), reader.ReadBallot(), reader.ReadVersion());
         var isDone = status == ReplyStatus.Done;
-        var (outcome, readVersion) = isDone ? ReadOutcome(ref reader) : default;
+        var (outcome, readVersion, delayMs) = isDone ? ReadOutcome(ref reader) : default;
         var flags = isDone ? reader.ReadByte() : 0;
         var leaseMs = 0L;
         return new Reply
@@ -405,6 +411,7 @@ internal static class GatewayCodec
                 ? reader.ReadString()
                 : "",
             Outcome = outcome,
+            DelayMs = delayMs,
             ValueKnown = (flags & ValueKnown) != 0,
             IsOutcomeRecorded = (flags & IsOutcomeRecorded) != 0,
             VisibleVersion = isDone ? reader.ReadVersion() : RecordVersion.None,

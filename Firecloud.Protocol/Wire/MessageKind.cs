@@ -112,6 +112,9 @@ internal enum MessageKind : byte
     /// </summary>
     RefreshRequest = 29,
 
+    /// <summary>An owner has finished a batch. See <see cref="Firecloud.Protocol.Messages.RefreshResponse"/>.</summary>
+    RefreshResponse = 60,
+
     /// <summary>A heartbeat between members. See <see cref="Firecloud.Protocol.Messages.Heartbeat"/>.</summary>
     Heartbeat = 30,
 

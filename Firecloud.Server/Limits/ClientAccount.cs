@@ -63,6 +63,9 @@ internal sealed class ClientAccount(ClientBudget budget, IPAddress address, stri
     /// <summary>Gets the identity under which fair queues schedule the client's work.</summary>
     public Flow Flow { get; private set; } = new(principal);
 
+    /// <summary>Gets or sets the last phase of a throttled transaction, for which the client's next transaction waits.</summary>
+    public Task? ThrottledFinish { get; set; }
+
     /// <summary>
     /// Gets a token that is canceled when the client is aborted or evicted. The end of a Redis client's input does not cancel the
     /// token, because a client may close its sending side and still read responses.

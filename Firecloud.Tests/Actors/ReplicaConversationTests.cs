@@ -140,7 +140,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
         Send(Item(ReplicaOperation.Accept, MasterBallot, record), from: Master);
         ExpectResponse(ReplicaStatus.Ok, at: Master);
 
-        Advance(milliseconds: 2999); // The value expires after 2000 ms, followed by a grace period of 1000 ms.
+        Advance(milliseconds: 6999); // The value expires after 2000 ms, and the owner's replica has 5000 ms to report it.
         Coordinators[Master].ExpectNoMsg();
 
         Advance(milliseconds: 251); // The replica checks for expired values every 250 ms.

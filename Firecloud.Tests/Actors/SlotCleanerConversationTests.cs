@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Akka.TestKit;
 using Firecloud.Actors.Node;
+using Firecloud.Actors.Runtime;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -15,12 +16,17 @@ public sealed class SlotCleanerConversationTests : ConversationTestKit
 {
     private readonly TestProbe _ranges;
     private readonly TestProbe _coordinator;
+    private NodeCounters _counters = null!;
 
     public SlotCleanerConversationTests(ITestOutputHelper output)
         : base(output)
     {
         (_ranges, _coordinator) = (CreateTestProbe(), CreateTestProbe());
-        Start<SlotCleanerActor>(1, node => Props.Create(() => new SlotCleanerActor(node, _ranges.Ref, _coordinator.Ref)));
+        Start<SlotCleanerActor>(1, node =>
+        {
+            _counters = node.Counters;
+            return Props.Create(() => new SlotCleanerActor(node, _ranges.Ref, _coordinator.Ref));
+        });
     }
 
     [Fact]
@@ -67,13 +73,16 @@ public sealed class SlotCleanerConversationTests : ConversationTestKit
     public async Task Cleaner_reads_only_the_unchanged_slots_and_a_limited_number_at_a_time()
     {
         SetReachable(1, 2, 3);
-        RangeEntry[] idle = [.. Enumerable.Range(1, 40).Select(i => Slot(i, sequence: i))];
-        (await StartPassAsync()).Completion.SetResult(new RangeResponse([Slot(0, sequence: 41), .. idle], null));
+        RangeEntry[] idle = [.. Enumerable.Range(1, 2 * SlotCleanerActor.MaxConcurrentSlots).Select(i => Slot(i, sequence: i))];
+        (await StartPassAsync()).Completion.SetResult(new RangeResponse([Slot(0, sequence: 1001), .. idle], null));
 
         var secondPass = await StartPassAsync();
         Assert.False(_coordinator.HasMessages);
         var rest = TransactionKeys.Slots.After(idle[^1].Key.Span, isReverse: false);
-        secondPass.Completion.SetResult(new RangeResponse([Slot(0, sequence: 42), .. idle], rest));
+        var page = new RangeResponse([Slot(0, sequence: 1002), .. idle], rest);
+        secondPass.Completion.SetResult(page with { Remaining = null });
+        (await _ranges.ExpectMsgAsync<LocalRangeRequest>()).Completion.SetResult(page);
+        Assert.Equal(idle.Length, _counters.StaleCommitSlots);
 
         var read = new List<Key>();
         while (read.Count < idle.Length)

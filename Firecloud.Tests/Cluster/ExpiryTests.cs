@@ -32,7 +32,7 @@ public sealed class ExpiryTests
         for (var node = 0; node < 4; node++)
             Assert.Equal((ResultKind.Done, false, 0), await ReadAsync(node));
 
-        clock.NowMs = expiresAt + ExpirationScanner.GraceMs;
+        clock.NowMs = expiresAt + RefreshScanner.GraceMs;
         for (var node = 0; node < 4; node++)
             await cluster.UntilAsync(node, s => s.Counters["keys"] == 0);
 

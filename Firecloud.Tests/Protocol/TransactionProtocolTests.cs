@@ -54,12 +54,14 @@ public sealed class TransactionProtocolTests
     public void Owner_resolves_a_lock_that_no_request_meets_when_a_replica_reports_it(bool hasCommitted)
     {
         RunUntilClientStops(hasCommitted);
-        var scanner = new ExpirationScanner(_cluster.Stores[3], maxKeys: 10);
-        var dueMs = _context.LockTimeoutMs + ExpirationScanner.GraceMs;
-        var configuration = _cluster.Nodes[3].Proposer.Context.Configuration;
-        Assert.Empty(scanner.FindExpiredKeys(configuration, 0, dueMs - 1));
+        var scanner = new ScannerHarness(_cluster.Stores[0], _cluster.Nodes[0].Proposer.Context.Configuration)
+        {
+            WallMs = _context.LockTimeoutMs + RefreshScanner.GraceMs - 1,
+        };
+        Assert.Empty(scanner.TickAndRespond());
 
-        var report = new RefreshRequest(3, [], []) { Expired = scanner.FindExpiredKeys(configuration, 1000, dueMs) };
+        scanner.WallMs++;
+        var report = Assert.Single(scanner.TickAndRespond());
         Array.ForEach(_cluster.Nodes, node => node.OnRefresh(report));
         _cluster.RunUntil(_cluster.NowMs + 200);
 
@@ -231,6 +233,18 @@ public sealed class TransactionProtocolTests
 
         Assert.Equal(ResultKind.Done, Run(Keys, Make.Put("new"))?.Kind);
         Assert.Equal(["new", "new", "new"], ReadAll());
+    }
+
+    [Theory, InlineData(0, false), InlineData(60_000, true)]
+    public void Transaction_is_throttled_only_if_it_sets_expiration_times(long expiresAt, bool isThrottled)
+    {
+        var throttle = _cluster.Nodes[0].Proposer.Context.ExpirationThrottle;
+        throttle.OnProgress(1, _cluster.NowMs - 1000);
+        throttle.OnProgress(1, _cluster.NowMs);
+
+        Assert.Equal(ResultKind.Done, Run(Keys, Make.Put("new") with { ExpiresAt = expiresAt })?.Kind);
+
+        Assert.Equal(isThrottled, _context.IsThrottled);
     }
 
     private static byte[] Corrupt(byte[] valid, Random random, int from)

@@ -19,18 +19,27 @@ internal sealed class VirtualTimeCluster
 
     private readonly PriorityQueue<Action, (long AtMs, long Order)> _events = new();
     private readonly Acceptor[] _acceptors;
-    private readonly TombstoneScanner[] _tombstones;
+    private readonly RefreshScanner[] _scanners;
+    private readonly double[] _busyUntilMs = new double[Votes.MaxMembers];
     private readonly Configuration _configuration;
     private readonly HashSet<int> _rechecking = [];
     private long _order;
 
-    public VirtualTimeCluster(CoordinatorLimits limits, int shards)
+    public VirtualTimeCluster(CoordinatorLimits limits, int shards, int keysPerRefresh = 256)
     {
         _configuration = Make.Configuration(shards);
         var members = _configuration.Members.Count;
         Stores = [.. Enumerable.Range(0, members).Select(_ => new MemoryRecordStore(shards, members))];
         _acceptors = [.. Stores.Select((s, i) => new Acceptor(s, i, _configuration.Epoch))];
-        _tombstones = [.. Stores.Select(s => new TombstoneScanner(s, 300))];
+        var replicaLimits = ScannerHarness.Limits with
+        {
+            KeysPerRefresh = keysPerRefresh,
+            TombstonePurgeDelayMs = limits.Proposer.TombstonePurgeDelayMs,
+        };
+        _scanners =
+        [
+            .. Stores.Select((s, i) => new RefreshScanner(s, i, replicaLimits, (to, request) => Report(i, to, request))),
+        ];
         Nodes =
         [
             .. Enumerable
@@ -62,6 +71,16 @@ internal sealed class VirtualTimeCluster
     /// <summary>Gets the index of the member that is down and known to be unreachable, or -1 if all members are up.</summary>
     public int FailedMember { get; private set; } = -1;
 
+    /// <summary>Gets the time that each replica needs for one Accept, in milliseconds. Later requests wait meanwhile.</summary>
+    public double[] MsPerAccept { get; } = new double[Votes.MaxMembers];
+
+    /// <summary>Gets or sets the offset of each node's wall clock from the virtual time, or null to stop those clocks.</summary>
+    public long[]? WallOffsetsMs { get; set; }
+
+    public int RefreshRequests { get; private set; }
+
+    public void RestoreMember() => FailMember(-1);
+
     public void FailMember(int member)
     {
         FailedMember = member;
@@ -75,9 +94,9 @@ internal sealed class VirtualTimeCluster
     }
 
     /// <summary>Submits an operation through the gateway of the given node.</summary>
-    public TimedCall Call(int nodeIndex, Key key, Operation operation, int timeoutMs = 5000)
+    public TimedCall Call(int nodeIndex, Key key, Operation operation, int timeoutMs = 5000, Flow? flow = null)
     {
-        var call = new TimedCall(this, key, operation, timeoutMs) { CalledAtMs = NowMs };
+        var call = new TimedCall(this, key, operation, timeoutMs) { CalledAtMs = NowMs, Flow = flow ?? Flow.Local };
         Nodes[nodeIndex].Submit(call);
         Flush(nodeIndex);
         return call;
@@ -105,21 +124,17 @@ internal sealed class VirtualTimeCluster
 
     private void Tick(int node)
     {
+        var wallMs = WallOffsetsMs is null ? 0 : Nodes[node].WallMs = NowMs + WallOffsetsMs[node];
         Nodes[node].OnTick(NowMs);
-        var oldTombstones = _tombstones[node].FindOldTombstones(NowMs);
-        if (oldTombstones.Count > 0 && node != FailedMember)
-        {
-            foreach (
-                var (owner, request) in new RefreshRequest(node, [], oldTombstones).SplitByOwner(k =>
-                    _configuration.GetPreferredOwner(k.Shard(_configuration.Shards), MemberSet.All.Without(FailedMember))
-                )
-            )
-            {
-                Send(node, owner, () => Nodes[owner].OnRefresh(request));
-            }
-        }
+        _scanners[node].OnTick(_configuration, _configuration.Votes.AllMembers.Without(FailedMember), NowMs, wallMs);
         Flush(node);
         Schedule(TickMs, () => Tick(node));
+    }
+
+    private void Report(int from, int to, RefreshRequest request)
+    {
+        RefreshRequests++;
+        Send(from, to, () => Nodes[to].OnRefresh(request));
     }
 
     private void Flush(int from)
@@ -142,6 +157,8 @@ internal sealed class VirtualTimeCluster
                     SendToReplica(from, to, request);
             }
         }
+        foreach (var (to, response) in output.RefreshResponses)
+            Send(from, to, () => _scanners[to].OnResponse(response));
         foreach (var (to, batch) in output.ToCoordinator)
             Send(from, to, () => Nodes[to].OnRequests(batch, new ReplyTarget(from), Member));
         foreach (var (gateway, batch) in output.ToGateway.Where(g => g.Gateway.GetAddress<int>() < Nodes.Length))
@@ -154,7 +171,9 @@ internal sealed class VirtualTimeCluster
                 AcceptBatches[to]++;
             if (_acceptors[to].Handle(request) is not { Items.Count: > 0 } response)
                 return;
-            Schedule(ResponseDelayMs + ExtraResponseDelayMs[to], () =>
+            var accepts = request.Items.Count(item => item.Operation == ReplicaOperation.Accept);
+            _busyUntilMs[to] = Math.Max(_busyUntilMs[to], NowMs) + (accepts * MsPerAccept[to]);
+            Schedule(ResponseDelayMs + ExtraResponseDelayMs[to] + (int)(_busyUntilMs[to] - NowMs), () =>
                 Send(to, from, () => Nodes[from].Proposer.OnResponse(response))
             );
         });

@@ -74,8 +74,7 @@ public sealed class RocksCorruptionTests : IDisposable
     {
         await FillAsync(3);
         FlipBitInFirstRow('T');
-        using var store = _fixture.Open();
-        Assert.Throws<StoreCorruptedException>(() => store.GetTombstones(9));
+        Assert.Throws<StoreCorruptedException>(() => _fixture.Open());
     }
 
     [Theory, InlineData(1), InlineData(2), InlineData(3)]

@@ -5,11 +5,10 @@ using System.Text;
 using Firecloud.Storage;
 using Firecloud.TestSupport.Data;
 using Xunit;
-using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Storage;
 
-public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
+public sealed class RocksSpaceTests : IDisposable
 {
     private readonly StoreFixture _fixture = new();
 
@@ -154,82 +153,6 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
         Assert.NotEqual("0", store.GetProperty("rocksdb.num-entries-active-mem-table"));
         store.Poll();
         Assert.Equal("0", store.GetProperty("rocksdb.num-entries-active-mem-table"));
-    }
-
-    // Set FIRECLOUD_STORE_KEYS=300000 to use this test as a benchmark. The printed timings are informational only.
-    [Fact]
-    public async Task Store_lists_tombstones_without_rescanning_purged_tombstones()
-    {
-        var keys = int.TryParse(Environment.GetEnvironmentVariable("FIRECLOUD_STORE_KEYS"), out var configuredKeys)
-            ? configuredKeys
-            : 3_000;
-        var options = _fixture.Options with { WriteBufferBytes = 32 << 20, ReserveBytes = 96 << 20 };
-        var store = _fixture.Open(options);
-        for (var done = 0; done < keys; done += 1000)
-        {
-            for (var i = 0; i < 1000; i++)
-                StoreFixture.Put(store, StoreFixture.KeyOf(done + i), StoreFixture.Value(1, null));
-            await store.SyncAsync();
-            foreach (var (shard, key, _) in store.GetTombstones(1000))
-                store.RemoveTombstone(shard, key);
-            await store.SyncAsync();
-        }
-        StoreFixture.Put(store, StoreFixture.KeyOf(1), StoreFixture.Value(2, null));
-        await store.SyncAsync();
-        var stopwatch = Stopwatch.StartNew();
-        Assert.Single(store.GetTombstones(300));
-        output.WriteLine($"Listing up to 300 tombstones after purging {keys}: {stopwatch.Elapsed.TotalMilliseconds:f2} ms");
-        Assert.Equal(1, store.TombstoneScans);
-        _fixture.Crash();
-        store = _fixture.Open(options with { DataDirectory = _fixture.DataDirectory });
-        foreach (var time in new[] { "first", "second" })
-        {
-            stopwatch.Restart();
-            Assert.Single(store.GetTombstones(300));
-            output.WriteLine($"Listing tombstones after reopening, {time} call: {stopwatch.Elapsed.TotalMilliseconds:f2} ms");
-        }
-        Assert.Equal(1, store.TombstoneScans);
-    }
-
-    [Theory, InlineData(1), InlineData(2), InlineData(3)]
-    public async Task Store_lists_all_tombstones_when_they_exceed_the_tombstone_cache(int seed)
-    {
-        var random = new Random(seed);
-        var store = _fixture.Open(_fixture.Options with { MaxCachedTombstones = 10 });
-        var expected = new Dictionary<string, Firecloud.Protocol.Model.RecordVersion>();
-        for (var step = 0; step < 600; step++)
-        {
-            var key = StoreFixture.KeyOf(random.Next(200));
-            var version = Make.Version(1, (ulong)step + 1);
-            if (random.Next(3) > 0 && step < 400)
-            {
-                store.StoreRecord(
-                    StoreFixture.ShardOf(key),
-                    key,
-                    new(Make.BlindWriteRecord(version, random.Next(3) == 0 ? "x" : null), false)
-                );
-                if (store.Get(StoreFixture.ShardOf(key), key).Record.IsTombstone)
-                    expected[key.ToString()] = version;
-                else
-                    expected.Remove(key.ToString());
-            }
-            else
-            {
-                var found = store.GetTombstones(random.Next(1, 15));
-                Assert.Equal(expected.Count == 0, found.Count == 0);
-                foreach (var (shard, tombstoneKey, tombstoneVersion) in found)
-                {
-                    Assert.Equal(expected[tombstoneKey.ToString()], tombstoneVersion);
-                    if (random.Next(2) == 0 && step < 400)
-                        continue;
-                    store.RemoveTombstone(shard, tombstoneKey);
-                    expected.Remove(tombstoneKey.ToString());
-                }
-            }
-            if (random.Next(5) == 0)
-                await store.SyncAsync();
-        }
-        Assert.Empty(expected);
     }
 
     private static async Task WriteAsync(RocksRecordStore store, int keys, Func<int, Firecloud.Protocol.Model.Record> record)

@@ -302,8 +302,19 @@ internal static class GoldenMessages
                 + "04050607080402AABB0601CC01AC020201020304050607080302811112131415161718090503031112131415"
                 + "1617180901010001020304050607080700"
         ),
-        ("refresh request", new RefreshRequest(1, [Key], [Key, Key]), "011D0000000000000000010102676F0202676F02676F00"),
-        ("refresh request with expired", new RefreshRequest(1, [], []) { Expired = [Key] }, "011D00000000000000000100000102676F"),
+        ("refresh request", new RefreshRequest(1, [Key], [Key, Key]), "011D0000000000000000010102676F0202676F02676F00010000"),
+        (
+            "refresh request with expired",
+            new RefreshRequest(1, [], [])
+            {
+                Expired = [Key],
+                Scan = RefreshScan.StillDue,
+                Id = 7,
+                HasMore = true,
+            },
+            "011D00000000000000000100000102676F030701"
+        ),
+        ("refresh response", new RefreshResponse(1, 7, HasWritten: true, BatchFactor: 2), "013C000000000000000001070102"),
         (
             "every update",
             new RequestBatch(

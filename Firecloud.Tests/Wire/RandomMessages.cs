@@ -73,7 +73,11 @@ internal sealed class RandomMessages(Random random)
             MessageKind.RefreshRequest => new RefreshRequest(Member(), RandomArray(Key), RandomArray(Key))
             {
                 Expired = RandomArray(Key),
+                Scan = (RefreshScan)random.Next(1, 6),
+                Id = NextUInt64(),
+                HasMore = NextBool(),
             },
+            MessageKind.RefreshResponse => new RefreshResponse(Member(), NextUInt64(), NextBool(), random.Next(1, 17)),
             MessageKind.AdminRequest => new AdminRequest((AdminCommand)random.Next(1, 3)),
             MessageKind.AdminReply => new AdminReply(NextBool(), $"wörtlich {NextUInt64()}")
             {
@@ -437,6 +441,7 @@ internal sealed class RandomMessages(Random random)
             ValueKnown = NextBool(),
             Number = (long)NextUInt64(),
             IsOutcomeRecorded = NextBool(),
+            DelayMs = NextBool() ? random.Next(2000) : 0,
             ExpiresAt = expiry.At,
             LeaseMs = expiry.LeaseMs,
             ValueKind = Kind(),

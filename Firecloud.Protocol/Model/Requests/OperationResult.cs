@@ -100,6 +100,9 @@ internal readonly record struct OperationResult(ResultKind Kind)
     /// </summary>
     internal bool HasExpired { get; init; }
 
+    /// <summary>Gets a value indicating whether the shard owner has asked the gateway to delay this result.</summary>
+    internal bool IsThrottled { get; init; }
+
     /// <summary>
     /// Gets an upper bound for the version at which an absent key was last deleted. Set only for a Lock or Peek operation.
     /// </summary>

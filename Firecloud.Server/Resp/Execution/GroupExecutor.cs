@@ -30,6 +30,21 @@ internal sealed class GroupExecutor(ServerContext server)
     /// <summary>Runs a pipeline after the earlier ones of the same user that share a key with it.</summary>
     public void Submit(RespPipeline pipeline)
     {
+        // A throttled connection waits outside the queue, where it delays no other connection and cannot time out.
+        if (pipeline.Client.Account.ThrottledFinish is { IsCompleted: false } finish)
+            _ = EnqueueAfterAsync(finish, pipeline);
+        else
+            Enqueue(pipeline);
+    }
+
+    private async Task EnqueueAfterAsync(Task finish, RespPipeline pipeline)
+    {
+        await finish.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        Enqueue(pipeline);
+    }
+
+    private void Enqueue(RespPipeline pipeline)
+    {
         var user = pipeline.Client.Account.Flow.Principal;
         var queue = _queuesByUser.GetOrAdd(
             user,
@@ -60,7 +75,7 @@ internal sealed class GroupExecutor(ServerContext server)
         var flow = group.Pipelines is [RespPipeline only] ? only.Client.Account.Flow : sharedFlow;
         try
         {
-            foreach (var phase in group.Run(phases => _ = FinishAsync(phases, sharedFlow)))
+            foreach (var phase in group.Run(phases => StartFinish(group, phases, sharedFlow)))
             {
                 if (phase == Phase.Evaluation)
                     await ((RespPipeline)group.Current.Pipeline).EvaluateAsync(
@@ -84,6 +99,15 @@ internal sealed class GroupExecutor(ServerContext server)
         // A group without store operations completes synchronously, so starting it here could overflow the stack.
         foreach (var next in ready)
             _ = Task.Run(() => RunAsync(queue, next, user));
+    }
+
+    private void StartFinish(CommandGroup group, IEnumerator<Phase> phases, Flow flow)
+    {
+        var finish = FinishAsync(phases, flow);
+        if (!_context.IsThrottled)
+            return;
+        foreach (var pipeline in group.Pipelines)
+            ((RespPipeline)pipeline).Client.Account.ThrottledFinish = finish;
     }
 
     private async Task FinishAsync(IEnumerator<Phase> phases, Flow flow)

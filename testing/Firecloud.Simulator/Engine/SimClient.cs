@@ -101,7 +101,7 @@ internal sealed class SimClient : ISimEndpoint
     {
         Gateway.OnTick(_simulation.NowMs);
         Links.OnTick(_simulation.NowMs);
-        _ticking = Gateway.Queue.Count > 0;
+        _ticking = Gateway.UnfinishedCount > 0;
         if (_ticking)
             _simulation.Schedule(_simulation.Options.TickIntervalMs, new SimEvent(EventKind.Tick, Id, Id, null, 0));
         Flush();
@@ -118,7 +118,7 @@ internal sealed class SimClient : ISimEndpoint
 
     private void AfterInput()
     {
-        if (!_ticking && Gateway.Queue.Count > 0)
+        if (!_ticking && Gateway.UnfinishedCount > 0)
         {
             _ticking = true;
             _simulation.Schedule(_simulation.Options.TickIntervalMs, new SimEvent(EventKind.Tick, Id, Id, null, 0));

@@ -458,6 +458,8 @@ internal sealed class SimNode(Simulation simulation, int id, SimGroup group) : I
         }
         foreach (var (member, batch) in output.ToCoordinator)
             SendTo(member, batch, Coordinator.Epoch);
+        foreach (var (member, response) in output.RefreshResponses)
+            SendTo(member, response, Coordinator.Epoch);
         foreach (var (gateway, batch) in output.ToGateway)
             simulation.Network.Send(id, gateway.GetAddress<int>(), batch, Coordinator.Epoch);
         Links?.Flush(ClockMs);

@@ -34,6 +34,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
                 || Coordinator.Proposer.Context.Calls.HedgedReads.HasUnsent
                 || Coordinator.Proposer.Context.DelayedAccepts.HasUnsent
                 || proposer.Replies.Count > 0
+                || !Coordinator.Proposer.Refreshes.IsIdle
                 || Coordinator.Proposer.Context.LockWaits.Overdue.Count > 0
                 || node.Links is { HasOutput: true }
             )
@@ -127,7 +128,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
     private void ScheduleTick()
     {
         var busy =
-            Coordinator.Gateway.Queue.Count > 0
+            Coordinator.Gateway.UnfinishedCount > 0
             || Coordinator.Proposer.Context.Calls.Count > 0
             || Coordinator.Proposer.Context.DelayedAccepts.HasUnsent
             || Coordinator.Proposer.PendingPurgeCount > 0

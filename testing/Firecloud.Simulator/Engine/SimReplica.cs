@@ -30,7 +30,8 @@ internal sealed class SimReplica
             }
         )
         {
-            KeysPerScan = 100,
+            KeysPerRefresh = options.Proposer.ThrottleAfterMs == 0 ? 1 : 100, // Only a full batch shows a backlog.
+            RemoteReportDelayMs = 0,
             MaxRemoteReadBytes = options.LargeValueThreshold,
             Stream = options.Stream,
             ChangeLog = options.ChangeLog,

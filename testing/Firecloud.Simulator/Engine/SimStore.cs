@@ -93,11 +93,13 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
     public ulong GetLeafHash(int shard, int leaf) => _store.GetLeafHash(shard, leaf);
 
-    public IReadOnlyList<(int Shard, Key Key, RecordVersion Version)> GetTombstones(int maxCount) =>
-        _store.GetTombstones(maxCount);
+    public TombstoneCounts Tombstones => _store.Tombstones;
 
-    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount, (long At, Key Key)? after = null) =>
-        _store.GetExpiredKeys(untilMs, maxCount, after);
+    public IReadOnlyList<(Key Key, RecordVersion Version)> GetTombstones(int shard, Key? after, int maxCount) =>
+        _store.GetTombstones(shard, after, maxCount);
+
+    public IReadOnlyList<(long At, Key Key)> GetDueKeys(long untilMs, int maxCount, (long At, Key Key)? after = null) =>
+        _store.GetDueKeys(untilMs, maxCount, after);
 
     public bool IsSynced(int shard, Key key)
     {

@@ -312,7 +312,8 @@ internal sealed record SimOptions
 
     /// <summary>
     /// Returns a copy of these options that limits the in-flight batches for 40% of all seeds, and delays Accepts for half of
-    /// those. The choice consumes no random numbers, so the other options of a seed stay unchanged.
+    /// those. Three in seven seeds throttle writers at the slightest backlog. The choices consume no random numbers, so the other
+    /// options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithBatchWindows(ulong seed)
     {
@@ -324,7 +325,12 @@ internal sealed record SimOptions
         };
         return this with
         {
-            Proposer = Proposer with { MaxBatches = maxBatches, AcceptDelayMs = seed % 5 == 1 ? 10 : 0 },
+            Proposer = Proposer with
+            {
+                MaxBatches = maxBatches,
+                AcceptDelayMs = seed % 5 == 1 ? 10 : 0,
+                ThrottleAfterMs = seed % 7 < 3 ? 0 : Proposer.ThrottleAfterMs,
+            },
             Gateway = Gateway with { MaxBatches = maxBatches },
         };
     }

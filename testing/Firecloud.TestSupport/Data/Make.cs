@@ -42,6 +42,21 @@ internal static class Make
         store.Replace(shard, key, store.GetMetadata(shard, key), stored);
     }
 
+    /// <summary>Returns the first tombstones of all shards.</summary>
+    public static List<(int Shard, Key Key, RecordVersion Version)> GetTombstones(this IRecordStore store, int maxCount) =>
+        [
+            .. Enumerable
+                .Range(0, store.Tombstones.Shards)
+                .SelectMany(shard =>
+                    store.GetTombstones(shard, null, maxCount).Select(found => (shard, found.Key, found.Version))
+                )
+                .Take(maxCount),
+        ];
+
+    /// <summary>Returns the due keys without their times.</summary>
+    public static IReadOnlyList<Key> GetExpiredKeys(this IRecordStore store, long untilMs, int maxCount) =>
+        [.. store.GetDueKeys(untilMs, maxCount).Select(due => due.Key)];
+
     /// <summary>Removes a tombstone from the store.</summary>
     public static void RemoveTombstone(this IRecordStore store, int shard, Key key) =>
         store.Replace(shard, key, store.GetMetadata(shard, key), StoredRecord.None);

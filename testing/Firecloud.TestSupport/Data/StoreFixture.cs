@@ -174,6 +174,7 @@ internal sealed class StoreFixture : IDisposable
                 AssertSame(expected.Get(shard, key), actual.Get(shard, key));
         }
         AssertSameRanges(expected, actual);
+        Assert.Equal(expected.GetTombstones(int.MaxValue).Count, actual.Tombstones.Total);
         Assert.Equal(expected.GetTombstones(int.MaxValue).ToHashSet(), actual.GetTombstones(int.MaxValue).ToHashSet());
         foreach (var until in new[] { long.MaxValue / 3, long.MaxValue / 2, long.MaxValue })
         {

@@ -1,0 +1,51 @@
+using Firecloud.Protocol.Fairness;
+using Firecloud.Protocol.Messages;
+
+namespace Firecloud.Protocol.Gateways;
+
+/// <summary>
+/// Holds back the results of writes that a shard owner has throttled. The writes are already applied and hold no capacity, so the
+/// delay can neither fail them nor block other requests.
+/// </summary>
+/// <remarks>
+/// The owner determines how many results are due, but the gateway selects them in fair order. A connection that rarely writes
+/// therefore overtakes the connections that have caused the backlog.
+/// </remarks>
+/// <param name="deliver">Passes a result to its caller.</param>
+internal sealed class DelayedResults(RequestCompletedHandler deliver)
+{
+    /// <summary>The time that must remain until a request's deadline, because only ticks release results.</summary>
+    public const int MinRemainingMs = 200;
+
+    // The limit matters only for callers that do not wait for their results.
+    private const int MaxCount = 65_536;
+
+    private readonly FairQueue<(PendingRequest Request, Reply Reply)> _results = new();
+    private readonly PriorityQueue<long, long> _dueMs = new();
+
+    public int Count => _results.Count;
+
+    public void Add(PendingRequest request, Reply reply, long nowMs)
+    {
+        // Half of the timeout remains for the caller's further steps.
+        request.RetryAtMs = Math.Min(request.DeadlineMs - (request.TimeoutMs / 2), nowMs + Reply.MaxDelayMs);
+        _results.Enqueue(request.Flow, (request, reply), cost: 1);
+        _dueMs.Enqueue(nowMs + reply.DelayMs, nowMs + reply.DelayMs);
+    }
+
+    /// <summary>Delivers the results that are due.</summary>
+    public void Release(long nowMs)
+    {
+        if (Count == 0)
+            return;
+        _results.RemoveAll(held => held.Request.RetryAtMs <= nowMs).ForEach(Deliver);
+        while (Count > 0 && (_dueMs.Peek() <= nowMs || Count > MaxCount) && _results.TryDequeue(out var next))
+            Deliver(next);
+    }
+
+    private void Deliver((PendingRequest Request, Reply Reply) held)
+    {
+        _dueMs.Dequeue();
+        deliver(held.Request, held.Reply.ToResult());
+    }
+}

@@ -1,0 +1,134 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
+
+/// <summary>
+/// Executes the batches of keys that replicas report, and responds when a batch is complete. The response paces the replica's
+/// scan. Safety does not depend on it.
+/// </summary>
+internal sealed class RefreshBatches(Proposer proposer)
+{
+    // Delays cannot slow down writers with very deep pipelines. Batches grow by their normal size for each multiple of this many
+    // excess writes, which gives expiration a larger share of the replicas' time.
+    private const int ExcessPerBatchFactor = 4096;
+
+    private readonly ProposerContext _context = proposer.Context;
+    private readonly List<Batch> _batches = [];
+
+    // The scan whose progress the expiration throttle measures.
+    private (int From, RefreshScan Scan)? _measured;
+
+    public bool IsIdle => _batches.Count == 0;
+
+    public void Start(RefreshRequest request)
+    {
+        foreach (var key in request.TooOld)
+            proposer.Refresh(key, isTombstone: false);
+        var batch = new Batch(request, _context.LastSequence, _context.NowMs);
+        _batches.RemoveAll(other => other.Source == batch.Source); // The replica no longer waits for its previous batch.
+        if (!IsRedundant(batch))
+        {
+            foreach (var key in request.Tombstones)
+                Track(proposer.Refresh(key, isTombstone: true));
+            foreach (var key in request.Expired)
+                Track(proposer.Expire(key));
+        }
+        if (request.Scan == RefreshScan.None)
+            return;
+        // Expiration writes tombstones like a client, so it must not outrun the slowest member either.
+        if (request.Expired.Count > 0 && batch.Pending.Count > 0)
+            batch.DelayMs = _context.PurgeThrottle.Charge(gateway: 0, batch.Pending.Count, _context.NowMs);
+        _batches.Add(batch);
+
+        void Track(KeyState? state)
+        {
+            if (state is null)
+                return;
+            var owner = proposer.GetOwner(state.Key.Shard(_context.Configuration.Shards));
+            batch.Pending.Enqueue((owner, owner.Ballot, state));
+        }
+    }
+
+    /// <summary>Removes the completed batches, and adds their responses to the output.</summary>
+    public void Complete(CoordinatorOutput output)
+    {
+        for (var i = _batches.Count - 1; i >= 0; i--)
+        {
+            var batch = _batches[i];
+            if (!TryComplete(batch))
+                continue;
+            _batches.RemoveAt(i);
+            Measure(batch);
+            var factor = Math.Min(
+                1 + (_context.ExpirationThrottle.Excess / ExcessPerBatchFactor),
+                RefreshResponse.MaxBatchFactor
+            );
+            var response = new RefreshResponse(_context.Self, batch.Request.Id, batch.Written > 0, (int)factor);
+            output.RefreshResponses = [.. output.RefreshResponses, (batch.Request.From, response)];
+        }
+    }
+
+    // All replicas store nearly the same backlog, so the others must wait while one scan is working through it.
+    private bool IsRedundant(Batch batch) =>
+        batch.Request.From != _context.Self
+        && (
+            batch.Request.Scan == RefreshScan.Tombstones
+                ? _batches.Exists(other => other.Request.Scan == RefreshScan.Tombstones && other.Pending.Count > 0)
+                : IsOtherScanBehind(batch)
+        );
+
+    private bool IsOtherScanBehind(Batch batch) =>
+        _context.ExpirationThrottle.IsBehind(_context.NowMs) && _measured is not null && _measured != batch.Source;
+
+    private bool TryComplete(Batch batch)
+    {
+        for (; batch.Pending.TryPeek(out var next); batch.Pending.Dequeue())
+        {
+            var (owner, ballot, state) = next;
+            if (owner.Ballot != ballot)
+                continue;
+            var isWritten = state.ChosenUpTo.Ballot == ballot && state.ChosenUpTo.Sequence > batch.StartSequence;
+            if (!isWritten && (state.PendingPrepare is not null || state.InFlight.Count > 0))
+                return false;
+            // Rewriting a tombstone is useless unless every member accepts it.
+            if (
+                batch.Request.Scan == RefreshScan.Tombstones
+                && state.LastAccept is { Record.IsTombstone: true, AwaitsPurge: false }
+            )
+                return false;
+            batch.Written += isWritten ? 1 : 0;
+        }
+        return _context.NowMs >= batch.StartedMs + batch.DelayMs;
+    }
+
+    // Leftover tombstones result from a failure and not from the current writers, so they throttle nothing.
+    private void Measure(Batch batch)
+    {
+        if (batch.Request.Scan is RefreshScan.Tombstones or RefreshScan.Sealed || IsOtherScanBehind(batch))
+            return;
+        _measured = batch.Source;
+        // A batch in which most keys are blocked does not show how fast expiration is.
+        if (batch.Request.HasMore && 2 * batch.Written > batch.Request.Expired.Count)
+            _context.ExpirationThrottle.OnProgress(batch.Written, _context.NowMs);
+        else
+            _context.ExpirationThrottle.OnCaughtUp((_context.NowMs - batch.StartedMs + 1.0) / batch.Written);
+    }
+
+    private sealed class Batch(RefreshRequest request, ulong startSequence, long startedMs)
+    {
+        public RefreshRequest Request => request;
+
+        public (int From, RefreshScan Scan) Source => (request.From, request.Scan);
+
+        public ulong StartSequence => startSequence;
+
+        public long StartedMs => startedMs;
+
+        public Queue<(ShardOwner Owner, Ballot Ballot, KeyState State)> Pending { get; } = new();
+
+        public int DelayMs { get; set; }
+
+        public int Written { get; set; }
+    }
+}
