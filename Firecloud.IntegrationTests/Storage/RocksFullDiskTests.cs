@@ -41,8 +41,8 @@ public sealed class RocksFullDiskTests : IDisposable
         Assert.Equal((true, false), (store.IsFull, store.IsExhausted));
         Assert.InRange(store.FreeBytes, 10 << 20, 15 << 20);
         await PutAsync(store, 400, null);
-        foreach (var (shard, key, _) in store.GetTombstones(200))
-            store.RemoveTombstone(shard, key);
+        foreach (var key in Enumerable.Range(0, 200).Select(StoreFixture.KeyOf))
+            store.RemoveTombstone(StoreFixture.ShardOf(key), key);
         await store.SyncAsync();
         Assert.True(store.IsFull);
         _disk.FillAllBut(-1);

@@ -33,9 +33,9 @@ public sealed class RocksScrubTests : IDisposable
         store.Dispose(); // Dispose the store in the middle of a scrub pass.
     }
 
-    // Only records and tombstones are tested here, because the store verifies the other tables when it opens.
-    [Theory, InlineData('A'), InlineData('T')]
-    public async Task Scrub_detects_a_corrupt_record_or_tombstone(char table)
+    // Only records and index rows are tested here, because the store verifies most other tables when it opens.
+    [Theory, InlineData('A'), InlineData('K')]
+    public async Task Scrub_detects_a_corrupt_record_or_index_row(char table)
     {
         await FillAsync();
         _fixture.ModifyDatabase(db =>
@@ -49,7 +49,7 @@ public sealed class RocksScrubTests : IDisposable
         });
         await AssertScrubDetectsCorruptionAsync(
             _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30 }),
-            table == 'A' ? "Record, key" : "Tombstone of shard"
+            table == 'A' ? "Record, key" : "Index of shard"
         );
     }
 
@@ -166,16 +166,18 @@ public sealed class RocksScrubTests : IDisposable
         );
     }
 
-    [Theory, InlineData(0), InlineData(Pacer.FullLoadRequestsPerSecond)]
-    public async Task Scrub_waits_for_the_pacer_only_under_client_load(int requests)
+    [Fact]
+    public async Task Scrub_charges_its_steps_to_the_pacer_and_adopts_its_delay()
     {
         await FillAsync();
-        var nowMicros = 0L;
-        var pacer = new Pacer(() => nowMicros += 40_000);
-        for (var i = 0; i < requests; i++)
-            pacer.OnClientRequest();
-        var scrub = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 40 }).CreateScrub(pacer);
-        Assert.Equal(requests > 0, scrub.Step() > TimeSpan.FromMilliseconds(1));
+        var (store, pacer) = (_fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 40 }), IdlePacer);
+        var scrub = store.CreateScrub(pacer);
+        Assert.InRange(scrub.Step().TotalMilliseconds, 0, 1);
+        store.Poll();
+        Assert.NotEqual(0, pacer.DelayMicros); // The pacer's clock does not advance.
+        pacer.Charge(1_000_000);
+        store.Poll();
+        Assert.Equal(pacer.DelayMicros, scrub.Step().TotalMicroseconds, tolerance: 1000);
     }
 
     [Fact]
