@@ -99,7 +99,7 @@ internal abstract class BulkStore(string directory, BulkOptions options) : IAsyn
 
     protected abstract Task<Sample> RestoreBackupAsync();
 
-    protected abstract Task<long> CountKeysAsync();
+    protected abstract Task<long> CountKeysAsync(long expected);
 
     protected abstract Task<byte[]?> GetAsync(int key);
 
@@ -224,7 +224,8 @@ internal abstract class BulkStore(string directory, BulkOptions options) : IAsyn
     protected async Task VerifyAsync(int written, Func<int, bool>? isDeleted = null)
     {
         isDeleted ??= _ => false;
-        var (actual, expected) = (await CountKeysAsync(), written - Enumerable.Range(0, written).Count(isDeleted));
+        var expected = written - Enumerable.Range(0, written).Count(isDeleted);
+        var actual = await CountKeysAsync(expected);
         Require(actual == expected, $"The store has {actual} keys instead of {expected}.");
         for (var i = 0; i < SampledKeys; i++)
         {

@@ -17,7 +17,8 @@ internal sealed partial class FirecloudBulkStore
     {
         await StartWithoutLastMemberAsync();
         var sample = await MeasureRecoveryAsync(onStarted: null);
-        await VerifyAsync(Options.Keys);
+        if (!sample.IsPartial)
+            await VerifyAsync(Options.Keys);
         return sample;
     }
 
@@ -38,7 +39,8 @@ internal sealed partial class FirecloudBulkStore
         (sample[Quantities.PutRateBefore], sample[Quantities.P99Before]) = Summarize(before);
         (sample[Quantities.PutRate], sample[Quantities.P99]) = Summarize(during);
         sample[Sample.Failures] = during.FailedCount;
-        await VerifyAsync(Options.Keys);
+        if (!sample.IsPartial)
+            await VerifyAsync(Options.Keys);
         return sample;
 
         static (double Rate, double P99) Summarize(MeasurementWindow window) =>
@@ -131,7 +133,7 @@ internal sealed partial class FirecloudBulkStore
             Options.Keys,
             limit,
             _ => RunCommandAsync(CreateCommand("delete-prefix", Prefix)),
-            async () => Options.Keys - await CountKeysAsync(),
+            async () => Options.Keys - await ScanKeysAsync(),
             countsAtRest: true
         );
         if (!sample.IsPartial)

@@ -41,20 +41,9 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
 
     protected override Task WriteBackupAsync() => RunCommandAsync(CreateCommand("backup", BackupFile));
 
-    protected override async Task<long> CountKeysAsync()
-    {
-        // DBSIZE counts a moved key twice until its previous cell has erased it.
-        if (Servers.Count() > Members)
-        {
-            var scan = await Command.RunAsync(CreateCommand("scan", Prefix, "--count"), maxDuration: Options.Limit);
-            Require(scan.ExitCode == 0, scan.ToString());
-            return long.Parse(scan.Output, CultureInfo.InvariantCulture);
-        }
-        // The count can fail while the replicas are still applying writes.
-        var count = 0L;
-        await Readiness.WaitAsync("DBSIZE", Servers, async () => (count = (await ExecuteAsync("DBSIZE")).Number) >= 0);
-        return count;
-    }
+    // DBSIZE is much faster than a scan, but it can count a moved key twice, and some builds include internal records.
+    protected override async Task<long> CountKeysAsync(long expected) =>
+        (await ExecuteAsync("DBSIZE")).Number == expected ? expected : await ScanKeysAsync();
 
     protected override async Task<byte[]?> GetAsync(int key) => (await ExecuteAsync("GET", Data.KeyText(key))).Bytes;
 
@@ -125,6 +114,13 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
     {
         var reply = await RespClient.ExecuteOnceAsync(_ports[0], command);
         return reply.IsError ? throw new InvalidOperationException($"{command[0]} failed: {reply.Text}") : reply;
+    }
+
+    private async Task<long> ScanKeysAsync()
+    {
+        var scan = await Command.RunAsync(CreateCommand("scan", Prefix, "--count"), maxDuration: Options.Limit);
+        Require(scan.ExitCode == 0, scan.ToString());
+        return long.Parse(scan.Output, CultureInfo.InvariantCulture);
     }
 
     private async Task<long> CountRecordsAsync(int node) => (await GetStatusAsync(node))?.Records ?? 0;
