@@ -15,7 +15,7 @@ internal class ReconfigurationRules
     /// <summary>
     /// Returns true if a message may be processed even though it comes from another epoch. Most messages may not, because quorums
     /// of different epochs need not intersect. Gateway requests and replies may, because a request specifies its ballot and a
-    /// decided result never changes. Mutation tests cover this rule with the mutant StateTransferAcrossEpochs.
+    /// decided result never changes. Mutation tests cover this rule with the mutant RecoverAcrossEpochs.
     /// </summary>
     public virtual bool CanCrossEpochs(object message) =>
         message is RequestBatch or ReplyBatch or ConfigurationUpdate or ConfigurationUpdateRequest;

@@ -66,7 +66,10 @@ internal static class BulkBench
         return rows;
 
         Contender? CreateBuild(string id, string title, string variable, TimeSpan limit) =>
-            CreateContender(id, title, path => new FirecloudBulkStore(path, options, FirecloudNodes.GetHostDll(variable), limit));
+            CreateContender(id, title, path => new FirecloudBulkStore(path, options, FirecloudNodes.GetHostDll(variable), limit)
+            {
+                LoadsByImport = id == BulkOptions.Current,
+            });
 
         Contender? CreateContender(string id, string title, Func<string, BulkStore> create, string? unsupportedReason = null) =>
             options.Includes(id)

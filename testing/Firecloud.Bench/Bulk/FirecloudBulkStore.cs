@@ -26,6 +26,9 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
     private ProcessCluster? _cluster;
     private ProcessResult? _defaultSettings;
 
+    /// <summary>Gets a value indicating whether the build's import loads keys faster than pipelined commands do.</summary>
+    public bool LoadsByImport { get; init; }
+
     private ProcessCluster Cluster => _cluster!;
 
     private string SecretFile => Path.Combine(RunDirectory, "secret");
@@ -35,7 +38,8 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
     protected override async Task LoadAsync()
     {
         await StartAsync();
-        await CreateWriter().WriteAsync(Enumerable.Range(0, Options.Keys).Select(CreatePut));
+        var keys = Enumerable.Range(0, Options.Keys);
+        await (LoadsByImport ? ImportAsync(keys) : CreateWriter().WriteAsync(keys.Select(CreatePut)));
         await Readiness.WaitAsync("Loading", Servers, async () => (await CountRecordsOfCellAsync(0)).Min() >= Options.Keys);
     }
 
@@ -100,6 +104,19 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
 
     private ProcessStartInfo AddSecret(ProcessStartInfo command) =>
         Options.HasSecret ? command.WithEnvironment([new("FIRECLOUD_SECRET_FILE", SecretFile)]) : command;
+
+    private async Task ImportAsync(IEnumerable<int> keys)
+    {
+        var path = Path.Combine(RunDirectory, "keys.jsonl");
+        await File.WriteAllLinesAsync(
+            path,
+            keys.Select(key =>
+                $$"""{"key":"{{Data.KeyText(key)}}","valueBase64":"{{Convert.ToBase64String(Data.Value(key))}}"}"""
+            )
+        );
+        await RunCommandAsync(CreateCommand("import", path));
+        File.Delete(path);
+    }
 
     private PipelinedWriter CreateWriter() => new(_ports[0], Data.Bytes);
 

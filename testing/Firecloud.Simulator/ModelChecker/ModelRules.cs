@@ -32,7 +32,7 @@ internal sealed record ModelRules
                 RejectsAcceptBelowRecord = false,
             },
             ["KeepBallotAcrossEpochs"] = new() { RequiresSameEpoch = false },
-            ["StateTransferAcrossEpochs"] = new() { RecoversWithinEpoch = false },
+            ["RecoverAcrossEpochs"] = new() { RecoversWithinEpoch = false },
             ["RejoinWithOldStore"] = new() { DiscardsStoreOnRejoin = false },
             ["ReconfigureWithoutQuorumOverlap"] = new() { RequiresQuorumOverlap = false },
             ["PrepareWithoutPromise"] = new() { PrepareRaisesPromise = false },

@@ -66,7 +66,7 @@ internal sealed record NamedScope(string Name, string Flags)
             ["UseStaleIncarnationRecords"] = "--calls p@0,d@0:1,g@1:2 --state-losses 1 --rounds 1 --rewrites 0 --with purge",
             ["UnacceptedRecordAbovePromise"] = "--calls p@0,p@1,x@0,g@0:1 --rounds 1 --with repair",
             ["KeepBallotAcrossEpochs"] = "--votes 1,0 --changes +1,-0 --calls p@0,r,g@1:1 --rounds 1",
-            ["StateTransferAcrossEpochs"] = "--changes 2=3 --calls p@0,g@0:1 --coordinators 1 --rounds 1",
+            ["RecoverAcrossEpochs"] = "--changes 2=3 --calls p@0,g@0:1 --coordinators 1 --rounds 1",
             ["RejoinWithOldStore"] =
                 "--changes 2=3,2=2 --calls p@0,d@0:1,g@0:2 --coordinators 1 --rounds 1 --rewrites 0 --with purge",
             ["ReconfigureWithoutQuorumOverlap"] = "--votes 1,0 --changes +1,-0 --calls p@0,g@1:1 --rounds 1",

@@ -253,7 +253,7 @@ internal static class MutantRules
     }
 
     // Only the first slots exist in every epoch. A response from another slot would merely crash the recovery.
-    internal sealed class StateTransferAcrossEpochs : ReconfigurationRules
+    internal sealed class RecoverAcrossEpochs : ReconfigurationRules
     {
         public override bool CanCrossEpochs(object message) =>
             base.CanCrossEpochs(message)

@@ -112,13 +112,13 @@ internal static class PatchedMutants
             new Patch("[|_store.RaisePurgeWatermark(shard, ack.PurgeWatermarks[shard]);|]", "")
         ),
         Create(
-            "StateTransferAcrossEpochs",
+            "RecoverAcrossEpochs",
             "A replica recovers from members of another epoch.",
             Swarms.MembershipChanges,
             new Patch("_pageSenders.With(page.From); Stream.OnPage([|page|])", "page with { Epoch = _configuration.Epoch }")
         ) with
         {
-            CreateRules = () => new Rules { Reconfiguration = new MutantRules.StateTransferAcrossEpochs() },
+            CreateRules = () => new Rules { Reconfiguration = new MutantRules.RecoverAcrossEpochs() },
         },
         Create(
             "RewriteRejectedRecord",
