@@ -13,7 +13,7 @@ internal delegate Task<OperationResult[]> BatchSender(IReadOnlyList<(StoreKey Ke
 /// their latency, so that they also shrink when other clients load the cluster.
 /// </remarks>
 /// <param name="send">The function that submits a batch.</param>
-/// <param name="isRetried">Selects the failures after which a write is sent again.</param>
+/// <param name="isRetried">Selects the failures after which a write is retried.</param>
 /// <param name="step">The step that counts the completed writes.</param>
 internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> isRetried, ProgressStep step)
 {
