@@ -348,7 +348,7 @@ all = [];
         Create(
             "PullWithoutWriteBack",
             "An owner treats a pulled record as chosen.",
-            MoveSwarms.Retries,
+            MoveSwarms.Ingests,
             new Patch("isDecided: [|!pulled.Exists|]", "true")
         ),
         Create(
