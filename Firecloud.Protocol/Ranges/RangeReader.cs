@@ -56,6 +56,7 @@ internal sealed class RangeReader(
     private readonly List<RangeRead> _awaitingPages = [];
     private readonly FairQuota _quota = new(MaxReads); // Counts the reads in progress, including cross-cell reads.
     private readonly FairQueue<RangeRead> _ready = new(); // The reads that wait for their next round.
+    private readonly FairQueue<RangeRead> _readyBulk = new();
     private Configuration _configuration = configuration;
     private bool _hasAllKeys = ShardCoverage.IsComplete(configuration, rules ?? Rules.Protocol);
     private NearestQuorum _nearest = new(configuration.Votes, self);
@@ -192,7 +193,10 @@ internal sealed class RangeReader(
                     : CreateNoQuorum()
             );
         if (ended.Length > 0)
+        {
             _ready.RemoveAll(read => !_reads.Contains(read));
+            _readyBulk.RemoveAll(read => !_reads.Contains(read));
+        }
         foreach (var read in _awaitingPages.ToArray())
         {
             if (read.Round is not { } round || nowMs < round.RetryAtMs)
@@ -317,17 +321,18 @@ internal sealed class RangeReader(
         if (TryDivert(read))
             return;
         read.HasQueued |= IsAtCapacity;
+        var queue = read.Request.IsBulk ? _readyBulk : _ready;
         // A read that has buffered entries continues before the principal's new reads, which bounds the buffered bytes.
         // The same holds for a read that resumes a SCAN within a hash bucket, because the server buffers the preceding keys.
         if (read.HasProgress || (read.Request.InLeafOrder && LeafOrder.GetPrecedingKey(read.Request.Interval) is not null))
-            _ready.EnqueueFirst(read.Flow.Principal, read, cost: 1);
+            queue.EnqueueFirst(read.Flow.Principal, read, cost: 1);
         else
-            _ready.Enqueue(read.Flow, read, cost: 1);
+            queue.Enqueue(read.Flow, read, cost: 1);
     }
 
     private void StartRounds(long nowMs)
     {
-        while (HasQuorum && !IsAtCapacity && _ready.TryDequeue(out var read))
+        while (HasQuorum && !IsAtCapacity && TakeNext() is { } read)
         {
             if (read.Flow.IsClosed)
                 Stop(read, Cancelled);
@@ -335,6 +340,12 @@ internal sealed class RangeReader(
                 StartRound(read, nowMs);
         }
     }
+
+    // A paced round can take long, so bulk reads get only one of the rounds in flight.
+    private RangeRead? TakeNext() =>
+        !_awaitingPages.Exists(r => r.Request.IsBulk) && _readyBulk.TryDequeue(out var bulk) ? bulk
+        : _ready.TryDequeue(out var read) ? read
+        : null;
 
     private void StartRound(RangeRead read, long nowMs)
     {

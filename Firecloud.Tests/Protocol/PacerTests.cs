@@ -66,6 +66,20 @@ public class PacerTests
         }
     }
 
+    [Fact]
+    public void Bulk_reads_that_wait_for_paced_pages_do_not_delay_other_range_reads()
+    {
+        var ranges = new RangeHarness();
+        for (var i = 0; i < 10; i++)
+            ranges.Start(RangeHarness.Request() with { IsBulk = true });
+        var pacedPages = ranges.TakePages();
+        ranges.Start(RangeHarness.Request());
+        Assert.Null(ranges.Finish().Refusal);
+        ranges.Deliver(pacedPages);
+        ranges.DeliverAll();
+        Assert.True(ranges.Reader.IsIdle);
+    }
+
     private double MeasureShare(int requestsPerSecond, int stepMicros = 1000, int seconds = 10)
     {
         var (start, busyMicros, requests) = (_nowMicros, 0.0, 0L);
