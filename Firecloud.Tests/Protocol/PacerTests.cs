@@ -74,7 +74,8 @@ public class PacerTests
             ranges.Start(RangeHarness.Request() with { IsBulk = true });
         var pacedPages = ranges.TakePages();
         ranges.Start(RangeHarness.Request());
-        Assert.Null(ranges.Finish().Refusal);
+        ranges.DeliverAll();
+        Assert.Null(Assert.Single(ranges.Reader.Responses).Response.Refusal);
         ranges.Deliver(pacedPages);
         ranges.DeliverAll();
         Assert.True(ranges.Reader.IsIdle);

@@ -1,5 +1,4 @@
 using Firecloud.Protocol.Cluster;
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Safety;

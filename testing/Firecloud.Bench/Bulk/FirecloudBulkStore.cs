@@ -2,7 +2,10 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Net.Sockets;
 using System.Text.Json.Nodes;
+using System.Text.RegularExpressions;
 using Firecloud.Bench.Load;
+using Firecloud.Bench.Runner;
+using Firecloud.Bench.Stores.Resp;
 using Firecloud.TestSupport.Clients;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
@@ -19,6 +22,9 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
 {
     private const int Members = ProcessCells.CellSize;
     private const int LastMember = Members - 1;
+    private const int Clients = 64;
+    private const int PutsPerDelete = 100;
+    private const string ScrubThread = "firecloud-scrub";
 
     // The members are followed by the spares for a second cell.
     private readonly string[] _addresses = [.. FreePorts.Udp(2 * Members).Select(port => $"127.0.0.1:{port}")];
@@ -32,6 +38,207 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
     private ProcessCluster Cluster => _cluster!;
 
     private string SecretFile => Path.Combine(RunDirectory, "secret");
+
+    public override async Task<Sample> RecoverAsync()
+    {
+        await StartWithoutLastMemberAsync();
+        var sample = await MeasureRecoveryAsync(onStarted: null);
+        if (!sample.IsPartial)
+            await VerifyAsync(Options.Keys);
+        return sample;
+    }
+
+    public async Task<Sample> RecoverUnderLoadAsync()
+    {
+        await StartWithoutLastMemberAsync();
+        using MeasurementWindow before = new(),
+            during = new();
+        await RunUnderLoadAsync(before, seed: 0, async () =>
+        {
+            await Task.Delay(Options.WarmUp);
+            before.Open();
+            await Task.Delay(Options.Window);
+        });
+        // The window opens after the process has started, because a start on another machine takes no CPU from the cluster.
+        Sample sample = [];
+        await RunUnderLoadAsync(during, seed: Clients, async () => sample = await MeasureRecoveryAsync(during.Open));
+        (sample[Quantities.PutRateBefore], sample[Quantities.P99Before]) = Summarize(before);
+        (sample[Quantities.PutRate], sample[Quantities.P99]) = Summarize(during);
+        sample[Sample.Failures] = during.FailedCount;
+        if (!sample.IsPartial)
+            await VerifyAsync(Options.Keys);
+        return sample;
+
+        static (double Rate, double P99) Summarize(MeasurementWindow window) =>
+            window.AllLatencies() is { TotalCount: > 0 } times
+                ? (times.TotalCount / window.Seconds, times.GetValueAtPercentile(99) / 1000.0)
+                : (0, double.NaN);
+    }
+
+    /// <summary>Measures a member that returns after it has missed one new key for every five loaded keys.</summary>
+    public async Task<Sample> CatchUpAsync(bool deletes)
+    {
+        await StartWithoutLastMemberAsync();
+        // Only new keys are deleted, so that the difference between the members' record counts is the exact backlog.
+        var missed = Options.Keys / KeysPerAddedKey;
+        foreach (var keys in Enumerable.Range(Options.Keys, missed).Chunk(missed / 4))
+        {
+            await CreateWriter().WriteAsync(keys.Select(CreatePut));
+            await CreateWriter()
+                .WriteAsync(
+                    keys.Where(IsDeleted)
+                        .Select(key =>
+                            (byte[][])
+                                [
+                                    [.. "DEL"u8],
+                                    Data.Key(key),
+                                ]
+                        )
+                );
+        }
+        await SettleAsync(maxSeconds: 5);
+
+        var backlogs = new List<(double Reported, double Actual)>();
+        long missing = missed;
+        AddServer(Cluster.Start(LastMember));
+        var sample = await MeasureAsync(
+            missed,
+            limit,
+            stop => UntilAsync(PollAsync, stop),
+            () => Task.FromResult(missed - missing)
+        );
+        // A member cannot know its backlog before its first comparison with another member.
+        var reports = backlogs.SkipWhile(b => b.Reported == 0).DefaultIfEmpty((Reported: 0, Actual: missed));
+        var sorted = reports.OrderBy(b => b.Reported / b.Actual).ToList();
+        (sample[Quantities.ReportedBacklog], sample[Quantities.TrueBacklog]) = sorted[sorted.Count / 2];
+        sample[Quantities.LowestBacklogRatio] = sorted[0].Reported / sorted[0].Actual;
+        sample[Quantities.HighestBacklogRatio] = sorted[^1].Reported / sorted[^1].Actual;
+        if (!sample.IsPartial)
+            await VerifyAsync(Options.Keys + missed, IsDeleted);
+        return sample;
+
+        bool IsDeleted(int key) => deletes && key >= Options.Keys && key % PutsPerDelete == 0;
+
+        async Task<bool> PollAsync()
+        {
+            if (await GetStatusAsync(LastMember) is not { Records: > 0 } member || await GetStatusAsync(0) is not { } master)
+                return false;
+            missing = master.Records - member.Records;
+            // Near the end, the time between the two requests would dominate the ratio.
+            if (missing >= missed / 10)
+                backlogs.Add((member.Behind, missing));
+            return missing <= 0;
+        }
+    }
+
+    public async Task<Sample> AddCellAsync()
+    {
+        await CopyLoadedDataAsync();
+        await StartAsync();
+        for (var node = Members; node < Cluster.Count; node++)
+            AddServer(Cluster.Start(node));
+        await Readiness.WaitAsync("The spares", Servers, PrepareAdditionAsync);
+        await SettleAsync(maxSeconds: 5);
+        var half = Options.Keys / 2;
+        var sample = await MeasureAsync(half, limit, _ => RunCommandAsync(CreateCommand("cell", "add")), CountMovedAsync);
+        if (sample.IsPartial)
+            return sample;
+        var moved = await CountMovedAsync();
+        Require(Math.Abs(moved - half) < half / 10, $"The new cell stores {moved} records instead of about {half}.");
+        await VerifyAsync(Options.Keys);
+        return sample;
+
+        async Task<long> CountMovedAsync() => (await CountRecordsOfCellAsync(1)).Max();
+    }
+
+    public override async Task<Sample> DeletePrefixAsync()
+    {
+        await CopyLoadedDataAsync();
+        await StartAsync();
+        var sample = await MeasureAsync(
+            Options.Keys,
+            limit,
+            _ => RunCommandAsync(CreateCommand("delete-prefix", Prefix)),
+            async () => Options.Keys - await ScanKeysAsync(),
+            countsAtRest: true
+        );
+        if (!sample.IsPartial)
+            await VerifyAsync(Options.Keys, isDeleted: _ => true);
+        return sample;
+    }
+
+    public async Task<Sample> ScrubAsync()
+    {
+        await CopyLoadedDataAsync();
+        await StartAsync(Members, scrubs: true);
+        var (total, scrub, clock) = (GetCpuSeconds(), GetScrubSeconds(), Stopwatch.StartNew());
+        await Task.Delay(2 * Options.Window);
+        return new Sample
+        {
+            [Quantities.Cpu] = 100 * (GetCpuSeconds() - total) / clock.Elapsed.TotalSeconds,
+            [Quantities.ScrubCpu] = 100 * (GetScrubSeconds() - scrub) / clock.Elapsed.TotalSeconds,
+        };
+
+        double GetScrubSeconds() => Servers.Sum(server => server.GetThreadCpuSeconds(ScrubThread));
+    }
+
+    /// <summary>Writes new keys with a TTL of five seconds to an empty cluster, and observes its fullest node.</summary>
+    public async Task<Sample> ExpireAsync()
+    {
+        await StartAsync(Members, scrubs: true);
+        // Multiplying by an odd number permutes the key numbers, so the keys are distinct and arrive in no particular order.
+        var data = new Dataset(Data.Bytes, Prefix)
+        {
+            HasDistinctValues = true,
+            Numbering = i => (i * 1_327_217_885) & int.MaxValue,
+        };
+        var puts = Enumerable
+            .Range(0, int.MaxValue)
+            .Select(key =>
+                (byte[][])
+                    [
+                        [.. "SET"u8],
+                        data.Key(key),
+                        data.Value(key),
+                        [.. "EX"u8],
+                        [.. "5"u8],
+                    ]
+            );
+        var (writer, sample, clock) = (CreateWriter(), new Sample(), Stopwatch.StartNew());
+        var history = new List<(double Seconds, long Written, long Stored, double StoredSeconds, double Disk)>();
+        using var stop = new CancellationTokenSource(Options.TtlDuration);
+        var writing = writer.WriteAsync(puts, stop.Token);
+        while (await Task.WhenAny(writing, Task.Delay(TimeSpan.FromSeconds(1))) != writing)
+        {
+            RecordMemory(sample);
+            var stored = (await CountRecordsOfCellAsync(0)).Max();
+            var (now, written) = (clock.Elapsed.TotalSeconds, writer.Accepted);
+            var storedSeconds = now - history.FindLast(point => point.Written <= written - stored).Seconds;
+            var disk = Enumerable.Range(0, Members).Max(GetDiskBytes) / 1e6;
+            history.Add((now, written, stored, storedSeconds, disk));
+            if (history.Count % 10 == 0)
+                await Console.Error.WriteLineAsync(
+                    $"      {now:f0} s: {written:n0} written, {stored:n0} stored ({storedSeconds:f0} s of writes), {disk:n0} MB"
+                );
+        }
+        if (!writing.IsCanceled)
+            await writing;
+        var third = history.Count / 3;
+        sample[Quantities.PutRate] = writer.Accepted / clock.Elapsed.TotalSeconds;
+        sample[Sample.Failures] = writer.Failed;
+        sample[Quantities.StoredRecords] = history.Max(point => point.Stored);
+        sample[Quantities.StoredSeconds] = history.Max(point => point.StoredSeconds);
+        sample[Quantities.FinalDisk] = history[^third..].Max(point => point.Disk);
+        sample[Quantities.MiddleDisk] = history[third..^third].Max(point => point.Disk);
+        return sample;
+    }
+
+    protected override async Task<Sample> RestoreBackupAsync()
+    {
+        await StartAsync();
+        var restore = CreateCommand("restore", BackupFile);
+        return await MeasureAsync(Options.Keys, limit, _ => RunCommandAsync(restore), () => CountRecordsAsync(0));
+    }
 
     protected override Task StartAsync() => StartAsync(Members);
 
@@ -50,6 +257,70 @@ internal sealed partial class FirecloudBulkStore(string directory, BulkOptions o
         (await ExecuteAsync("DBSIZE")).Number == expected ? expected : await ScanKeysAsync();
 
     protected override async Task<byte[]?> GetAsync(int key) => (await ExecuteAsync("GET", Data.KeyText(key))).Bytes;
+
+    [GeneratedRegex("firecloud.cluster-id = \"[0-9a-f]+\"")]
+    private static partial Regex ClusterIdSetting();
+
+    private async Task StartWithoutLastMemberAsync()
+    {
+        await CopyLoadedDataAsync();
+        await StartAsync(Members - 1);
+    }
+
+    private async Task<Sample> MeasureRecoveryAsync(Action? onStarted)
+    {
+        Directory.Delete(Path.GetDirectoryName(Cluster.GetDataDirectory(LastMember))!, recursive: true);
+        AddServer(Cluster.Start(LastMember));
+        return await MeasureAsync(Options.Keys, limit, UntilReadyAsync, () => CountRecordsAsync(LastMember));
+
+        async Task UntilReadyAsync(CancellationToken stop)
+        {
+            await UntilAsync(async () => await GetStatusAsync(LastMember) is not null, stop);
+            onStarted?.Invoke();
+            await UntilAsync(async () => await GetStatusAsync(LastMember) is { IsReady: true }, stop);
+            var records = await CountRecordsAsync(LastMember);
+            Require(records >= Options.Keys, $"The member votes with {records} of {Options.Keys} records.");
+        }
+    }
+
+    private async Task RunUnderLoadAsync(MeasurementWindow window, int seed, Func<Task> run)
+    {
+        using var loop = new RespLoop();
+        var connections = loop.Connect(Clients, _ports[..1], default, Data);
+        var load = new ClosedLoopGenerator(connections, new Workload { Keys = Options.Keys, Clients = Clients }, window, seed);
+        load.Start();
+        try
+        {
+            await run();
+        }
+        finally
+        {
+            window.Close();
+            await load.StopAsync();
+            foreach (var connection in connections)
+                await connection.DisposeAsync();
+        }
+    }
+
+    // Throws until a cell can be added. If the refusal names a missing setting, this method adds it.
+    private async Task<bool> PrepareAdditionAsync()
+    {
+        await Task.Delay(TimeSpan.FromSeconds(1));
+        var result = await Command.RunAsync(CreateCommand("cell", "add", "--dry-run"));
+        if (ClusterIdSetting().Match(result.ToString()) is { Success: true } setting)
+        {
+            for (var node = 0; node < Members; node++)
+                await File.AppendAllTextAsync(Cluster.ConfigFile(node), setting.Value + '\n');
+        }
+        Require(result.ExitCode == 0, result.ToString());
+        return true;
+    }
+
+    // A compaction may delete a file at any time. Exists caches the length, so that reading it cannot fail.
+    private long GetDiskBytes(int node) =>
+        Directory
+            .EnumerateFiles(Cluster.GetDataDirectory(node), "*", SearchOption.AllDirectories)
+            .Sum(path => new FileInfo(path) is { Exists: true } file ? file.Length : 0);
 
     private static async Task UntilAsync(Func<Task<bool>> condition, CancellationToken stop)
     {
