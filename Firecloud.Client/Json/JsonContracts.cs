@@ -40,20 +40,28 @@ internal static class JsonContracts
         else if (type is { Kind: JsonTypeInfoKind.Object, Type.IsSealed: false, PolymorphismOptions: null })
             type.OnSerializing += value => RejectDerivedMembers(type.Type, value.GetType());
         // Copying each value of an object graph would take quadratic time, and would disturb a shared reference resolver.
-        if (type.Options.ReferenceHandler is null && type.Properties.Any(IsNeverRead) && HasHiddenState(type, type.Type))
+        if (type.Options.ReferenceHandler is not null)
+            return;
+        // A type with its own callback prepares its state itself, and may not expect a second call.
+        if (
+            !type.Type.IsAssignableTo(typeof(IJsonOnSerializing))
+            && type.Properties.Any(IsNeverRead)
+            && HasHiddenState(type, type.Type)
+        )
         {
             JsonPropertyInfo[] readOnly = [.. type.Properties.Where(IsNeverRead)];
-            type.OnSerializing += value => RejectLostScalars(type, readOnly, value);
+            // The check follows the serialization, because copying can change the value, for example by consuming an iterator.
+            type.OnSerialized += value => RejectLostScalars(type, readOnly, value);
         }
     }
 
-    // Returns true if a private field is not named after a property that is read back or ignored.
+    // Returns true if a private field is not named after an event, or after a property that is read back or ignored.
     private static bool HasHiddenState(JsonTypeInfo type, Type? declaring) =>
         declaring is not null
         && (
             declaring
                 .GetFields(Private)
-                .Where(field => IsOmitted(type, field))
+                .Where(field => IsOmitted(type, field) && declaring.GetEvent(field.Name) is null)
                 .Select(field => field.Name.TrimStart('_', '<').Split('>')[0])
                 .Except(type.Properties.Where(p => !IsNeverRead(p)).Select(GetMemberName), StringComparer.OrdinalIgnoreCase)
                 .Any() || HasHiddenState(type, declaring.BaseType)

@@ -134,6 +134,53 @@ public sealed partial class ClientJsonTests(SingleNodeFixture fixture)
         Assert.Equal(3, (await _client.GetJsonAsync<Person>(_key))!.Value.Length);
     }
 
+    [Fact]
+    public async Task PutJson_stores_a_value_that_can_be_serialized_only_once()
+    {
+        var seen = new HashSet<int>();
+        await _client.PutJsonAsync(_key, new Feed { Items = Enumerable.Range(1, 2).Where(seen.Add) });
+        Assert.Equal("""{"items":[1,2],"isSet":true}""", (await _client.GetAsync(_key))!.Text);
+
+        var draft = new Draft();
+        await _client.PutJsonAsync(_key, draft);
+        Assert.Equal(1, draft.Revision);
+    }
+
+    [Fact]
+    public async Task PutJson_does_not_treat_an_event_as_hidden_state()
+    {
+        await _client.PutJsonAsync(_key, new Login { Password = "secret" });
+        Assert.Equal("""{"hasPassword":true}""", (await _client.GetAsync(_key))!.Text);
+    }
+
+    internal class Feed
+    {
+        private bool? _cached;
+
+        public IEnumerable<int>? Items { get; init; }
+
+        public bool IsSet => _cached ??= Items is not null;
+    }
+
+    internal sealed class Draft : Feed, IJsonOnSerializing
+    {
+        public int Revision { get; set; }
+
+        public void OnSerializing() => Revision++;
+    }
+
+    internal sealed class Login
+    {
+        public event EventHandler? Changed;
+
+        [JsonIgnore]
+        public string? Password { get; init; }
+
+        public bool HasPassword => Password is not null;
+
+        public void Notify() => Changed?.Invoke(this, EventArgs.Empty);
+    }
+
     internal sealed class Tally
     {
         private int _sum;
