@@ -23,13 +23,16 @@ internal static class RestoreTarget
     )
     {
         using var file = saved.GetEnumerator();
-        var (restored, hasGap) = (0L, false);
+        var (restored, hasGap, sinceMissing) = (0L, false, 0);
         await foreach (var found in stored.ConfigureAwait(false))
         {
             for (var order = -1; order < 0; restored += hasGap ? 0 : 1)
             {
                 order = file.MoveNext() ? file.Current.Key.AsSpan().SequenceCompareTo(found.Key) : 1;
-                if (order > 0 || (order == 0 && !IsCopy(found, file.Current)))
+                // A restore leaves gaps only among its last writes, so an earlier gap means that a client has deleted a key.
+                if (sinceMissing > 0 || (order < 0 && file.Current.ExpiresAt == 0))
+                    sinceMissing++;
+                if (order > 0 || sinceMissing > BulkWriter.MaxWritesInFlight || (order == 0 && !IsCopy(found, file.Current)))
                 {
                     throw new FirecloudRefusedException(
                         "The cluster already contains keys, so nothing was written. Restore into an empty cluster, or use "

@@ -17,6 +17,9 @@ internal delegate Task<OperationResult[]> BatchSender(IReadOnlyList<(StoreKey Ke
 /// <param name="step">The step that counts the completed writes.</param>
 internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> isRetried, ProgressStep step)
 {
+    /// <summary>The maximum number of consecutive writes from the oldest incomplete one to the latest one sent.</summary>
+    public const int MaxWritesInFlight = MaxBatchesInFlight * MaxBatchCost / WriteOverhead;
+
     private const int MaxBatchesInFlight = 2;
 
     // The cost of a write is its size in bytes plus this overhead. A batch ends with the write that reaches its cost limit.
@@ -35,6 +38,12 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
     // The time for which a batch is retried while none of its writes succeeds.
     private static readonly TimeSpan RetryTimeout = TimeSpan.FromSeconds(60);
 
+    private static readonly OperationResult Unordered = OperationResult.Unknown(
+        "The key occurs more than once, and an earlier write with an unknown outcome could replace its last value."
+    );
+
+    // The keys with an attempt that can still take effect, even if a retry has succeeded.
+    private readonly HashSet<Key> _unknownKeys = [];
     private readonly Queue<(Batch Batch, Task<TimeSpan> Latency)> _inFlight = new();
     private Batch _next = new();
     private double _costLimit = MinBatchCost;
@@ -99,6 +108,11 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
     {
         if (_isStopped || _next.Count == 0)
             return;
+        foreach (var key in _next.Writes.Keys.Where(_unknownKeys.Contains))
+            Failures.Add((new StoreKey(key.Bytes), Unordered));
+        _isStopped = Failures.Count > 0;
+        if (_isStopped)
+            return;
         _inFlight.Enqueue((_next, WriteAsync(_next)));
         _next = new Batch();
     }
@@ -112,6 +126,7 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
             _costLimit = Math.Max(_costLimit / GrowthFactor, MinBatchCost);
         else
             _costLimit = Math.Clamp(batch.Cost * GrowthFactor, _costLimit, MaxBatchCost);
+        _unknownKeys.UnionWith(batch.UnknownKeys);
         Failures.AddRange(batch.Failures);
         _isStopped = Failures.Count > 0;
         step.Add(batch.Count - batch.Failures.Count, batch.Bytes);
@@ -125,6 +140,8 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
         {
             var results = await send(pending).ConfigureAwait(false);
             var failed = Enumerable.Range(0, results.Length).Where(i => results[i].Kind != ResultKind.Done).ToList();
+            foreach (var i in failed.Where(i => results[i].Kind == ResultKind.Unknown))
+                batch.UnknownKeys.Add(new Key(pending[i].Key.Bytes));
             if (failed.Count < results.Length)
                 progressed = Time.GetTimestamp();
             var mayRetry = !_isStopped && Time.GetElapsedTime(progressed) < RetryTimeout;
@@ -143,6 +160,8 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
         public Dictionary<Key, Operation> Writes { get; } = [];
 
         public List<(StoreKey Key, OperationResult Result)> Failures { get; } = [];
+
+        public HashSet<Key> UnknownKeys { get; } = [];
 
         // Includes the writes that a later write of the same key has replaced.
         public int Count { get; private set; }

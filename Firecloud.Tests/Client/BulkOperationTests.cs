@@ -81,6 +81,35 @@ public sealed class BulkOperationTests
         Assert.Equal(4, _step.Records);
     }
 
+    [Theory]
+    [InlineData("b", 0)]
+    [InlineData("a", 1)]
+    public async Task BulkWriter_fails_if_a_key_recurs_after_an_unknown_outcome(string secondKey, int failures)
+    {
+        var (attempts, put) = (0, Operation.Put(new byte[1 << 20]));
+        var writer = new BulkWriter(SendAsync, _ => true, _step);
+        await writer.RunAsync(new[] { (new Key("a"), put), (new Key(secondKey), put) }.ToAsyncEnumerable());
+        Assert.Equal(failures, writer.Failures.Count);
+
+        Task<OperationResult[]> SendAsync(object batch) =>
+            Task.FromResult<OperationResult[]>([attempts++ == 0 ? OperationResult.Unknown("lost") : OperationResult.Applied]);
+    }
+
+    [Fact]
+    public async Task RestoreTarget_refuses_a_gap_that_no_interruption_can_leave()
+    {
+        Assert.Equal(0, await CheckWithoutFirstKeyAsync(BulkWriter.MaxWritesInFlight));
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => CheckWithoutFirstKeyAsync(BulkWriter.MaxWritesInFlight + 1));
+
+        Task<long> CheckWithoutFirstKeyAsync(int count) =>
+            RestoreTarget.CheckAsync(Create(count, 5).Skip(1).ToAsyncEnumerable(), Create(count, 1), 0, _step);
+
+        static IEnumerable<BackupRecord> Create(int count, uint epoch) =>
+            Enumerable
+                .Range(0, count)
+                .Select(i => new BackupRecord([(byte)(i >> 8), (byte)i], [], new(new(epoch, 1, 0, 0), 1), 0));
+    }
+
     [Fact]
     public async Task PrefixDeletion_retries_a_busy_refusal_but_not_an_unknown_outcome()
     {
