@@ -77,6 +77,9 @@ internal sealed class ProposerContext
     /// <summary>Gets the throttle for deletes, which follows the rate at which the slowest member accepts tombstones.</summary>
     public WriteThrottle PurgeThrottle { get; }
 
+    /// <summary>Gets or sets the sum of <see cref="WriteThrottle.CountItems"/> over the values that have expired.</summary>
+    public long ExpiredValueItems { get; set; }
+
     /// <summary>Gets or sets the number of writes whose replies have asked for a delay.</summary>
     public long ThrottledWrites { get; set; }
 

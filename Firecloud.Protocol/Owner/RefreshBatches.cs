@@ -25,7 +25,7 @@ internal sealed class RefreshBatches(Proposer proposer)
     {
         foreach (var key in request.TooOld)
             proposer.Refresh(key, isTombstone: false);
-        var batch = new Batch(request, _context.LastSequence, _context.NowMs);
+        var batch = new Batch(request, _context.LastSequence, _context.NowMs) { StartValueItems = _context.ExpiredValueItems };
         _batches.RemoveAll(other => other.Source == batch.Source); // The replica no longer waits for its previous batch.
         if (!IsRedundant(batch))
         {
@@ -108,11 +108,12 @@ internal sealed class RefreshBatches(Proposer proposer)
         if (batch.Request.Scan is RefreshScan.Tombstones or RefreshScan.Sealed || IsOtherScanBehind(batch))
             return;
         _measured = batch.Source;
+        var items = batch.Written + (int)(_context.ExpiredValueItems - batch.StartValueItems);
         // A batch in which most keys are blocked does not show how fast expiration is.
         if (batch.Request.HasMore && 2 * batch.Written > batch.Request.Expired.Count)
-            _context.ExpirationThrottle.OnProgress(batch.Written, _context.NowMs);
+            _context.ExpirationThrottle.OnProgress(items, _context.NowMs);
         else
-            _context.ExpirationThrottle.OnCaughtUp((_context.NowMs - batch.StartedMs + 1.0) / batch.Written);
+            _context.ExpirationThrottle.OnCaughtUp((_context.NowMs - batch.StartedMs + 1.0) / items);
     }
 
     private sealed class Batch(RefreshRequest request, ulong startSequence, long startedMs)
@@ -122,6 +123,8 @@ internal sealed class RefreshBatches(Proposer proposer)
         public (int From, RefreshScan Scan) Source => (request.From, request.Scan);
 
         public ulong StartSequence => startSequence;
+
+        public long StartValueItems { get; init; }
 
         public long StartedMs => startedMs;
 

@@ -450,6 +450,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public void Accept(KeyState state, Record record, PendingOperation? pendingOperation, Decision decision)
     {
         var delayMs = pendingOperation is { } write ? Throttle(write.Request, state.Latest, record) : 0;
+        if (pendingOperation is null && record.IsTombstone)
+            context.ExpiredValueItems += WriteThrottle.CountItems(state.Latest?.Value);
         state.Latest = record;
         if (record.Modified == record.Version)
             state.KnownSinceMs = context.NowMs;
@@ -468,7 +470,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             : null;
         if (throttle is null || ReservedKeys.Contains(request.Key))
             return 0;
-        var delayMs = throttle.Charge(request.Id.Client, writes: 1, context.NowMs);
+        var delayMs = throttle.Charge(request.Id.Client, 1 + WriteThrottle.CountItems(record.Value), context.NowMs);
         context.ThrottledWrites += delayMs > 0 ? 1 : 0;
         return delayMs;
     }

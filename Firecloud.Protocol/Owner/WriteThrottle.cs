@@ -21,6 +21,9 @@ internal sealed class WriteThrottle(int sampleMs, int releaseMs, double maxMsPer
     // A gateway may be ahead of its share by this time without any delay.
     private const int BurstMs = 50;
 
+    // A value of this size makes the expiration of its key about twice as expensive.
+    private const int BytesPerItem = 4096;
+
     // The time until which each gateway has used up its share.
     private readonly Dictionary<ulong, double> _usedUntilMs = [];
     private int _busyGateways = 1;
@@ -34,6 +37,12 @@ internal sealed class WriteThrottle(int sampleMs, int releaseMs, double maxMsPer
 
     /// <summary>Gets the number of writes by which the writers have outrun the work while it has been behind.</summary>
     public long Excess { get; private set; }
+
+    /// <summary>
+    /// Returns the number of items that a value counts as in addition to its key. Otherwise, the expiration of a few large values
+    /// would impose its low rate on the writers of small ones.
+    /// </summary>
+    public static int CountItems(byte[]? value) => (value?.Length ?? 0) / BytesPerItem;
 
     public bool IsBehind(long nowMs) => nowMs < _behindUntilMs;
 

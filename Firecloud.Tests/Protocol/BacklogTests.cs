@@ -70,6 +70,17 @@ public class BacklogTests
         Assert.Equal((ResultKind.Done, true), (throttled.Result.Kind, throttled.Result.IsThrottled));
     }
 
+    [Theory, InlineData(1, false), InlineData(1 << 20, true)]
+    public void Backlog_of_large_values_throttles_only_the_writers_of_large_values(int valueBytes, bool isThrottled)
+    {
+        var large = Operation.Put(new byte[1 << 20]) with { ExpiresAt = StartMs + 1000 };
+        Write(large, concurrency: 1, untilMs: 900);
+        _cluster.RunUntil(4000);
+        Write(Operation.Put(new byte[valueBytes]) with { ExpiresAt = StartMs + 60_000 }, concurrency: 8, untilMs: 4030);
+        _cluster.RunUntil(4100);
+        Assert.Equal(isThrottled, Throttled > 0);
+    }
+
     [Fact]
     public void Expiration_takes_larger_batches_if_delays_cannot_slow_down_the_writers()
     {
