@@ -28,6 +28,9 @@ internal static class RangePageServer
     // The pages of streams and bulk reads are paced, so they may have this many times the bytes of another page.
     private const int BulkPageFactor = 3;
 
+    // The transport drops a message that exceeds the largest record by more than 2 MiB.
+    private const int MaxPageBytes = 1 << 20;
+
     /// <summary>Reads the first records of an interval.</summary>
     /// <param name="store">The replica's record store.</param>
     /// <param name="configuration">The cluster configuration.</param>
@@ -44,10 +47,9 @@ internal static class RangePageServer
         Rules? rules = null
     )
     {
+        maxBytes = Math.Min(request.Reader == PageReader.Client ? maxBytes : BulkPageFactor * maxBytes, MaxPageBytes);
         if (request.Content == RangePageContent.Records)
-            return ReadRecords(store, configuration, self, request, BulkPageFactor * maxBytes);
-        if (request.Reader == PageReader.BulkClient)
-            maxBytes *= BulkPageFactor;
+            return ReadRecords(store, configuration, self, request, maxBytes);
         var entries = new List<PageEntry>();
         var maxRecords = Math.Clamp(request.MaxRecords, 1, request.InLeafOrder ? MaxLeafOrderEntries : MaxEntries);
         var (keyBytes, valueBytes, hasMore) = (0, 0, false);
@@ -90,7 +92,7 @@ internal static class RangePageServer
             (maxRecords, maxBytes) = (maxRecords + maxRecords / 4, maxBytes + maxBytes / 4);
         var entries = new List<PageEntry>();
         var (skipped, lastSkipped, bytes, hasMore) = (0, default(Key?), 0L, false);
-        foreach (var (key, stored) in store.GetRange(request.Interval, isReverse: false, maxRecords))
+        foreach (var (key, stored) in store.GetRange(request.Interval, request.IsReverse, maxRecords))
         {
             lastSkipped = request.SkippedShards.Contains(key, configuration.Shards) ? key : null;
             if (lastSkipped is null)
@@ -100,7 +102,7 @@ internal static class RangePageServer
             bytes += key.Length + stored.Record.SizeInBytes;
             if (entries.Count + skipped < maxRecords && bytes < maxBytes)
                 continue;
-            hasMore = request.Interval.After(key.Span, isReverse: false) is not null;
+            hasMore = request.Interval.After(key.Span, request.IsReverse) is not null;
             break;
         }
         var hash = ComputeHash(entries);

@@ -92,7 +92,10 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     public void ReportTooOld(IEnumerable<Key> keys)
     {
         foreach (var owned in keys.GroupBy(GetOwner).Where(owned => owned.Key >= 0))
-            send(owned.Key, new RefreshRequest(self, [.. owned], []));
+        {
+            foreach (var part in Batching.Split(owned.ToArray(), MaxKeyBytes, key => key.Length))
+                send(owned.Key, new RefreshRequest(self, part, []));
+        }
     }
 
     // Keys that a scan has passed may now have another owner, or may not be due yet because the clock was set back.

@@ -14,9 +14,10 @@ namespace Firecloud.Protocol.Streaming;
 /// <summary>The size and timing limits of a <see cref="RecordStream"/>.</summary>
 /// <param name="PageRecords">The maximum number of records that a member examines for a lead page.</param>
 /// <param name="RetryMs">The time after which a request is first repeated, in milliseconds.</param>
-internal sealed record StreamLimits(int PageRecords = 800, int RetryMs = 500);
+/// <param name="TurnMs">The time after which the stream may change its direction, in milliseconds.</param>
+internal sealed record StreamLimits(int PageRecords = 800, int RetryMs = 500, int TurnMs = 10_000);
 
-/// <summary>One pass over the records of a quorum, from the first key to the last.</summary>
+/// <summary>One pass over all records of a quorum.</summary>
 /// <param name="configuration">The configuration. Pages of other epochs are ignored.</param>
 /// <param name="self">The index of the local member.</param>
 /// <param name="reader">The component that receives the pages.</param>
@@ -40,7 +41,7 @@ internal sealed class RecordStream(
     // The members together may store more keys than any one of them reports, so the estimate alone must not signal completion.
     private const double MaxEstimatedProgress = 0.99;
 
-    private readonly Queue<Round> _rounds = new(); // The rounds that have their lead page, in key order.
+    private readonly Queue<Round> _rounds = new(); // The rounds that have their lead page, oldest first.
     private RangeRound? _leadRead; // The request for the next lead page.
     private KeyInterval? _unread = KeyInterval.All; // The keys that no lead page covers.
     private MemberSet _members;
@@ -50,6 +51,8 @@ internal sealed class RecordStream(
     private long _examinedRecords;
     private long _totalRecords;
     private long _nowMs;
+    private bool _isReverse;
+    private (long AtMs, KeyTotals Totals)? _lastTurn;
 
     /// <summary>Gets the shards whose records are omitted.</summary>
     public ShardSet SkippedShards { get; init; }
@@ -101,9 +104,12 @@ internal sealed class RecordStream(
         run = null;
         if (!HasRun)
             return false;
-        var (number, lead, round) = _rounds.Dequeue();
+        var (number, unread, lead, round) = _rounds.Dequeue();
         var (records, last) = round.MergeRecords();
-        var interval = round.Request.Interval.Through(last);
+        var isReverse = round.Request.IsReverse;
+        if (isReverse)
+            records.Reverse();
+        var interval = round.Request.Interval.Through(last, isReverse);
         var pages = round.GetCountedPages();
         run = new StreamRun(interval, records)
         {
@@ -114,7 +120,7 @@ internal sealed class RecordStream(
         {
             // A member has many more records than the lead page, so the later rounds would leave a gap.
             _rounds.Clear();
-            (_leadRead, _unread) = (null, KeyInterval.All.After(interval, isReverse: false));
+            (_leadRead, _unread) = (null, unread.After(interval, isReverse));
         }
         // The member with the most records leads, so that the other pages cover its interval. A local page needs no transfer.
         if (pages.MaxBy(p => (p.HasMore, p.Entries.Count + p.SkippedRecords, p.From == self, p.From == _lead)) is { } longest)
@@ -132,11 +138,21 @@ internal sealed class RecordStream(
     private void AddRound(RangePage lead)
     {
         var request = _leadRead!.Request;
-        var interval = request.Interval.Through(lead.End);
+        var interval = request.Interval.Through(lead.End, request.IsReverse);
         var pages = CreateRound(request with { Nonce = ++_nonce, Interval = interval, LeadHash = lead.Hash });
         pages.Add(lead with { HasMore = false, LastSkipped = null });
-        _rounds.Enqueue(new Round(StartedRounds, lead, pages));
-        (_leadRead, _unread) = (null, KeyInterval.All.After(interval, isReverse: false));
+        _rounds.Enqueue(new Round(StartedRounds, request.Interval, lead, pages));
+        (_leadRead, _unread) = (null, request.Interval.After(interval, request.IsReverse));
+        ChooseDirection(lead.Totals);
+    }
+
+    // Clients can append keys faster than a paced stream reads them, so a stream that followed them would never end. Reading from
+    // the other end passes them. That is slower, and therefore done only while the store changes.
+    private void ChooseDirection(KeyTotals totals)
+    {
+        var last = _lastTurn ??= (_nowMs, totals);
+        if (_nowMs - last.AtMs >= limits.TurnMs)
+            (_isReverse, _lastTurn) = (!_isReverse && totals != last.Totals, (_nowMs, totals));
     }
 
     private void SendRequests()
@@ -157,13 +173,20 @@ internal sealed class RecordStream(
         if (_leadRead is null)
         {
             StartedRounds++;
-            var request = new RangePageRequest(self, ++_nonce, interval, false, limits.PageRecords, RangePageContent.Records);
+            var request = new RangePageRequest(
+                self,
+                ++_nonce,
+                interval,
+                _isReverse,
+                limits.PageRecords,
+                RangePageContent.Records
+            );
             _leadRead = CreateRound(request with { Reader = reader, SkippedShards = SkippedShards });
         }
         if (_members.IsEmpty)
         {
             // Only a forced recovery continues without any member. The rest of the pass is then empty.
-            _rounds.Enqueue(new Round(StartedRounds, null, _leadRead));
+            _rounds.Enqueue(new Round(StartedRounds, interval, null, _leadRead));
             (_leadRead, _unread) = (null, null);
             return;
         }
@@ -195,5 +218,6 @@ internal sealed class RecordStream(
         round.Selected |= members;
     }
 
-    private sealed record Round(long Number, RangePage? Lead, RangeRound Pages);
+    // Unread contains the keys that no earlier round covers.
+    private sealed record Round(long Number, KeyInterval Unread, RangePage? Lead, RangeRound Pages);
 }

@@ -3,7 +3,7 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Streaming;
 
 /// <summary>The result of one round of a <see cref="RecordStream"/>.</summary>
-/// <param name="Interval">The keys that the round covers. The intervals of consecutive runs adjoin.</param>
+/// <param name="Interval">The keys that the round covers. Each key belongs to exactly one run of the stream.</param>
 /// <param name="Records">The records in key order, including tombstones and reserved keys.</param>
 internal sealed record StreamRun(KeyInterval Interval, List<StreamedRecord> Records)
 {

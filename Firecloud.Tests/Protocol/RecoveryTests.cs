@@ -124,6 +124,33 @@ public class RecoveryTests
     }
 
     [Fact]
+    public void Pages_fit_into_a_message_with_the_largest_frame_size()
+    {
+        var group = new ReplicaGroup(frameSize: 1 << 20);
+        group.Put([0, 1, 2], Enumerable.Range(0, 10), value: new string('v', 500_000));
+        var recovery = group.StartRecovery();
+        group.RunUntil(() => recovery.IsDone);
+        Assert.Equal(3, group.Pages.Max(page => page.Entries.Count));
+    }
+
+    [Theory]
+    [InlineData(1)]
+    [InlineData(-1)]
+    public void Recovery_ends_although_clients_append_keys_faster_than_it_reads_them(int direction)
+    {
+        _group.Put([0, 1], Enumerable.Range(900_000, KeyCount));
+        int[] existing = [.. Enumerable.Range(0, KeyCount), .. Enumerable.Range(900_000, KeyCount)];
+        var recovery = _group.StartRecovery();
+        for (var step = 0; !recovery.IsDone; step++)
+        {
+            Assert.InRange(step, 0, 1000);
+            _group.Put([0, 1, 2], Enumerable.Range(500_000 + direction * step * 15, 15));
+            _group.RunFor(10);
+        }
+        Assert.All(existing, number => Assert.True(_group.Get(number).Record.Exists));
+    }
+
+    [Fact]
     public void Recovery_reports_its_progress_and_the_remaining_records()
     {
         var recovery = StartAndCopyHalf();

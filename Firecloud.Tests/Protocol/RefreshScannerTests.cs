@@ -64,6 +64,14 @@ public class RefreshScannerTests
     }
 
     [Fact]
+    public void Report_of_long_keys_that_are_too_old_is_split_into_several_messages()
+    {
+        _scanner.Tick();
+        var keys = Enumerable.Repeat(new Key(new string('k', RefreshScanner.MaxKeyBytes / 4)), 5);
+        Assert.Equal([3, 2], _scanner.ReportTooOld(keys).Select(request => request.TooOld.Count));
+    }
+
+    [Fact]
     public void Scanner_reports_only_the_tombstones_that_have_stayed_unchanged_for_a_period()
     {
         Store("k", 2, null);

@@ -20,10 +20,13 @@ internal sealed class ReplicaGroup
     private readonly Replica[] _replicas = new Replica[4];
     private long _nowMs;
 
-    public ReplicaGroup(int shards = 1, int pageRecords = 20)
+    public ReplicaGroup(int shards = 1, int pageRecords = 20, int frameSize = 16 << 10)
     {
         _configuration = Make.Configuration(shards: shards);
-        _limits = new(16 << 10, new AntiEntropyLimits(1000, 60, 16 << 10)) { Stream = new StreamLimits(pageRecords) };
+        _limits = new(frameSize, new AntiEntropyLimits(1000, 60, 16 << 10))
+        {
+            Stream = new StreamLimits(pageRecords, TurnMs: 100),
+        };
         Stores = [.. _replicas.Select(_ => new MemoryRecordStore(shards, 4) { Identity = new(1) { ClusterId = 1 } })];
         for (var member = 0; member < Stores.Length; member++)
             Restart(member);

@@ -33,6 +33,13 @@ internal sealed class ScannerHarness
         return _sent;
     }
 
+    public List<RefreshRequest> ReportTooOld(IEnumerable<Key> keys)
+    {
+        _sent = [];
+        _scanner.ReportTooOld(keys);
+        return _sent;
+    }
+
     /// <summary>Returns all requests until the scans rest, if the owner can change none of the keys.</summary>
     public List<RefreshRequest> TickAndRespond(int afterMs = RefreshScanner.RestMs)
     {

@@ -52,8 +52,11 @@ internal sealed record KeyInterval(byte[] Start, byte[]? End)
         : other.End is null ? null
         : Intersect(new(other.End, null));
 
-    /// <summary>Returns the part of this interval up to and including one of its keys, or all of it for null.</summary>
-    public KeyInterval Through(Key? last) => last is { } key ? new(Start, [.. key.Span, 0]) : this;
+    /// <summary>Returns the part of this interval that a read has covered with one of its keys, or all of it for null.</summary>
+    public KeyInterval Through(Key? last, bool isReverse) =>
+        last is not { } key ? this
+        : isReverse ? new(key.Bytes, End)
+        : new(Start, [.. key.Span, 0]);
 
     /// <summary>Returns true if both intervals have the same bounds.</summary>
     public bool Equals(KeyInterval? other) =>

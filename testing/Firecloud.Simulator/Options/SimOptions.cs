@@ -206,7 +206,7 @@ internal sealed record SimOptions
     public int LargeValueThreshold { get; init; } = 4096;
 
     /// <summary>Gets the limits of all streams.</summary>
-    public StreamLimits Stream { get; init; } = new(RetryMs: 100);
+    public StreamLimits Stream { get; init; } = new(RetryMs: 100, TurnMs: 5);
 
     /// <inheritdoc cref="AntiEntropyLimits.MinRecordsForPass"/>
     public int MinRecordsForRepairPass { get; init; } = 64;
