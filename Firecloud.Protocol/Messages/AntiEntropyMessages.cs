@@ -79,7 +79,7 @@ internal sealed record RefreshRequest(int From, IReadOnlyList<Key> TooOld, IRead
     public IReadOnlyList<Key> Expired { get; init; } = [];
 
     /// <summary>Gets the scan that waits for a <see cref="RefreshResponse"/>.</summary>
-    public RefreshScan Scan { get; init; } = RefreshScan.None;
+    public RefreshScan Scan { get; init; } = RefreshScan.TooOld;
 
     /// <summary>Gets the ID of the batch, which the response echoes.</summary>
     public ulong Id { get; init; }
@@ -91,8 +91,8 @@ internal sealed record RefreshRequest(int From, IReadOnlyList<Key> TooOld, IRead
 /// <summary>The scans with which a replica finds work for the shard owners.</summary>
 internal enum RefreshScan : byte
 {
-    /// <summary>The request belongs to no scan and needs no response.</summary>
-    None = 1,
+    /// <summary>Reports the keys whose records anti-entropy could not copy.</summary>
+    TooOld = 1,
 
     /// <summary>Reports each due key of the local owner's shards once.</summary>
     NewlyDue = 2,

@@ -177,6 +177,7 @@ internal sealed record RangePage(
 )
 {
     /// <summary>Gets the totals of the responder's store at the same moment.</summary>
+    /// <remarks>For a stream, the number of keys includes tombstones and reserved keys, because it reads them too.</remarks>
     public KeyTotals Totals { get; init; }
 
     /// <summary>Gets the hash of the entries if they are whole records, otherwise null.</summary>

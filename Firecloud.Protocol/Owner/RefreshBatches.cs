@@ -23,10 +23,10 @@ internal sealed class RefreshBatches(Proposer proposer)
 
     public void Start(RefreshRequest request)
     {
-        foreach (var key in request.TooOld)
-            proposer.Refresh(key, isTombstone: false);
         var batch = new Batch(request, _context.LastSequence, _context.NowMs) { StartValueItems = _context.ExpiredValueItems };
         _batches.RemoveAll(other => other.Source == batch.Source); // The replica no longer waits for its previous batch.
+        foreach (var key in request.TooOld)
+            Track(proposer.Refresh(key, isTombstone: false));
         if (!IsRedundant(batch))
         {
             foreach (var key in request.Tombstones)
@@ -34,8 +34,6 @@ internal sealed class RefreshBatches(Proposer proposer)
             foreach (var key in request.Expired)
                 Track(proposer.Expire(key));
         }
-        if (request.Scan == RefreshScan.None)
-            return;
         // Expiration writes tombstones like a client, so it must not outrun the slowest member either.
         if (request.Expired.Count > 0 && batch.Pending.Count > 0)
             batch.DelayMs = _context.PurgeThrottle.Charge(gateway: 0, batch.Pending.Count, _context.NowMs);
@@ -105,7 +103,7 @@ internal sealed class RefreshBatches(Proposer proposer)
     // Leftover tombstones result from a failure and not from the current writers, so they throttle nothing.
     private void Measure(Batch batch)
     {
-        if (batch.Request.Scan is RefreshScan.Tombstones or RefreshScan.Sealed || IsOtherScanBehind(batch))
+        if (batch.Request.Scan is not (RefreshScan.NewlyDue or RefreshScan.StillDue) || IsOtherScanBehind(batch))
             return;
         _measured = batch.Source;
         var items = batch.Written + (int)(_context.ExpiredValueItems - batch.StartValueItems);

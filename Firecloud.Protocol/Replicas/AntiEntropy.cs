@@ -51,6 +51,10 @@ internal sealed class AntiEntropy(
     private const int BytesPerVersion = 48; // The estimated size of one version entry, excluding the key.
     private const long TimeoutMs = 1000;
 
+    // A hash tag can put many keys into each leaf. The pause after a comparison is repeated for each multiple of this many
+    // versions, so that comparisons take no larger share of the replicas' time than with small leaves.
+    private const int VersionsPerPause = 1000;
+
     // A repair pass is cheaper than comparisons if one in this many records is missing, or if as many records are missing as
     // the second number states. Both costs grow with the size of the store, because the number of leaves is fixed.
     private const int RecordsPerMissingRecord = 64;
@@ -77,6 +81,7 @@ internal sealed class AntiEntropy(
     private (VersionsResponse Sample, long DueMs)? _recheck;
     private (long StartedMs, long CopiedRecords) _passStart;
     private long _nextPassMs;
+    private int _pauseFactor = 1;
 
     /// <summary>Gets the limits of the stream of a repair pass.</summary>
     public StreamLimits StreamLimits { get; init; } = new();
@@ -103,9 +108,9 @@ internal sealed class AntiEntropy(
 
     /// <summary>
     /// Gets the keys that were not copied because the remote record may predate a deletion whose tombstone was purged here. The
-    /// caller reports these keys to their shard owners and clears the list.
+    /// <see cref="RefreshScanner"/> takes them and reports them to their shard owners. An unknown size is 0.
     /// </summary>
-    public List<Key> TooOldKeys { get; } = [];
+    public Queue<(Key Key, long ValueBytes)> TooOldKeys { get; } = [];
 
     /// <summary>
     /// Gets the number of shards that differed in the last comparison with each member. An entry is 0 before the first
@@ -173,7 +178,10 @@ internal sealed class AntiEntropy(
             if (isDecided || CanStoreUnaccepted(local, record.Version, key))
                 Store(key, local, new StoredRecord(record, IsUnaccepted: !isDecided));
             else if (!record.IsTombstone)
-                TooOldKeys.Add(key);
+            {
+                TooOldKeys.Enqueue((key, record.SizeInBytes));
+                DecrementMissingRecords();
+            }
         }
         if (!Pass.IsDone)
             return;
@@ -316,6 +324,7 @@ internal sealed class AntiEntropy(
 
     private void Compare(VersionsResponse sample, bool isRecheck)
     {
+        _pauseFactor = Math.Max(1, sample.Versions.Count / VersionsPerPause);
         var (keysToFetch, tooOld) = (new List<Key>(), new List<Key>());
         foreach (var remote in sample.Versions)
         {
@@ -350,7 +359,8 @@ internal sealed class AntiEntropy(
             FinishComparison(limits.PauseMs);
             return;
         }
-        TooOldKeys.AddRange(tooOld);
+        if (TooOldKeys.Count == 0) // The same keys may still be waiting.
+            tooOld.ForEach(key => TooOldKeys.Enqueue((key, 0)));
         if (keysToFetch.Count > 0)
             Outbox.Add((_currentPeer, new RecordsRequest(self, _nonce, keysToFetch)));
         else
@@ -387,9 +397,14 @@ internal sealed class AntiEntropy(
         if (record.Version == local.Version)
             return;
         CopiedRecords++;
+        DecrementMissingRecords();
+        OnCopied?.Invoke(key, record, local);
+    }
+
+    private void DecrementMissingRecords()
+    {
         foreach (ref var missing in _missingRecords.AsSpan())
             missing = Math.Max(0, missing - 1);
-        OnCopied?.Invoke(key, record, local);
     }
 
     // The replicas erase a shard that has moved away at different times, so they must not copy its records from each other.
@@ -417,7 +432,7 @@ internal sealed class AntiEntropy(
         if (pauseMs == limits.BusyPauseMs)
             _previousPeer = (_currentPeer + configuration.Members.Count - 1) % configuration.Members.Count;
         (_currentPeer, _recheck) = (-1, null);
-        _nextComparisonMs = _nowMs + pauseMs;
+        (_nextComparisonMs, _pauseFactor) = (_nowMs + (long)_pauseFactor * pauseMs, 1);
     }
 
     private int SelectNextPeer()

@@ -42,6 +42,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         new(RefreshScan.StillDue),
         new(RefreshScan.Sealed),
         new(RefreshScan.Tombstones),
+        new(RefreshScan.TooOld),
     ];
     private Configuration _configuration = null!;
     private MemberSet _usable;
@@ -50,6 +51,9 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
     private ulong _lastId;
     private long _nowMs;
     private long _wallMs;
+
+    /// <summary>Gets or sets the queue <see cref="AntiEntropy.TooOldKeys"/> of the current epoch.</summary>
+    public Queue<(Key Key, long ValueBytes)> TooOldKeys { get; set; } = [];
 
     /// <summary>Returns the time for which the oldest due record has waited beyond the grace period.</summary>
     public static long GetLagMs(IRecordStore store, long wallMs) =>
@@ -67,6 +71,8 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         (_nowMs, _wallMs) = (nowMs, wallMs);
         foreach (var scan in _scans)
         {
+            if (scan.Kind == RefreshScan.TooOld && TooOldKeys.Count == 0)
+                continue;
             if (nowMs >= scan.NextMs && configuration.Votes.IsQuorum(usable))
                 SendBatch(scan);
         }
@@ -88,16 +94,6 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
             Rest(scan);
     }
 
-    /// <summary>Asks the owners to rewrite the keys whose records anti-entropy could not copy.</summary>
-    public void ReportTooOld(IEnumerable<Key> keys)
-    {
-        foreach (var owned in keys.GroupBy(GetOwner).Where(owned => owned.Key >= 0))
-        {
-            foreach (var part in Batching.Split(owned.ToArray(), MaxKeyBytes, key => key.Length))
-                send(owned.Key, new RefreshRequest(self, part, []));
-        }
-    }
-
     // Keys that a scan has passed may now have another owner, or may not be due yet because the clock was set back.
     private void Restart(Configuration configuration, MemberSet usable)
     {
@@ -114,7 +110,7 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
 
     private void SendBatch(Scan scan)
     {
-        var (keys, isPurge) = (ReadBatch(scan), scan.Kind == RefreshScan.Tombstones);
+        var keys = scan.Kind == RefreshScan.TooOld ? TakeTooOld(scan) : ReadBatch(scan);
         (scan.Id, scan.Awaited, scan.MayContinue) = (++_lastId, MemberSet.Empty, false);
         scan.NextMs = _nowMs + ResponseTimeoutMs;
         foreach (var owned in keys.GroupBy(GetOwner))
@@ -127,14 +123,19 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         void Send(int owner, Key[] owned)
         {
             scan.Awaited = scan.Awaited.With(owner);
-            var request = isPurge ? new RefreshRequest(self, [], owned) : new RefreshRequest(self, [], []) { Expired = owned };
+            RefreshRequest request = scan.Kind switch
+            {
+                RefreshScan.TooOld => new(self, owned, []),
+                RefreshScan.Tombstones => new(self, [], owned),
+                _ => new(self, [], []) { Expired = owned },
+            };
             send(owner, request with { Scan = scan.Kind, Id = scan.Id, HasMore = scan.HasMore });
         }
     }
 
     private void Rest(Scan scan)
     {
-        scan.NextMs = _nowMs + RestMs;
+        scan.NextMs = scan is { Kind: RefreshScan.TooOld, MayContinue: true } ? _nowMs : _nowMs + RestMs;
         if (scan.HasMore || scan.Kind is RefreshScan.NewlyDue or RefreshScan.Sealed)
             return;
         scan.Position = null;
@@ -144,16 +145,29 @@ internal sealed class RefreshScanner(IRecordStore store, int self, ReplicaLimits
         scan.NextMs = _nowMs + limits.TombstonePurgeDelayMs + GraceMs;
     }
 
+    private bool IsFull(Scan scan, int keys, long keyBytes, long valueBytes) =>
+        keys >= scan.BatchFactor * limits.KeysPerRefresh
+        || keyBytes >= scan.BatchFactor * MaxKeyBytes
+        || valueBytes >= scan.BatchFactor * MaxValueBytes;
+
+    private List<Key> TakeTooOld(Scan scan)
+    {
+        var (keys, keyBytes, valueBytes) = (new List<Key>(), 0L, 0L);
+        while (!IsFull(scan, keys.Count, keyBytes, valueBytes) && TooOldKeys.TryDequeue(out var next))
+        {
+            keys.Add(next.Key);
+            (keyBytes, valueBytes) = (keyBytes + next.Key.Length, valueBytes + next.ValueBytes);
+        }
+        scan.HasMore = TooOldKeys.Count > 0;
+        return keys;
+    }
+
     private List<Key> ReadBatch(Scan scan)
     {
-        var (keys, keyBytes, valueBytes, skipped, factor) = (new List<Key>(), 0L, 0L, 0, scan.BatchFactor);
+        var (keys, keyBytes, valueBytes, skipped) = (new List<Key>(), 0L, 0L, 0);
         foreach (var (at, key, isReported) in scan.Kind == RefreshScan.Tombstones ? ReadTombstones(scan) : ReadDue(scan))
         {
-            scan.HasMore =
-                keys.Count >= factor * limits.KeysPerRefresh
-                || keyBytes >= factor * MaxKeyBytes
-                || valueBytes >= factor * MaxValueBytes
-                || skipped >= MaxSkippedRows;
+            scan.HasMore = IsFull(scan, keys.Count, keyBytes, valueBytes) || skipped >= MaxSkippedRows;
             if (scan.HasMore)
                 return keys;
             scan.Position = (at, key);

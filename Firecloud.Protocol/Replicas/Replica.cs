@@ -317,8 +317,6 @@ internal sealed class Replica
         {
             _antiEntropy.OnTick(nowMs);
             _refreshScanner.OnTick(_configuration, _view.Usable, nowMs, wallMs);
-            _refreshScanner.ReportTooOld(_antiEntropy.TooOldKeys);
-            _antiEntropy.TooOldKeys.Clear();
         }
         CollectOutput();
     }
@@ -399,6 +397,7 @@ internal sealed class Replica
             OnCopied = _changeLog.Add,
             StreamLimits = _limits.Stream,
         };
+        _refreshScanner.TooOldKeys = _antiEntropy.TooOldKeys;
         _acceptor = new Acceptor(_store, _self, configuration.Epoch)
         {
             Rules = _rules,

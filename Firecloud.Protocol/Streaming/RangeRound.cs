@@ -54,6 +54,18 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
 
     public RangePage[] GetCountedPages() => [.. Counted.Select(member => _pages[member]!)];
 
+    /// <summary>Returns the counted members whose pages share one list of entries.</summary>
+    public MemberSet GetSendersOf(IReadOnlyList<PageEntry>? entries)
+    {
+        var senders = MemberSet.Empty;
+        foreach (var member in Counted)
+        {
+            if (_pages[member]!.Entries == entries && !_pages[member]!.HasMore)
+                senders = senders.With(member);
+        }
+        return senders;
+    }
+
     /// <summary>Merges the pages, and omits the keys that are known to be deleted. The pages must form a quorum.</summary>
     /// <returns>The keys in read order, and the last key that all pages cover, or null if no page is incomplete.</returns>
     public (List<MergedKey> Keys, Key? Last) Merge() =>

@@ -38,6 +38,9 @@ internal sealed class RecordStream(
 
     private const int MaxRetryFactor = 8;
 
+    // A lead page is slow if it takes longer than this fraction of the retry time.
+    private const double SlowLeadFraction = 0.1;
+
     // The members together may store more keys than any one of them reports, so the estimate alone must not signal completion.
     private const double MaxEstimatedProgress = 0.99;
 
@@ -47,6 +50,7 @@ internal sealed class RecordStream(
     private MemberSet _members;
     private MemberSet _late; // The members that have sent no page since a request to them timed out.
     private int? _lead; // The member that is asked for the lead pages, or null for the local member.
+    private int? _slowLead; // The member that was most recently slow to send a lead page.
     private ulong _nonce = (ulong)random.NextInt64();
     private long _examinedRecords;
     private long _totalRecords;
@@ -66,9 +70,11 @@ internal sealed class RecordStream(
     public long StartedRounds { get; private set; }
 
     /// <summary>Gets a value indicating whether <see cref="TryTake"/> will return a run.</summary>
-    /// <remarks>A round waits for all members that respond in time, because more pages decide more records.</remarks>
+    /// <remarks>A round waits for all members that respond in time if their pages could decide more records.</remarks>
     public bool HasRun =>
-        _rounds.TryPeek(out var round) && (_members - _late - round.Pages.Responded).IsEmpty && IsSufficient(round.Pages.Counted);
+        _rounds.TryPeek(out var round)
+        && IsSufficient(round.Pages.Counted)
+        && (GetAwaitedMembers(round) - _late - round.Pages.Responded).IsEmpty;
 
     /// <summary>Gets a value indicating whether the last run has been taken.</summary>
     public bool IsDone => _unread is null && _rounds.Count == 0;
@@ -123,7 +129,10 @@ internal sealed class RecordStream(
             (_leadRead, _unread) = (null, unread.After(interval, isReverse));
         }
         // The member with the most records leads, so that the other pages cover its interval. A local page needs no transfer.
-        if (pages.MaxBy(p => (p.HasMore, p.Entries.Count + p.SkippedRecords, p.From == self, p.From == _lead)) is { } longest)
+        var longest = pages.MaxBy(p =>
+            (p.HasMore, p.Entries.Count + p.SkippedRecords, p.From == self, p.From != _slowLead, p.From == _lead)
+        );
+        if (longest is not null)
         {
             _lead = longest.From;
             _examinedRecords += longest.Entries.Count + longest.SkippedRecords;
@@ -135,9 +144,17 @@ internal sealed class RecordStream(
         return true;
     }
 
+    // The local page is always awaited, because it shows whether the local member can lead.
+    private MemberSet GetAwaitedMembers(Round round) =>
+        configuration.Votes.IsQuorum(round.Pages.GetSendersOf(round.Lead?.Entries))
+            ? _members & MemberSet.Empty.With(self)
+            : _members;
+
     private void AddRound(RangePage lead)
     {
         var request = _leadRead!.Request;
+        if (_nowMs - _leadRead.StartedMs > SlowLeadFraction * limits.RetryMs)
+            _slowLead = lead.From;
         var interval = request.Interval.Through(lead.End, request.IsReverse);
         var pages = CreateRound(request with { Nonce = ++_nonce, Interval = interval, LeadHash = lead.Hash });
         pages.Add(lead with { HasMore = false, LastSkipped = null });

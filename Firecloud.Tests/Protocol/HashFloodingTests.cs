@@ -81,6 +81,23 @@ public sealed class HashFloodingTests
         Assert.InRange(distinctHashes, 250, 256);
     }
 
+    [Fact]
+    public void AntiEntropy_pauses_longer_after_comparing_a_large_leaf()
+    {
+        var (store, limits) = (CreateFilledStore(3000), new AntiEntropyLimits(100, 10, 48 << 10));
+        var antiEntropy = new AntiEntropy(Make.Configuration(), 0, store, limits, new Random(1));
+        antiEntropy.SetReachable([0, 1]);
+        antiEntropy.OnTick(0);
+        var nonce = ((TreeRequest)antiEntropy.Outbox[0].Message).Nonce;
+        var versions = antiEntropy.OnRequest(new VersionsRequest(1, nonce, [(0, CollidingKey(0).Leaf)]));
+        antiEntropy.OnResponse(versions with { From = 1 });
+
+        antiEntropy.OnTick(299);
+        Assert.Single(antiEntropy.Outbox);
+        antiEntropy.OnTick(300);
+        Assert.Equal(2, antiEntropy.Outbox.Count);
+    }
+
     // Regression test: the keys of one Merkle tree leaf made a response exceed the maximum frame size. As a result, none of the
     // leaves in that response was ever repaired.
     [Fact]

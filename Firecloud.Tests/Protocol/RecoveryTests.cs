@@ -34,6 +34,30 @@ public class RecoveryTests
         _group.AssertConverged();
     }
 
+    [Theory]
+    [InlineData(1)]
+    [InlineData(2)]
+    public void Slow_member_does_not_set_the_pace_if_the_others_agree(int member)
+    {
+        _group.Put([0, 1, 2], Enumerable.Range(KeyCount, 700));
+        var delayed = new Queue<RangePage>();
+        _group.PageFilter = page =>
+        {
+            if (page.From == member)
+                delayed.Enqueue(page);
+            return page.From != member;
+        };
+        var recovery = _group.StartRecovery();
+        for (var i = 0; i < 8; i++)
+        {
+            _group.RunFor(300);
+            while (delayed.TryDequeue(out var page))
+                _group.Observed.TryHandle(page);
+        }
+        Assert.True(recovery.IsDone);
+        _group.AssertConverged();
+    }
+
     [Fact]
     public void Recovery_continues_when_the_senders_restart()
     {
@@ -153,6 +177,7 @@ public class RecoveryTests
     [Fact]
     public void Recovery_reports_its_progress_and_the_remaining_records()
     {
+        _group.Put([0, 1, 2], Enumerable.Range(0, KeyCount / 2), sequence: 2, value: null);
         var recovery = StartAndCopyHalf();
         Assert.InRange(recovery.Stream.Progress, 0.5, 0.7);
         Assert.Equal(KeyCount - recovery.RecordsCopied, recovery.Stream.RemainingRecords);

@@ -64,14 +64,6 @@ public class RefreshScannerTests
     }
 
     [Fact]
-    public void Report_of_long_keys_that_are_too_old_is_split_into_several_messages()
-    {
-        _scanner.Tick();
-        var keys = Enumerable.Repeat(new Key(new string('k', RefreshScanner.MaxKeyBytes / 4)), 5);
-        Assert.Equal([3, 2], _scanner.ReportTooOld(keys).Select(request => request.TooOld.Count));
-    }
-
-    [Fact]
     public void Scanner_reports_only_the_tombstones_that_have_stayed_unchanged_for_a_period()
     {
         Store("k", 2, null);
@@ -88,6 +80,17 @@ public class RefreshScannerTests
         Store("k", 100, null);
         _scanner.Tick();
         Assert.Equal(expectedBatches, _scanner.Respond(Assert.Single(_scanner.Tick(1000)), hasWritten).Count);
+    }
+
+    [Theory, InlineData(RefreshScanner.MaxKeyBytes / 4, 1), InlineData(1, RefreshScanner.MaxValueBytes / 4)]
+    public void Keys_that_are_too_old_are_reported_in_one_limited_batch_at_a_time(int keyBytes, int valueBytes)
+    {
+        for (var i = 0; i < 6; i++)
+            _scanner.TooOldKeys.Enqueue((new Key(new string('k', keyBytes)), valueBytes));
+        var first = Assert.Single(_scanner.Tick());
+        Assert.Empty(_scanner.Tick());
+        var second = Assert.Single(_scanner.Respond(first, hasWritten: true));
+        Assert.Equal((4, 2), (first.TooOld.Count, second.TooOld.Count));
     }
 
     private void Store(string prefix, int count, byte[]? value, long expiresAt = 0)

@@ -62,6 +62,18 @@ public class RepairPassTests
     }
 
     [Fact]
+    public void Pass_waits_for_the_owner_to_rewrite_the_keys_that_are_too_old()
+    {
+        _group.Put([1, 2], Enumerable.Range(-2000, 2000));
+        _group.Unresponsive = [0];
+        for (var shard = 0; shard < Shards; shard++)
+            _group.Stores[3].RaisePurgeWatermark(shard, Make.Version(1, 3));
+        _group.RunFor(5000);
+        Assert.NotNull(AntiEntropy.Pass);
+        Assert.InRange(AntiEntropy.TooOldKeys.Count, 100, 200);
+    }
+
+    [Fact]
     public void Small_difference_is_repaired_without_a_pass()
     {
         _group.Put([0, 1, 2], Enumerable.Range(0, 20), sequence: 2);

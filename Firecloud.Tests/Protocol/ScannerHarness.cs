@@ -17,6 +17,8 @@ internal sealed class ScannerHarness
     public ScannerHarness(IRecordStore store, Configuration configuration) =>
         (_scanner, _configuration) = (new RefreshScanner(store, 0, Limits, (_, request) => _sent.Add(request)), configuration);
 
+    public Queue<(Key Key, long ValueBytes)> TooOldKeys => _scanner.TooOldKeys;
+
     public long WallMs { get; set; }
 
     public List<RefreshRequest> Tick(int afterMs = RefreshScanner.RestMs)
@@ -30,13 +32,6 @@ internal sealed class ScannerHarness
     {
         _sent = [];
         _scanner.OnResponse(new RefreshResponse(0, request.Id, hasWritten, batchFactor));
-        return _sent;
-    }
-
-    public List<RefreshRequest> ReportTooOld(IEnumerable<Key> keys)
-    {
-        _sent = [];
-        _scanner.ReportTooOld(keys);
         return _sent;
     }
 
