@@ -135,11 +135,14 @@ public static class FirecloudBackup
     /// <param name="file">The path of the backup file. The file is verified before anything is written.</param>
     /// <param name="force">
     /// True to allow restoring into a cluster that already contains keys. Keys that are in the backup are overwritten, and all
-    /// other keys are kept. Resuming an interrupted restore does not require this, unless clients have written keys since.
+    /// other keys are kept.
     /// </param>
     /// <param name="ignoreVersions">
     /// True to skip raising the configuration epoch. New versions and fencing tokens may then be lower than those of the source
     /// cluster.
+    /// </param>
+    /// <param name="resume">
+    /// True to complete an interrupted restore. The cluster may then contain unchanged copies of the backup's keys.
     /// </param>
     /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
     /// <param name="cancellationToken">A token that cancels the restore. Some keys may already have been written.</param>
@@ -154,9 +157,10 @@ public static class FirecloudBackup
         string file,
         bool force = false,
         bool ignoreVersions = false,
+        bool resume = false,
         IProgress<BulkProgress>? progress = null,
         CancellationToken cancellationToken = default
-    ) => RestoreAllAsync(client, file, force, ignoreVersions, allowsPartial: false, progress, cancellationToken);
+    ) => RestoreAllAsync(client, file, force, ignoreVersions, resume, allowsPartial: false, progress, cancellationToken);
 
     /// <summary>Restores a backup like <see cref="RestoreAsync"/>, and optionally accepts a partial one.</summary>
     internal static async Task<BackupSummary> RestoreAllAsync(
@@ -164,6 +168,7 @@ public static class FirecloudBackup
         string file,
         bool force,
         bool ignoreVersions,
+        bool resume,
         bool allowsPartial,
         IProgress<BulkProgress>? progress,
         CancellationToken cancellationToken
@@ -187,7 +192,7 @@ public static class FirecloudBackup
             restored = await RestoreTarget
                 .CheckAsync(
                     scan.ReadAsync(withValues: true, cancellationToken),
-                    reader.ReadRecords(),
+                    resume ? reader.ReadRecords() : [],
                     ignoreVersions ? 0 : (long)savedEpoch + Epochs.RestoreJump,
                     new ProgressStep("compare", progress) { GetFraction = () => scan.Fraction }
                 )

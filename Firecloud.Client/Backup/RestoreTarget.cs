@@ -36,7 +36,8 @@ internal static class RestoreTarget
                 {
                     throw new FirecloudRefusedException(
                         "The cluster already contains keys, so nothing was written. Restore into an empty cluster, or use "
-                            + "--force to overwrite existing keys."
+                            + "--force to overwrite existing keys. --resume completes an interrupted restore if clients have "
+                            + "not changed any key since."
                     );
                 }
                 hasGap |= file.Current.ExpiresAt == 0 && (order < 0 || found.Version.Ballot.Epoch < minEpoch);

@@ -53,15 +53,23 @@ internal static class PrefixDeletion
         CancellationToken stop
     )
     {
+        var deleted = 0L;
         var (remaining, refusal) = ((KeyInterval?)interval, default(OperationResult?));
         // An unknown outcome is not retried. The first delete could otherwise remove a key that the caller writes after success.
-        var writer = new BulkWriter(send, result => result is { Kind: ResultKind.Refused, Reason: RefusalCode.Busy }, step);
+        var writer = new BulkWriter(SendAsync, result => result is { Kind: ResultKind.Refused, Reason: RefusalCode.Busy }, step);
         await writer.RunAsync(ListAsync()).ConfigureAwait(false);
         OperationResult[] failures = [.. writer.Failures.Select(failure => failure.Result)];
-        return new(step.Records, failures.Length > 0 ? interval : remaining, RangeDeletion.SelectFailure(failures) ?? refusal)
+        return new(deleted, failures.Length > 0 ? interval : remaining, RangeDeletion.SelectFailure(failures) ?? refusal)
         {
             Unknown = failures.Count(failure => failure.Kind == ResultKind.Unknown),
         };
+
+        async Task<OperationResult[]> SendAsync(IReadOnlyList<(StoreKey Key, Operation Operation)> deletes)
+        {
+            var results = await send(deletes).ConfigureAwait(false);
+            Interlocked.Add(ref deleted, results.Count(r => r is { Kind: ResultKind.Done, Outcome: Outcome.Applied }));
+            return results;
+        }
 
         async IAsyncEnumerable<(Key, Operation)> ListAsync()
         {

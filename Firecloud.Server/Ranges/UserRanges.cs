@@ -2,6 +2,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Client.Bulk;
+using Firecloud.Client.Keys;
 using Firecloud.Client.Ranges;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
@@ -190,11 +191,15 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         return node.ReadRangeAsync(request, user, cancellationToken, Flow);
     }
 
+    // The deletes are not blind, so that concurrent commands do not both count a key.
     private Task<OperationResult[]> DeleteKeysAsync(IReadOnlyList<(StoreKey Key, Operation Operation)> writes)
     {
         cancellationToken.ThrowIfCancellationRequested();
         var deletes = writes
-            .Select(w => new PendingCall(new Key(w.Key.Bytes), w.Operation, node.Settings.RequestTimeoutMs) { Flow = Flow })
+            .Select(w => new PendingCall(new Key(w.Key.Bytes), ClientOperations.Delete, node.Settings.RequestTimeoutMs)
+            {
+                Flow = Flow,
+            })
             .ToArray();
         node.Submit(deletes);
         return Task.WhenAll(deletes.Select(delete => delete.Task)).WaitAsync(cancellationToken);

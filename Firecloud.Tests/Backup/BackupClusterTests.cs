@@ -312,9 +312,10 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         var first = await client.GetAsync("k000");
 
         await client.PutAsync("k005", "changed");
-        await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudBackup.RestoreAsync(client, file));
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudBackup.RestoreAsync(client, file, resume: true));
         await client.DeleteAsync("k005");
-        await FirecloudBackup.RestoreAsync(client, file);
+        await Assert.ThrowsAsync<FirecloudRefusedException>(() => FirecloudBackup.RestoreAsync(client, file));
+        await FirecloudBackup.RestoreAsync(client, file, resume: true);
         Assert.Equal(500, await client.CountAsync(KeyRange.All));
         Assert.Equal(first!.Version, (await client.GetAsync("k000"))!.Version);
     }

@@ -129,6 +129,21 @@ public sealed class BulkOperationTests
         Assert.Equal(new RangeDeletion(1, KeyInterval.All, unknown) { Unknown = 1 }, deletion);
     }
 
+    [Fact]
+    public async Task PrefixDeletion_does_not_count_a_key_that_another_client_has_deleted()
+    {
+        OperationResult[] results = [OperationResult.Applied, OperationResult.Applied with { Outcome = Outcome.NotMatched }];
+        RangeResponse[] pages = [new([new() { Key = new("a") }, new() { Key = new("b") }], null)];
+        var deletion = await PrefixDeletion.DeletePagesAsync(
+            KeyInterval.All,
+            pages.ToAsyncEnumerable(),
+            _ => Task.FromResult(results),
+            _step,
+            default
+        );
+        Assert.Equal(1, deletion.Deleted);
+    }
+
     // The backup contains the keys b, d, f and h, of which d expires.
     [Theory]
     [InlineData("", 0, 0L)]

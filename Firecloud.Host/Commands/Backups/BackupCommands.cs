@@ -15,7 +15,7 @@ namespace Firecloud.Host.Commands.Backups;
 /// </summary>
 internal static class BackupCommands
 {
-    private const string PartlyWritten = "Some keys may have been written. Run the command again to complete it.";
+    private const string PartlyWritten = "Some keys may have been written. Run the command again, adding --resume for a restore.";
 
     public static IEnumerable<Command> CreateAll(Option<string[]> nodes, Option<bool> json) =>
         [
@@ -174,7 +174,9 @@ internal static class BackupCommands
             HelpName = "CELL",
         };
         var partial = new Option<bool>("--partial") { Description = "Accept a partial backup that lacks some of the shards." };
+        var resume = new Option<bool>("--resume") { Description = "Complete an interrupted restore of the same file." };
         command.Options.Add(force);
+        command.Options.Add(resume);
         command.Options.Add(cell);
         command.Options.Add(partial);
         var ignoreVersions = AddIgnoreVersions(command);
@@ -201,6 +203,7 @@ internal static class BackupCommands
                                     path,
                                     parseResult.GetValue(force),
                                     parseResult.GetValue(ignoreVersions),
+                                    parseResult.GetValue(resume),
                                     parseResult.GetValue(partial),
                                     progress,
                                     cancellationToken
