@@ -22,6 +22,9 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
     // A long range bypasses the block cache, so that it does not evict frequently used blocks.
     private readonly ReadOptions _longRangeOptions = new ReadOptions().SetFillCache(false).SetReadaheadSize(32 << 10);
 
+    // Reading ahead would only fetch the blocks that a descending read has already passed.
+    private readonly ReadOptions _longReverseOptions = new ReadOptions().SetFillCache(false);
+
     /// <summary>Enumerates the records of an interval. Only one enumeration may be in progress at a time.</summary>
     /// <param name="interval">The keys to return.</param>
     /// <param name="isReverse">True to enumerate in descending order.</param>
@@ -113,7 +116,7 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
         }
         if (count < MinLongRangeRecords || interval.After(last.Span, isReverse) is not { } rest)
             yield break;
-        foreach (var row in ReadRecords(rest, isReverse, _longRangeOptions))
+        foreach (var row in ReadRecords(rest, isReverse, isReverse ? _longReverseOptions : _longRangeOptions))
             yield return row;
     }
 

@@ -471,6 +471,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (throttle is null || ReservedKeys.Contains(request.Key))
             return 0;
         var delayMs = throttle.Charge(request.Id.Client, 1 + WriteThrottle.CountItems(record.Value), context.NowMs);
+        // A conditional write, such as SET NX PX, may acquire an application's lock, which must not expire during the delay.
+        var expiresSoon = !record.IsTombstone && record.EffectiveExpiresAt - context.WallMs < WriteThrottle.MinDelayedLockMs;
+        if (expiresSoon && request.Operation is { IsBlind: false, Step: null })
+            return 0;
         context.ThrottledWrites += delayMs > 0 ? 1 : 0;
         return delayMs;
     }

@@ -12,6 +12,9 @@ namespace Firecloud.Protocol.Owner;
 /// <param name="maxMsPerItem">The highest cost that a measurement can yield, which ensures a minimum write rate.</param>
 internal sealed class WriteThrottle(int sampleMs, int releaseMs, double maxMsPerItem)
 {
+    /// <summary>The shortest time to live for which the result of a conditional write may be delayed.</summary>
+    public const int MinDelayedLockMs = 10 * Reply.MaxDelayMs;
+
     // Work counts as blocked after this time without progress.
     private const int MaxGapMs = 3000;
 

@@ -57,6 +57,7 @@ public class BacklogTests
             _cluster.Call(0, new Key("deleted"), Operation.Delete(), flow: heavy),
             _cluster.Call(0, session, renew, flow: heavy),
             _cluster.Call(0, ReservedKeys.Create("lock"), Expiring, flow: heavy),
+            _cluster.Call(0, new Key("own lock"), Expiring with { Kind = OperationKind.CompareAndSet }, flow: heavy),
             _cluster.Call(0, new Key("urgent"), Expiring, timeoutMs: 100, heavy),
             _cluster.Call(0, new Key("other connection"), Expiring, flow: new Flow(heavy.Principal)),
             _cluster.Call(1, new Key("other gateway"), Expiring),
