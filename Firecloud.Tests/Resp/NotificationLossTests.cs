@@ -144,8 +144,13 @@ public sealed class NotificationLossTests
         await using var slow = await OpenAsync(cluster, 3, 0, ["FIRECLOUD.WATCH"]);
         await using var writer = FirecloudClient.For(cluster.System(0));
         var value = new string('x', 100_000);
+        // The writer waits for a second subscriber, because a node that falls behind the writer reports a gap to all of them.
+        await using var fast = await OpenAsync(cluster, 3, 0, ["FIRECLOUD.WATCH"]);
         for (var i = 0; i < keys; i++)
+        {
             await writer.PutAsync($"{i}", value);
+            Assert.StartsWith("[\"firecloud.watch\", \"set\"", await ObserveAsync(fast.ReadAsync()), StringComparison.Ordinal);
+        }
         var received = new HashSet<string>();
         while (received.Count < keys && await ObserveAsync(slow.ReadAsync()) is var message and not "closed")
         {
