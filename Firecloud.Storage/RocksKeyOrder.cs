@@ -42,7 +42,15 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
         changes.EnqueueRange(
             RocksChanges.Combine(syncing, pending, key => interval.Contains(key.Span)).Select(c => (c.Stored, c.Key))
         );
-        using var onDisk = ReadRecords(interval, isReverse).GetEnumerator();
+        return changes.Count == 0 ? ReadRecords(interval, isReverse) : Overlay(ReadRecords(interval, isReverse), changes);
+    }
+
+    private static IEnumerable<(Key Key, StoredRecord Stored)> Overlay(
+        IEnumerable<(Key Key, StoredRecord Stored)> records,
+        PriorityQueue<StoredRecord, Key> changes
+    )
+    {
+        using var onDisk = records.GetEnumerator();
         for (var hasRow = onDisk.MoveNext(); hasRow || changes.Count > 0; )
         {
             var order =
@@ -108,34 +116,33 @@ internal sealed class RocksKeyOrder(RocksDirectory directory, RocksDb db, RocksS
     // Most ranges are short, so the options for long ranges apply only after the first records.
     private IEnumerable<(Key Key, StoredRecord Stored)> ReadRecords(KeyInterval interval, bool isReverse)
     {
-        var (count, last) = (0, default(Key));
-        foreach (var row in ReadRecords(interval, isReverse, _shortRangeOptions).Take(MinLongRangeRecords))
+        var count = 0L;
+        for (var rest = interval; rest is { IsEmpty: false }; )
         {
-            (count, last) = (count + 1, row.Key);
-            yield return row;
+            using var iterator = Seek(rest, isReverse, isLong: count > 0);
+            for (rest = null; rest is null && iterator.Valid(); _ = isReverse ? iterator.Prev() : iterator.Next())
+            {
+                var rowKey = iterator.GetKeySpan();
+                var stored = directory.Parse(rowKey, iterator.GetValueSpan(), Votes.MaxMembers, options.Shards, RecordCodec.Read);
+                if (++count == MinLongRangeRecords)
+                    rest = interval.After(rowKey[1..], isReverse);
+                yield return (new Key(rowKey[1..].ToArray()), stored);
+            }
+            RocksErrors.ThrowIfTruncated(iterator, () => $"A record of the range {interval} in {options.DataDirectory}");
         }
-        if (count < MinLongRangeRecords || interval.After(last.Span, isReverse) is not { } rest)
-            yield break;
-        foreach (var row in ReadRecords(rest, isReverse, isReverse ? _longReverseOptions : _longRangeOptions))
-            yield return row;
     }
 
-    private IEnumerable<(Key Key, StoredRecord Stored)> ReadRecords(KeyInterval interval, bool isReverse, ReadOptions readOptions)
+    private Iterator Seek(KeyInterval interval, bool isReverse, bool isLong)
     {
-        if (interval.IsEmpty)
-            yield break;
+        var readOptions =
+            !isLong ? _shortRangeOptions
+            : isReverse ? _longReverseOptions
+            : _longRangeOptions;
         // The bounds keep RocksDB from stepping over the deletion markers of purged keys outside the interval.
         readOptions
             .SetIterateLowerBound(RocksLayout.RecordKey(interval.Start))
             .SetIterateUpperBound(interval.End is null ? [(byte)RocksTable.Record + 1] : RocksLayout.RecordKey(interval.End));
-        using var iterator = db.NewIterator(readOptions: readOptions);
-        _ = isReverse ? iterator.SeekToLast() : iterator.SeekToFirst();
-        for (; iterator.Valid(); _ = isReverse ? iterator.Prev() : iterator.Next())
-        {
-            var rowKey = iterator.GetKeySpan();
-            var stored = directory.Parse(rowKey, iterator.GetValueSpan(), Votes.MaxMembers, options.Shards, RecordCodec.Read);
-            yield return (new Key(rowKey[1..].ToArray()), stored);
-        }
-        RocksErrors.ThrowIfTruncated(iterator, () => $"A record of the range {interval} in {options.DataDirectory}");
+        var iterator = db.NewIterator(readOptions: readOptions);
+        return isReverse ? iterator.SeekToLast() : iterator.SeekToFirst();
     }
 }

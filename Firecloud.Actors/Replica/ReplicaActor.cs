@@ -145,7 +145,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 OnFrame(frame);
                 frame.Release();
                 break;
-            case RefreshResponse:
+            case RefreshResponse or RangePage:
                 _replica.TryHandle(message);
                 break;
             case ChangesRequest local:
@@ -153,9 +153,6 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 break;
             case RangePageRequest local:
                 _replica.OnRangePageRequest(local);
-                break;
-            case RangePage local:
-                _replica.TryHandle(local);
                 break;
             case Flush or FlushWithBulkStep:
                 _isFlushScheduled = false;

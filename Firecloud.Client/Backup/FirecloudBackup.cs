@@ -261,6 +261,12 @@ public static class FirecloudBackup
             .WriteAsync(ReadMissing().ToAsyncEnumerable(), step, cancellationToken)
             .ConfigureAwait(false);
         var scan = new RangeScanReader(client);
+        // The replicas' own counts are exact unless writes are in flight or shards are moving.
+        if (
+            await scan.GetStatisticsAsync(cancellationToken).ConfigureAwait(false) is { IsCurrent: true } totals
+            && totals.Keys >= nonExpiringCount
+        )
+            return summary;
         var count = new ProgressStep("count", progress) { GetFraction = () => scan.Fraction };
         await foreach (var record in scan.ReadAsync(withValues: false, cancellationToken).ConfigureAwait(false))
             count.Add(1, record.Size);

@@ -42,10 +42,10 @@ internal sealed class RangeScanReader(FirecloudClient client)
         return ReadAllAsync(request, cancellationToken).Where(record => TransactionKeys.IsSlot(record.Key));
     }
 
-    /// <summary>Returns the lowest epoch that a quorum has installed among the cells that store any shard.</summary>
+    /// <summary>Returns the epochs and the key counts of the cells that store any shard.</summary>
     /// <exception cref="FirecloudException">A cell had no quorum for too long, or the client lacks admin rights.</exception>
-    public async Task<uint> GetLowestEpochAsync(CancellationToken cancellationToken) =>
-        (await ReadPageAsync(RangeRequest.ForStatistics(0), cancellationToken).ConfigureAwait(false)).Statistics!.LowestEpoch;
+    public async Task<RangeStatistics> GetStatisticsAsync(CancellationToken cancellationToken) =>
+        (await ReadPageAsync(RangeRequest.ForStatistics(0), cancellationToken).ConfigureAwait(false)).Statistics!;
 
     private async IAsyncEnumerable<BackupRecord> ReadAllAsync(
         RangeRequest request,

@@ -36,5 +36,10 @@ internal sealed class RecordLoader(FirecloudClient client)
     }
 
     private Operation CreatePut(BackupRecord record) =>
-        RestoresCell ? record.ToPut() with { IsRestore = true, ExpectedVersion = record.Version } : record.ToPut();
+        record.ToPut() with
+        {
+            IsBulk = true,
+            IsRestore = RestoresCell,
+            ExpectedVersion = RestoresCell ? record.Version : default,
+        };
 }

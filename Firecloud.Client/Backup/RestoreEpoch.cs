@@ -89,7 +89,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
         {
             try
             {
-                return await reader.GetLowestEpochAsync(cancellationToken).ConfigureAwait(false);
+                return (await reader.GetStatisticsAsync(cancellationToken).ConfigureAwait(false)).LowestEpoch;
             }
             catch (FirecloudException e)
             {

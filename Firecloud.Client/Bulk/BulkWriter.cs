@@ -10,7 +10,7 @@ internal delegate Task<OperationResult[]> BatchSender(IReadOnlyList<(StoreKey Ke
 /// </summary>
 /// <remarks>
 /// A large batch costs less per key, but the requests of other clients wait behind it. The size of the batches therefore follows
-/// their latency, so that they also shrink when other clients load the cluster.
+/// their latency, and falls to the minimum while the cluster delays them in favor of other clients.
 /// </remarks>
 /// <param name="send">The function that submits a batch.</param>
 /// <param name="isRetried">Selects the failures after which a write is retried.</param>
@@ -122,7 +122,7 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
         var (batch, running) = _inFlight.Dequeue();
         var latency = await running.ConfigureAwait(false);
         _minLatency = latency < _minLatency ? latency : _minLatency;
-        if (latency > TargetLatency && latency > MinLatencyFactor * _minLatency)
+        if (batch.IsThrottled || (latency > TargetLatency && latency > MinLatencyFactor * _minLatency))
             _costLimit = Math.Max(_costLimit / GrowthFactor, MinBatchCost);
         else
             _costLimit = Math.Clamp(batch.Cost * GrowthFactor, _costLimit, MaxBatchCost);
@@ -139,6 +139,7 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
         for (var progressed = started; ; await Task.Delay(RetryDelay, Time).ConfigureAwait(false))
         {
             var results = await send(pending).ConfigureAwait(false);
+            batch.IsThrottled = Array.Exists(results, result => result.IsThrottled);
             var failed = Enumerable.Range(0, results.Length).Where(i => results[i].Kind != ResultKind.Done).ToList();
             foreach (var i in failed.Where(i => results[i].Kind == ResultKind.Unknown))
                 batch.UnknownKeys.Add(new Key(pending[i].Key.Bytes));
@@ -165,6 +166,8 @@ internal sealed class BulkWriter(BatchSender send, Predicate<OperationResult> is
 
         // Includes the writes that a later write of the same key has replaced.
         public int Count { get; private set; }
+
+        public bool IsThrottled { get; set; }
 
         public long Bytes { get; private set; }
 

@@ -14,7 +14,7 @@ internal static class PrefixDeletion
     public const string EmptyPrefixError = "The prefix is empty, which would delete every key. Specify at least one byte.";
 
     // A blind write is the cheapest way to delete, and the listing has already shown that the key exists.
-    private static readonly Operation BlindDelete = Operation.Delete();
+    private static readonly Operation BlindDelete = Operation.Delete() with { IsBulk = true };
 
     public static Task<long> RunAsync(
         StoreOperations store,
@@ -34,7 +34,10 @@ internal static class PrefixDeletion
             var total = await FirecloudScans.CountForProgressAsync(store, range, progress, stop).ConfigureAwait(false);
             var step = new ProgressStep("delete", progress) { Total = total };
             BatchSender send = deletes => store.RunBatchAsync(deletes, store.Timeout, isInternal: false, stop);
-            ThrowIfFailed(await DeletePagesAsync(range.Remaining, pages, send, step, stop).ConfigureAwait(false), stop);
+            ThrowIfFailed(
+                await DeletePagesAsync(range.Remaining, pages, BlindDelete, send, step, stop).ConfigureAwait(false),
+                stop
+            );
             return step.Complete();
         }
     }
@@ -42,12 +45,14 @@ internal static class PrefixDeletion
     /// <summary>Deletes the listed keys, until the pages end or a step fails.</summary>
     /// <param name="interval">The range that the pages list.</param>
     /// <param name="pages">The pages of the range. The last one may be a refusal.</param>
+    /// <param name="delete">The operation that deletes a key.</param>
     /// <param name="send">The function that submits a batch of deletes.</param>
     /// <param name="step">The step that counts the deleted keys.</param>
     /// <param name="stop">A token that cancels the listing.</param>
     public static async Task<RangeDeletion> DeletePagesAsync(
         KeyInterval interval,
         IAsyncEnumerable<RangeResponse> pages,
+        Operation delete,
         BatchSender send,
         ProgressStep step,
         CancellationToken stop
@@ -77,7 +82,7 @@ internal static class PrefixDeletion
             {
                 (remaining, refusal) = (page.Refusal is null ? page.Remaining : remaining, page.Refusal);
                 foreach (var entry in page.Entries)
-                    yield return (entry.Key, BlindDelete);
+                    yield return (entry.Key, delete);
             }
         }
     }

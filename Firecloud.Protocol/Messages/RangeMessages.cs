@@ -177,8 +177,10 @@ internal sealed record RangePage(
 )
 {
     /// <summary>Gets the totals of the responder's store at the same moment.</summary>
-    /// <remarks>For a stream, the number of keys includes tombstones and reserved keys, because it reads them too.</remarks>
     public KeyTotals Totals { get; init; }
+
+    /// <summary>Gets the number of the store's records, including tombstones and reserved keys. Only a stream has it.</summary>
+    public long StoredRecords { get; init; }
 
     /// <summary>Gets the hash of the entries if they are whole records, otherwise null.</summary>
     public UInt128? Hash { get; init; }

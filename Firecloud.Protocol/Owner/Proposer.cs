@@ -97,6 +97,7 @@ internal sealed class Proposer
             Outbox.Reply(origin, NotExecuted(request, shard, status));
             return;
         }
+        Context.BulkWrites.OnRequest(request.Operation, Context.NowMs);
         var owner = GetOwner(shard);
         if (CanUseQuorumRead(request, owner) || request.Operation.Kind == OperationKind.Pull)
             Calls.StartRead(shard, new PendingOperation(request, origin, IsFirstAttempt: false));

@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Transactions;
@@ -32,6 +33,9 @@ internal sealed class ProposerContext
         // A faster writer causes more expirations only after its time to live, so that limit is lifted slowly.
         ExpirationThrottle = previous?.ExpirationThrottle ?? new(limits.ThrottleAfterMs, releaseMs: 30_000, maxMsPerItem: 50);
         PurgeThrottle = previous?.PurgeThrottle ?? new(limits.ThrottleAfterMs, releaseMs: 3000, maxMsPerItem: 1);
+        // The cleanup is behind if one pass lasts as long as the interval between two passes.
+        var passMs = (int)SlotCleaner.Interval.TotalMilliseconds;
+        SlotThrottle = previous?.SlotThrottle ?? new(passMs, releaseMs: 2 * passMs, maxMsPerItem: 10);
         (LockWaits, TransactionCounters) = (
             new LockWaitTable(limits),
             previous?.TransactionCounters ?? new TransactionCounters()
@@ -77,6 +81,11 @@ internal sealed class ProposerContext
     /// <summary>Gets the throttle for deletes, which follows the rate at which the slowest member accepts tombstones.</summary>
     public WriteThrottle PurgeThrottle { get; }
 
+    /// <summary>Gets the throttle for the creation of commit slots, which precedes the locks of a transaction.</summary>
+    public WriteThrottle SlotThrottle { get; }
+
+    public BulkWritePacer BulkWrites { get; } = new();
+
     /// <summary>Gets or sets the sum of <see cref="WriteThrottle.CountItems"/> over the values that have expired.</summary>
     public long ExpiredValueItems { get; set; }
 
@@ -101,4 +110,36 @@ internal sealed class ProposerContext
     /// </summary>
     /// <param name="ballot">The current ballot of the shard.</param>
     public RecordVersion NextVersion(Ballot ballot) => new(ballot, ++LastSequence);
+
+    /// <summary>Charges a write to the background work that it causes, and returns its delay in milliseconds.</summary>
+    public int Throttle(Request request, Record? previous, Record record)
+    {
+        var delayMs = ReservedKeys.Contains(request.Key) ? ThrottleSlot(request, record) : ThrottleKey(request, previous, record);
+        ThrottledWrites += delayMs > 0 ? 1 : 0;
+        return Math.Max(delayMs, BulkWrites.GetDelayMs(request.Operation, NowMs));
+    }
+
+    // Other reserved keys are exempt, because delaying a distributed lock would use up its lease.
+    private int ThrottleSlot(Request request, Record record)
+    {
+        if (!TransactionKeys.IsSlot(request.Key.Span))
+            return 0;
+        if (record.IsTombstone)
+            SlotThrottle.OnProgress(1, NowMs);
+        var isCreation = request.Operation.IsBlind && record.Value.AsSpan().SequenceEqual(CommitRecord.Empty);
+        return isCreation ? SlotThrottle.Charge(request.Id.Client, 1, NowMs) : 0;
+    }
+
+    // A renewal adds no background work.
+    private int ThrottleKey(Request request, Record? previous, Record record)
+    {
+        var throttle =
+            record.IsTombstone && request.Operation.DeletesKey ? PurgeThrottle
+            : record.EffectiveExpiresAt != 0 && previous is not { EffectiveExpiresAt: not 0 } ? ExpirationThrottle
+            : null;
+        var delayMs = throttle?.Charge(request.Id.Client, 1 + WriteThrottle.CountItems(record.Value), NowMs) ?? 0;
+        // A conditional write, such as SET NX PX, may acquire an application's lock, which must not expire during the delay.
+        var expiresSoon = !record.IsTombstone && record.EffectiveExpiresAt - WallMs < WriteThrottle.MinDelayedLockMs;
+        return expiresSoon && request.Operation is { IsBlind: false, Step: null } ? 0 : delayMs;
+    }
 }

@@ -449,7 +449,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <summary>Starts the write of a key's next record.</summary>
     public void Accept(KeyState state, Record record, PendingOperation? pendingOperation, Decision decision)
     {
-        var delayMs = pendingOperation is { } write ? Throttle(write.Request, state.Latest, record) : 0;
+        var delayMs = pendingOperation is { } write ? context.Throttle(write.Request, state.Latest, record) : 0;
         if (pendingOperation is null && record.IsTombstone)
             context.ExpiredValueItems += WriteThrottle.CountItems(state.Latest?.Value);
         state.Latest = record;
@@ -459,24 +459,6 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         state.InFlight.Add(call);
         state.LastAccept = call;
         call.DelayMs = delayMs;
-    }
-
-    // Returns the delay of a write. A renewal adds no background work, and delaying a distributed lock would use up its lease.
-    private int Throttle(Request request, Record? previous, Record record)
-    {
-        var throttle =
-            record.IsTombstone && request.Operation.DeletesKey ? context.PurgeThrottle
-            : record.EffectiveExpiresAt != 0 && previous is not { EffectiveExpiresAt: not 0 } ? context.ExpirationThrottle
-            : null;
-        if (throttle is null || ReservedKeys.Contains(request.Key))
-            return 0;
-        var delayMs = throttle.Charge(request.Id.Client, 1 + WriteThrottle.CountItems(record.Value), context.NowMs);
-        // A conditional write, such as SET NX PX, may acquire an application's lock, which must not expire during the delay.
-        var expiresSoon = !record.IsTombstone && record.EffectiveExpiresAt - context.WallMs < WriteThrottle.MinDelayedLockMs;
-        if (expiresSoon && request.Operation is { IsBlind: false, Step: null })
-            return 0;
-        context.ThrottledWrites += delayMs > 0 ? 1 : 0;
-        return delayMs;
     }
 
     /// <inheritdoc cref="ProposerContext.NextVersion"/>

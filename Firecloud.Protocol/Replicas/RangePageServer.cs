@@ -109,7 +109,8 @@ internal static class RangePageServer
         var isSame = !hasMore && hash == request.LeadHash;
         return new RangePage(self, configuration.Epoch, request.Nonce, store.CrashVector, isSame ? [] : entries, hasMore)
         {
-            Totals = store.Totals with { Keys = store.Count },
+            Totals = store.Totals,
+            StoredRecords = store.Count,
             Hash = hash,
             IsSame = isSame,
             SkippedRecords = skipped,

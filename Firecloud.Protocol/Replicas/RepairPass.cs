@@ -39,6 +39,7 @@ internal sealed class RepairPass(StreamJoin join, Rules rules)
     public IEnumerable<(StreamedRecord Remote, StoredRecord Local)> Next()
     {
         var pairs = join.Next();
+        Stream.MayLeadLocally = pairs.TrueForAll(pair => pair.Remote.Record.Version == pair.Local.Record.Version);
         while (_purged.TryPeek(out var oldest) && oldest.Round < join.Round)
             ForgetOldestPurge();
         HashSet<Key> purged = pairs.Count == 0 ? [] : [.. _purged.Select(purge => purge.Key)];

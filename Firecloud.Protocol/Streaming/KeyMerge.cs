@@ -18,18 +18,17 @@ internal struct KeyMerge(Rules rules)
     private MemberSet _acceptedBy;
     private byte[]? _value;
 
-    /// <param name="member">The member whose page contains the entry.</param>
-    /// <param name="entry">The member's record of the key.</param>
-    /// <param name="isCounted">True if the member's page counts towards a quorum.</param>
-    public void Add(int member, PageEntry entry, bool isCounted)
+    /// <param name="entry">A record of the key.</param>
+    /// <param name="counted">The members whose pages contain the record and count towards a quorum.</param>
+    public void Add(PageEntry entry, MemberSet counted)
     {
         if (_newest is null || entry.Version > _newest.Version)
             (_newest, _acceptedBy, _value) = (entry, MemberSet.Empty, null);
         if (entry.Version != _newest.Version)
             return;
         _value ??= entry.Value;
-        if (isCounted && rules.Quorums.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted)))
-            _acceptedBy = _acceptedBy.With(member);
+        if (rules.Quorums.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted)))
+            _acceptedBy |= counted;
     }
 
     /// <summary>Returns the newest record of the key. The pages must contain whole records.</summary>

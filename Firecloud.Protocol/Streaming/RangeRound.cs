@@ -97,17 +97,22 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
             if (_pages[member]!.End is { } end && EndsEarlier(end, last))
                 last = end;
         }
-        var (keys, next) = (new List<T>(capacity), new int[_pages.Length]);
-        while (GetFirstKey(members, next) is { } key && !(last is { } bound && Precedes(bound, key)))
+        var keys = new List<T>(capacity);
+        Cursor[] cursors =
+        [
+            .. members.GroupBy(member => _pages[member]!.Entries, (entries, senders) => new Cursor(entries, [.. senders])),
+        ];
+        while (GetFirst(cursors) is { } first && !(last is { } bound && Precedes(bound, first.Key)))
         {
             var merge = new KeyMerge(rules);
-            foreach (var member in members)
+            foreach (var cursor in cursors)
             {
-                var entries = _pages[member]!.Entries;
-                if (next[member] < entries.Count && entries[next[member]].Key == key)
-                    merge.Add(member, entries[next[member]++], Counted.Contains(member));
+                if (cursor.Current is not { } entry || !(ReferenceEquals(entry, first) || entry.Key == first.Key))
+                    continue;
+                merge.Add(entry, cursor.Senders & Counted);
+                cursor.MoveNext();
             }
-            if (getResult(merge, key) is { } merged)
+            if (getResult(merge, first.Key) is { } merged)
                 keys.Add(merged);
         }
         return (keys, last);
@@ -116,14 +121,13 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
     // The merge ends with the shortest page, because fewer members than a quorum have reported on the later keys.
     private bool EndsEarlier(Key end, Key? last) => last is not { } other || Precedes(end, other);
 
-    private Key? GetFirstKey(MemberSet members, int[] next)
+    private PageEntry? GetFirst(Cursor[] cursors)
     {
-        Key? first = null;
-        foreach (var member in members)
+        PageEntry? first = null;
+        foreach (var cursor in cursors)
         {
-            var entries = _pages[member]!.Entries;
-            if (next[member] < entries.Count && (first is not { } other || Precedes(entries[next[member]].Key, other)))
-                first = entries[next[member]].Key;
+            if (cursor.Current is { } entry && (first is null || Precedes(entry.Key, first.Key)))
+                first = entry;
         }
         return first;
     }
@@ -137,7 +141,8 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
             return false;
         if (page.HasMore && !(page.End is { } end && _order.Contains(request.Interval, end)))
             return false;
-        if (entries.Count == 0)
+        // The entries of a confirmation were checked with the lead page.
+        if (entries.Count == 0 || (page.IsSame && request.LeadHash is not null))
             return true;
         for (var i = 1; i < entries.Count; i++)
         {
@@ -145,5 +150,17 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
                 return false;
         }
         return _order.Contains(request.Interval, entries[0].Key) && _order.Contains(request.Interval, entries[^1].Key);
+    }
+
+    // A position in the entries that one or more members have reported.
+    private sealed class Cursor(IReadOnlyList<PageEntry> entries, MemberSet senders)
+    {
+        private int _index;
+
+        public MemberSet Senders => senders;
+
+        public PageEntry? Current { get; private set; } = entries.Count > 0 ? entries[0] : null;
+
+        public void MoveNext() => Current = ++_index < entries.Count ? entries[_index] : null;
     }
 }

@@ -1,9 +1,9 @@
 // Reads all records of a cell from a quorum, in key order (see streaming in docs/internals/protocol.md). Recovery, anti-entropy
 // and re-replication consume the result.
 //
-// Each round reads a lead page from one member, and sends the interval and the hash of that page to the others. A member that has
-// the same records only confirms the hash, so most records cross the network at most once. The members keep no state, and pages
-// may be delayed, duplicated or lost.
+// Each round reads a lead page from one member, and sends the interval and the hash of that page to the rest of a quorum. A
+// member that has the same records only confirms the hash, so most records cross the network at most once. The members keep no
+// state, and pages may be delayed, duplicated or lost.
 using System.Diagnostics.CodeAnalysis;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -38,8 +38,11 @@ internal sealed class RecordStream(
 
     private const int MaxRetryFactor = 8;
 
-    // A lead page is slow if it takes longer than this fraction of the retry time.
-    private const double SlowLeadFraction = 0.1;
+    // One in this many rounds asks all members, to find a faster quorum.
+    private const int RoundsPerProbe = 16;
+
+    // A page is slow if it takes longer than this fraction of the retry time.
+    private const double SlowPageFraction = 0.1;
 
     // The members together may store more keys than any one of them reports, so the estimate alone must not signal completion.
     private const double MaxEstimatedProgress = 0.99;
@@ -49,6 +52,7 @@ internal sealed class RecordStream(
     private KeyInterval? _unread = KeyInterval.All; // The keys that no lead page covers.
     private MemberSet _members;
     private MemberSet _late; // The members that have sent no page since a request to them timed out.
+    private MemberSet _agreeing; // The first quorum with identical pages in the latest round that had one.
     private int? _lead; // The member that is asked for the lead pages, or null for the local member.
     private int? _slowLead; // The member that was most recently slow to send a lead page.
     private ulong _nonce = (ulong)random.NextInt64();
@@ -56,7 +60,7 @@ internal sealed class RecordStream(
     private long _totalRecords;
     private long _nowMs;
     private bool _isReverse;
-    private (long AtMs, KeyTotals Totals)? _lastTurn;
+    private (long AtMs, (KeyTotals, long) Totals)? _lastTurn;
 
     /// <summary>Gets the shards whose records are omitted.</summary>
     public ShardSet SkippedShards { get; init; }
@@ -66,6 +70,9 @@ internal sealed class RecordStream(
 
     /// <summary>Gets the requests that the caller must send to the members' replicas. The caller clears the list.</summary>
     public List<(int Member, RangePageRequest Request)> Requests { get; } = [];
+
+    /// <summary>Gets or sets a value indicating whether the local page is likely to match, and therefore worth reading.</summary>
+    public bool MayLeadLocally { get; set; } = true;
 
     public long StartedRounds { get; private set; }
 
@@ -100,7 +107,7 @@ internal sealed class RecordStream(
         if (page.Nonce == _leadRead?.Request.Nonce && !page.IsSame && _leadRead.Add(page))
             AddRound(page);
         else if (_rounds.FirstOrDefault(r => r.Pages.Request.Nonce == page.Nonce) is { } round)
-            round.Pages.Add(page.IsSame ? page with { Entries = round.Lead?.Entries ?? [] } : page);
+            AddPage(round, page);
         SendRequests();
     }
 
@@ -136,7 +143,7 @@ internal sealed class RecordStream(
         {
             _lead = longest.From;
             _examinedRecords += longest.Entries.Count + longest.SkippedRecords;
-            _totalRecords = pages.Max(p => p.Totals.Keys);
+            _totalRecords = pages.Max(p => p.StoredRecords);
         }
         var estimate = (double)_examinedRecords / Math.Max(1, _totalRecords);
         Progress = IsDone ? 1 : Math.Clamp(estimate, Progress, MaxEstimatedProgress);
@@ -144,28 +151,53 @@ internal sealed class RecordStream(
         return true;
     }
 
-    // The local page is always awaited, because it shows whether the local member can lead.
+    private void AddPage(Round round, RangePage page)
+    {
+        var hadAgreed = HasAgreed(round);
+        round.Pages.Add(page.IsSame ? page with { Entries = round.Lead?.Entries ?? [] } : page);
+        if (hadAgreed || !HasAgreed(round))
+            return;
+        _agreeing = round.Agreeing;
+        foreach (var member in round.Agreeing.Without(round.Lead!.From))
+        {
+            if (configuration.Votes.IsQuorum(_agreeing.Without(member)))
+                _agreeing = _agreeing.Without(member);
+        }
+    }
+
+    private bool HasAgreed(Round round) => configuration.Votes.IsQuorum(round.Agreeing);
+
+    // Each page costs its sender a read of the whole interval, so further members are asked only if the quorum fails to agree.
+    private MemberSet GetAskedMembers(Round round)
+    {
+        var hasFailed = round.Agreeing != round.Pages.Responded || IsSlow(round.Pages) || !(round.Quorum - _members).IsEmpty;
+        return round.Quorum.IsEmpty || (hasFailed && !HasAgreed(round)) ? _members : round.Quorum & _members;
+    }
+
+    private bool IsSlow(RangeRound round) => _nowMs - round.StartedMs > SlowPageFraction * limits.RetryMs;
+
+    // A local page is awaited even by a round that has agreed, because it shows whether the local member can lead.
     private MemberSet GetAwaitedMembers(Round round) =>
-        configuration.Votes.IsQuorum(round.Pages.GetSendersOf(round.Lead?.Entries))
-            ? _members & MemberSet.Empty.With(self)
-            : _members;
+        HasAgreed(round) ? GetAskedMembers(round) & MemberSet.Empty.With(self) : _members;
 
     private void AddRound(RangePage lead)
     {
         var request = _leadRead!.Request;
-        if (_nowMs - _leadRead.StartedMs > SlowLeadFraction * limits.RetryMs)
+        if (IsSlow(_leadRead))
             _slowLead = lead.From;
         var interval = request.Interval.Through(lead.End, request.IsReverse);
         var pages = CreateRound(request with { Nonce = ++_nonce, Interval = interval, LeadHash = lead.Hash });
         pages.Add(lead with { HasMore = false, LastSkipped = null });
-        _rounds.Enqueue(new Round(StartedRounds, request.Interval, lead, pages));
+        var isProbe = StartedRounds % RoundsPerProbe == 0 || !_agreeing.Contains(lead.From);
+        var quorum = MayLeadLocally && _members.Contains(self) ? _agreeing.With(self) : _agreeing;
+        _rounds.Enqueue(new Round(StartedRounds, request.Interval, lead, pages) { Quorum = isProbe ? [] : quorum });
         (_leadRead, _unread) = (null, request.Interval.After(interval, request.IsReverse));
-        ChooseDirection(lead.Totals);
+        ChooseDirection((lead.Totals, lead.StoredRecords));
     }
 
     // Clients can append keys faster than a paced stream reads them, so a stream that followed them would never end. Reading from
     // the other end passes them. That is slower, and therefore done only while the store changes.
-    private void ChooseDirection(KeyTotals totals)
+    private void ChooseDirection((KeyTotals, long) totals)
     {
         var last = _lastTurn ??= (_nowMs, totals);
         if (_nowMs - last.AtMs >= limits.TurnMs)
@@ -179,7 +211,7 @@ internal sealed class RecordStream(
         foreach (var round in _rounds)
         {
             CheckTimeout(round.Pages);
-            Send(round.Pages, _members - round.Pages.Counted);
+            Send(round.Pages, GetAskedMembers(round) - round.Pages.Counted);
         }
         if (_unread is not null && _rounds.Count < MaxRounds)
             RequestLeadPage(_unread);
@@ -236,5 +268,11 @@ internal sealed class RecordStream(
     }
 
     // Unread contains the keys that no earlier round covers.
-    private sealed record Round(long Number, KeyInterval Unread, RangePage? Lead, RangeRound Pages);
+    private sealed record Round(long Number, KeyInterval Unread, RangePage? Lead, RangeRound Pages)
+    {
+        // The members that are asked first. If it is empty, all members are.
+        public MemberSet Quorum { get; init; }
+
+        public MemberSet Agreeing => Pages.GetSendersOf(Lead?.Entries);
+    }
 }

@@ -19,7 +19,8 @@ internal static class GatewayCodec
     // The bits of an operation's flags byte.
     private const byte ReturnsOld = 1;
     private const byte ReturnsExpiry = 2;
-    private const byte ReturnsNew = 4;
+    private const byte ReturnsNew = 4; // Only in an update.
+    private const byte IsBulk = 4; // Only in a put or delete.
     private const byte ExpiresFromNow = 8;
     private const byte IsLease = 16;
     private const byte RequiresString = 32;
@@ -179,6 +180,7 @@ internal static class GatewayCodec
                 (operation.ReturnsOld ? ReturnsOld : 0)
                 | (operation.ReturnsExpiry ? ReturnsExpiry : 0)
                 | (operation.Update is { ReturnsNew: true } ? ReturnsNew : 0)
+                | (operation.IsBulk ? IsBulk : 0)
                 | (operation.ExpiresFromNow ? ExpiresFromNow : 0)
                 | (operation.IsLease ? IsLease : 0)
                 | (operation.Update is { RequiresString: true } ? RequiresString : 0)
@@ -321,6 +323,7 @@ internal static class GatewayCodec
         {
             Kind = kind,
             ReturnsOld = (flags & ReturnsOld) != 0 && kind is OperationKind.Put or OperationKind.Delete,
+            IsBulk = (flags & IsBulk) != 0 && kind is OperationKind.Put or OperationKind.Delete,
             ReturnsExpiry = (flags & ReturnsExpiry) != 0 && kind == OperationKind.Get,
             Value = kind is OperationKind.Get or OperationKind.Delete or OperationKind.Increment ? null : value,
             ExpiresFromNow = (flags & ExpiresFromNow) != 0 && hasExpiry,

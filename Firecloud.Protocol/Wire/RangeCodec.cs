@@ -232,6 +232,7 @@ internal static class RangeCodec
         {
             RecoveryCodec.Write(writer, [.. page.Entries.Select(e => new KeyedRecord(e.Key, new(e.Record!, e.IsUnaccepted)))]);
             WriteHash(writer, hash);
+            writer.WriteSigned(page.StoredRecords);
         }
         else
             Write(writer, page.Entries);
@@ -254,6 +255,7 @@ internal static class RangeCodec
         {
             IsSame = (flags & IsSame) != 0,
             Hash = (flags & HasRecords) != 0 ? ReadHash(ref reader) : null,
+            StoredRecords = (flags & HasRecords) != 0 ? reader.ReadSigned() : 0,
             SkippedRecords = reader.ReadInt32(),
             LastSkipped = (flags & HasLastSkipped) != 0 ? reader.ReadKey() : null,
             Totals = KeyTotals.Read(ref reader),

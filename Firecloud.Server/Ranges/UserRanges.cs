@@ -149,6 +149,7 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         return PrefixDeletion.DeletePagesAsync(
             interval,
             pages,
+            ClientOperations.Delete, // It is not blind, so that concurrent commands do not both count a key.
             DeleteKeysAsync,
             new ProgressStep("delete", null),
             cancellationToken
@@ -191,15 +192,11 @@ internal sealed class UserRanges(FirecloudNode node, Principal user, Cancellatio
         return node.ReadRangeAsync(request, user, cancellationToken, Flow);
     }
 
-    // The deletes are not blind, so that concurrent commands do not both count a key.
     private Task<OperationResult[]> DeleteKeysAsync(IReadOnlyList<(StoreKey Key, Operation Operation)> writes)
     {
         cancellationToken.ThrowIfCancellationRequested();
         var deletes = writes
-            .Select(w => new PendingCall(new Key(w.Key.Bytes), ClientOperations.Delete, node.Settings.RequestTimeoutMs)
-            {
-                Flow = Flow,
-            })
+            .Select(w => new PendingCall(new Key(w.Key.Bytes), w.Operation, node.Settings.RequestTimeoutMs) { Flow = Flow })
             .ToArray();
         node.Submit(deletes);
         return Task.WhenAll(deletes.Select(delete => delete.Task)).WaitAsync(cancellationToken);

@@ -69,7 +69,7 @@ internal sealed class NodeMetrics : IDisposable
         AddCounter(
             "firecloud.writes.throttled",
             "{write}",
-            "The number of writes to this node's shards that were delayed because expiration or purging had fallen behind.",
+            "The number of writes to this node's shards that were delayed because background work had fallen behind.",
             "throttledWrites"
         );
         AddGauge("firecloud.store.free", "By", "The free space on the disk or below the memory limit, in bytes.", s =>

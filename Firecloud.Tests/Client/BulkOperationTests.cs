@@ -41,6 +41,13 @@ public sealed class BulkOperationTests
         Assert.InRange(_batches.Max(batch => batch.Count), min, max);
     }
 
+    [Fact]
+    public async Task BulkWriter_keeps_its_batches_small_while_they_are_throttled()
+    {
+        await CreateWriter(_ => OperationResult.Applied with { IsThrottled = true }).RunAsync(CreatePuts(3000));
+        Assert.Equal(32, _batches.Max(batch => batch.Count));
+    }
+
     [Theory]
     [InlineData(false, 2)]
     [InlineData(true, 1)]
@@ -122,6 +129,7 @@ public sealed class BulkOperationTests
         var deletion = await PrefixDeletion.DeletePagesAsync(
             KeyInterval.All,
             pages.ToAsyncEnumerable(),
+            Operation.Delete(),
             _ => Task.FromResult(results.Dequeue()),
             _step,
             default
@@ -137,6 +145,7 @@ public sealed class BulkOperationTests
         var deletion = await PrefixDeletion.DeletePagesAsync(
             KeyInterval.All,
             pages.ToAsyncEnumerable(),
+            Operation.Delete(),
             _ => Task.FromResult(results),
             _step,
             default

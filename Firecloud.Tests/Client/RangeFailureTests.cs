@@ -99,7 +99,7 @@ public sealed class RangeFailureTests
         Assert.Equal(RefusalReason.NoQuorum, (await Assert.ThrowsAsync<FirecloudRefusedException>(() => refused)).Reason);
 
         var partial = node.Client.DeletePrefixAsync("k");
-        Assert.Equal(Operation.Delete(), await node.Gateway.RespondAsync(ScriptedNode.Applied()));
+        Assert.Equal(Operation.Delete() with { IsBulk = true }, await node.Gateway.RespondAsync(ScriptedNode.Applied()));
         var error = await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => partial);
         Assert.Contains("after 1 keys were deleted", error.Message, StringComparison.Ordinal);
     }

@@ -4,6 +4,7 @@ using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Transactions;
 using Firecloud.TestSupport.Data;
 using Xunit;
 
@@ -69,6 +70,34 @@ public class BacklogTests
         Assert.Equal(-1, throttled.CompletedAtMs);
         _cluster.Nodes[0].Gateway.Close("The node is shutting down.");
         Assert.Equal((ResultKind.Done, true), (throttled.Result.Kind, throttled.Result.IsThrottled));
+    }
+
+    [Theory, InlineData(false, 1000, true), InlineData(false, 4000, false), InlineData(true, 1000, false)]
+    public void Bulk_write_is_delayed_only_while_clients_are_active(bool areOthersBulk, int atMs, bool isDelayed)
+    {
+        Write(Make.Put("v") with { IsBulk = areOthersBulk }, concurrency: 8, untilMs: 1000);
+        _cluster.RunUntil(atMs);
+
+        var call = _cluster.Call(1, new Key("bulk"), Make.Put("v") with { IsBulk = true });
+        _cluster.RunUntil(atMs + 200);
+
+        Assert.Equal((ResultKind.Done, isDelayed, 0), (call.Result.Kind, call.Result.IsThrottled, Throttled));
+    }
+
+    [Theory, InlineData(30, false), InlineData(70, true)]
+    public void New_commit_slots_are_throttled_when_a_cleanup_outlasts_its_interval(int seconds, bool isThrottled)
+    {
+        for (var second = 1u; second <= seconds; second++)
+        {
+            _cluster.Call(0, TransactionKeys.ForSlot(second), Operation.Delete());
+            _cluster.RunUntil(1000 * second);
+        }
+
+        for (var slot = 100u; slot < 200; slot++)
+            _cluster.Call(0, TransactionKeys.ForSlot(slot), Operation.Put(CommitRecord.Empty));
+        _cluster.RunUntil(_cluster.NowMs + 100);
+
+        Assert.Equal(isThrottled, Throttled > 0);
     }
 
     [Theory, InlineData(1, false), InlineData(1 << 20, true)]

@@ -23,6 +23,15 @@ public class RecoveryTests
         Assert.Equal(KeyCount, _group.Pages.Sum(page => page.Entries.Count));
     }
 
+    [Fact]
+    public void Most_rounds_read_only_a_quorum_if_the_members_agree()
+    {
+        _group.Put([0, 1, 2], Enumerable.Range(KeyCount, 3000));
+        var recovery = _group.StartRecovery();
+        _group.RunUntil(() => recovery.IsDone);
+        Assert.InRange((double)_group.Pages.Count / recovery.Stream.StartedRounds, 2, 2.3);
+    }
+
     [Theory]
     [InlineData(1)]
     [InlineData(2)]

@@ -112,6 +112,9 @@ internal sealed record Operation
     /// </summary>
     public bool IsRestore { get; init; }
 
+    /// <summary>Gets a value indicating whether a put or delete is bulk work, which yields to the requests of clients.</summary>
+    public bool IsBulk { get; init; }
+
     /// <summary>
     /// Gets the shards that a partial backup omits. Its gets do not wait for a lock whose commit slot is in one of them. The set
     /// is stored in <see cref="Expected"/>, so that other operations need no memory for it.
