@@ -17,6 +17,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     // The time limit for evaluating a batch, so that its locks do not time out. The remaining commands run in the next batch.
     private const int MaxEvaluationMs = 50;
 
+    // The wait for pages extends that limit by up to this time, because one fetch serves the whole batch.
+    private const int MaxPageWaitMs = 100;
+
     // A transaction gets one additional timeout period for each multiple of this many keys.
     private const int KeysPerTimeout = 4096;
 
@@ -32,6 +35,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
 
     private readonly List<Pipeline> _pipelines = [];
     private int _maxCommands = MaxCommands;
+    private HashSet<Key>? _absentPages;
     private bool _hasTimedOut;
     private long _progressMs = long.MinValue;
 
@@ -39,7 +43,7 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
     private readonly List<(Pipeline Pipeline, GroupCommand Command)> _batch = [];
     private OperationResult? _result;
     private Transaction? _transaction;
-    private bool _mustRunAlone; // The first command has used an undeclared key of another part.
+    private bool _mustRunAlone; // The first command must start again in a transaction of its own.
 
     /// <summary>Gets the pipelines that have not completed.</summary>
     public IReadOnlyList<Pipeline> Pipelines => _pipelines;
@@ -75,7 +79,9 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             var keys = Workspace.GetKeys(_batch.Exists(entry => entry.Command.MayUseAnyKey));
             if (
                 keys is [var only]
-                && !_batch.Exists(entry => entry.Command is { Publishes: true } or { UndeclaredKeys: not null })
+                && !_batch.Exists(entry =>
+                    entry.Command is { Publishes: true } or { NeedsLock: true } or { UndeclaredKeys: not null }
+                )
             )
             {
                 foreach (var phase in RunOnOneKey(only))
@@ -101,7 +107,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         _pipelines.RemoveAll(TryComplete);
         if (_pipelines.Count == 0)
             return false;
-        (Workspace, _result, _transaction, _mustRunAlone) = (new Workspace(context, _pipelines[0]), null, null, false);
+        Workspace = new Workspace(context, _pipelines[0], timeoutMs) { RemainingCommands = GetRemainingCommands() };
+        (_result, _transaction, _mustRunAlone) = (null, null, false);
         var freeBytes = context.Limits.MaxCommitBytes / 2;
         foreach (var pipeline in _pipelines)
         {
@@ -165,6 +172,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
             // An absent key has no version, so a compare-and-set can neither detect nor record that it existed in between.
             var staysAbsent = key.Changes is { HasChanges: true, StaysAbsent: true };
             if (_mustRunAlone || Workspace.HasGuesses || Workspace.WatchesAbsentKey || staysAbsent || Publishers.Any())
+                yield break;
+            if (Workspace.NeedsLock)
                 yield break;
             if (key.Changes.CommitOperation is not { } commit)
             {
@@ -238,7 +247,11 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         Workspace.Reset(keys);
         _pipelines.ForEach(pipeline => pipeline.IsDeferred = false);
         var (endMs, count) = (context.NowMs + MaxEvaluationMs, 0);
-        for (; count < _batch.Count && (count == 0 || context.NowMs <= endMs); count++)
+        for (
+            ;
+            count < _batch.Count && (count == 0 || context.NowMs - Math.Min(Workspace.WaitedMs, MaxPageWaitMs) <= endMs);
+            count++
+        )
         {
             var (pipeline, command) = Current = _batch[count];
             (command.Abort, command.IsDeferred, command.HasWrites) = (null, pipeline.IsDeferred, false);
@@ -246,8 +259,8 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
                 continue;
             Workspace.BeginCommand(command);
             yield return Phase.Evaluation;
-            _mustRunAlone = count == 0 && Workspace.CrossesParts;
-            if (Workspace.CrossesParts || (count > 0 && Workspace.IsFull))
+            _mustRunAlone = count == 0 && (Workspace.CrossesParts || MustRepeatTreeOperation());
+            if (_mustRunAlone || Workspace.CrossesParts || (count > 0 && Workspace.IsFull))
             {
                 Workspace.Undo();
                 break;
@@ -265,6 +278,13 @@ internal sealed class CommandGroup(TransactionContext context, int timeoutMs)
         _batch.RemoveRange(count, _batch.Count - count);
         _maxCommands = count;
     }
+
+    // Garbage collection may have deleted a page since its root was read. If a root that was read later still refers to the page,
+    // the tree is corrupt.
+    private bool MustRepeatTreeOperation() => Workspace.TreeFailure?.AbsentPage is { } page && (_absentPages ??= []).Add(page);
+
+    private IEnumerable<GroupCommand> GetRemainingCommands() =>
+        _batch.Select(entry => entry.Command).SkipWhile(command => command != Current.Command);
 
     private void SetResults(in OperationResult result)
     {

@@ -44,6 +44,18 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             transaction.Result = OperationResult.Applied;
             yield break;
         }
+        var pages = writers.Exists(part => part.Keys.Exists(PageWriter.IsNeededFor))
+            ? new PageWriter(transaction, context)
+            : null;
+        foreach (var phase in pages?.Run() ?? [])
+            yield return phase;
+        foreach (var phase in Commit(writers))
+            yield return phase;
+        pages?.Report(hasCommitted: writers[0].Outcome == ResultKind.Done);
+    }
+
+    private IEnumerable<Phase> Commit(List<TransactionPart> writers)
+    {
         foreach (var phase in writers.SelectMany(JournalReads))
             yield return phase;
         if (transaction.HasFailed || transaction.TryTimeOut())
@@ -146,7 +158,7 @@ internal sealed class Committer(Transaction transaction, TransactionContext cont
             || !RunningBackup.Decode(backups).Exists(backup => backup.IsJournaling)
         )
             yield break;
-        part.JournalId = context.CreateJournalId();
+        part.JournalId = (ulong)context.CreateRandomId();
         var unchanged = part.Keys.FindAll(key => !key.HasChanges && !ReservedKeys.Contains(key.Key));
         foreach (var key in unchanged.Where(key => key.IsValueDiscarded))
             (key.NeedsValue, transaction.HasFailed) = (true, true);

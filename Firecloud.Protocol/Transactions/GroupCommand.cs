@@ -23,6 +23,15 @@ internal class GroupCommand
     /// <summary>Gets or sets a value indicating whether the evaluation can use keys that the command has not declared.</summary>
     public bool MayUseAnyKey { get; set; }
 
+    /// <summary>
+    /// Gets the operations whose pages the group may fetch in advance. The group runs their functions early and in any order, so
+    /// they must not depend on each other.
+    /// </summary>
+    public virtual IEnumerable<(Key Key, Operation Operation)> Operations => [];
+
+    /// <summary>Gets or sets a value indicating whether the group must not try to commit with a compare-and-set.</summary>
+    public bool NeedsLock { get; set; }
+
     /// <summary>Gets or sets the estimated size of the values that the command reads or writes, in bytes.</summary>
     public long Bytes { get; set; }
 

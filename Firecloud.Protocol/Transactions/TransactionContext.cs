@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -48,6 +49,12 @@ internal sealed class TransactionContext(
     /// <summary>Gets the <see cref="TransactionLock.TimeoutMs"/> of a transaction's first attempt.</summary>
     public int LockTimeoutMs { get; init; } = 250;
 
+    /// <summary>Gets the cache for the pages of trees, or null.</summary>
+    public PageCache? Pages { get; init; }
+
+    /// <summary>Gets the callback for an attempt that has written or replaced pages of a key. It can run on any thread.</summary>
+    public Action<Key, TreeWrite>? OnTreeWritten { get; init; }
+
     public long NowMs => getNowMs();
 
     public SizeLimits Limits => getLimits();
@@ -68,7 +75,7 @@ internal sealed class TransactionContext(
     public long CreatePriority(long wallMs) => Math.Max(1, (wallMs << 16) | (ushort)createRandom());
 
     /// <summary>Returns a random number that other clients cannot predict.</summary>
-    public ulong CreateJournalId() => (ulong)createRandom();
+    public UInt128 CreateRandomId() => createRandom();
 
     /// <summary>Returns the key that lists the running backups of a key's shard. The cluster map must already be known.</summary>
     public Key GetBackupList(Key key) => TransactionKeys.ForBackupList(key.Shard(getMap()!.Shards.Count));

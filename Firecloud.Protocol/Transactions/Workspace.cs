@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Transactions;
@@ -9,7 +10,8 @@ namespace Firecloud.Protocol.Transactions;
 /// </summary>
 /// <param name="context">The state that the transactions share.</param>
 /// <param name="payer">The pipeline that is charged for the values that are read.</param>
-internal sealed class Workspace(TransactionContext context, Pipeline payer)
+/// <param name="timeoutMs">The time in which the pages of an evaluation must arrive, in milliseconds.</param>
+internal sealed class Workspace(TransactionContext context, Pipeline payer, int timeoutMs)
 {
     // Values that no command needs are discarded from this size up. Smaller ones are kept, because a backup may need them.
     private const int MinDiscardedBytes = 256;
@@ -26,6 +28,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer)
     private int _part;
     private long _wallMs;
     private long _readBytes;
+    private long _commitBytes;
+    private long _treeBytes; // The size of the inline nodes of the changed trees.
+    private TreeEvaluator? _trees;
     private int _writeCount;
     private int _commandKeyCount;
 
@@ -33,7 +38,10 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer)
     public bool WantsHints { get; set; }
 
     /// <summary>Gets the size of the changed keys and their values, in bytes.</summary>
-    public long WrittenBytes { get; private set; }
+    public long WrittenBytes => _commitBytes + _treeBytes;
+
+    /// <summary>Gets the total memory of the elements that operations have selected from trees, in bytes.</summary>
+    public long SelectedBytes { get; private set; }
 
     /// <summary>Gets the total size of the values on which operations have been evaluated, in bytes.</summary>
     public long ProcessedBytes { get; private set; }
@@ -46,9 +54,10 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer)
     /// </summary>
     public OperationResult? Violation =>
         ReadFailure
+        ?? TreeFailure?.Result
         ?? Transaction.ValidateKeyCount(_entries.Count > MaxAcquiredKeys ? _entries.Count : _commandKeyCount)
         ?? (
-            _limits.ValidateCommit(WrittenBytes) is { } error
+            _limits.ValidateCommit(_commitBytes) is { } error
                 ? OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.")
                 : null
         );
@@ -56,12 +65,25 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer)
     /// <summary>Gets the refusal of the whole evaluation if a value did not fit into memory, or null.</summary>
     internal OperationResult? ReadFailure { get; private set; }
 
+    /// <summary>Gets the reason why an operation of the current command on a tree has failed, or null.</summary>
+    internal CollectionRefusedException? TreeFailure { get; private set; }
+
+    /// <summary>Gets or sets the current command and the commands that follow it.</summary>
+    internal IEnumerable<GroupCommand> RemainingCommands { get; set; } = [];
+
+    /// <inheritdoc cref="TreeEvaluator.WaitedMs"/>
+    internal long WaitedMs => _trees?.WaitedMs ?? 0;
+
+    /// <summary>Gets a value indicating whether the evaluation has changed a tree or popped an element.</summary>
+    internal bool NeedsLock { get; private set; }
+
     internal int KeyCount => _entries.Count;
 
     /// <summary>Gets a value indicating whether the commands so far may not fit into one transaction.</summary>
     internal bool IsFull =>
         _entries.Count > Transaction.MaxKeys
-        || WrittenBytes + ((_writeCount + 1L) * CommitRecord.MaxWriteOverheadBytes) > _limits.MaxCommitBytes;
+        || TreeFailure is not null
+        || _commitBytes + ((_writeCount + 1L) * CommitRecord.MaxWriteOverheadBytes) > _limits.MaxCommitBytes;
 
     /// <summary>Gets a value indicating whether the current command has used an undeclared key of another part.</summary>
     internal bool CrossesParts { get; private set; }
@@ -89,8 +111,16 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer)
         _guesses.Add((entry, entry.Read, entry.Changes));
     }
 
-    /// <summary>Evaluates an operation of the current command, and returns its result without a version.</summary>
+    /// <summary>Evaluates an operation that needs no page, like <see cref="TryRun"/>.</summary>
     public OperationResult Run(Key key, Operation operation)
+    {
+        Invariant.That(TryRun(key, operation, out var result) is null);
+        return result;
+    }
+
+    /// <summary>Evaluates an operation of the current command. Its result has no version.</summary>
+    /// <returns>Null, or the gets of missing pages. The host must send them and then repeat the call.</returns>
+    public Phase? TryRun(Key key, Operation operation, out OperationResult result)
     {
         if (!_entries.TryGetValue(key, out var entry))
         {
@@ -103,18 +133,20 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer)
         ProcessedBytes +=
             (entry.Changes.Current.Value?.Length ?? 0) + (operation.Value?.Length ?? 0) + (operation.Update?.Offset ?? 0);
         if (operation.IsRead)
-            return entry.Run(operation, _limits.MaxValueBytes);
+            return TryApply(entry, operation, out result);
         if (!entry.MayWrite && entry.IsAcquired)
             _guesses.Add((entry, entry.Read, entry.Changes));
         if (entry.LastWriter != CommandNumber)
             _savepoint.Add((entry, entry.Changes.Save()));
         (entry.MayWrite, entry.LastWriter) = (true, CommandNumber);
         var before = entry.Changes.Current;
-        CountWrite(entry, -1);
-        var result = entry.Run(operation, _limits.MaxValueBytes);
-        CountWrite(entry, 1);
-        HasWrites |= entry.Changes.Current != before;
-        return result;
+        var fetch = TryApply(entry, operation, out result);
+        if (entry.Changes.Current != before)
+        {
+            HasWrites = true;
+            NeedsLock |= entry.Changes.ChangedTree is not null || operation.IsPop || ValueKinds.IsTree(before.ValueKind);
+        }
+        return fetch;
     }
 
     /// <summary>Returns true if a declared key has been written since the Peek that returned the given result.</summary>
@@ -189,13 +221,14 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer)
             _wallMs = key.WallMs;
         }
         _guesses.Clear();
-        (WrittenBytes, _writeCount, WatchesAbsentKey) = (0, 0, false);
+        (_commitBytes, _treeBytes, _writeCount) = (0, 0, 0);
+        (WatchesAbsentKey, NeedsLock, _trees) = (false, false, null);
     }
 
     /// <summary>Sets the savepoint for the next command.</summary>
     internal void BeginCommand(GroupCommand command)
     {
-        (_part, CrossesParts) = (command.Part, false);
+        (_part, CrossesParts, TreeFailure) = (command.Part, false, null);
         _savepoint.Clear();
         (CommandNumber, _commandKeyCount, HasWrites) = (CommandNumber + 1, 0, false);
     }
@@ -241,11 +274,69 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer)
         return command.Keys.Exists(use => map.Locate(use.Key).Cell == shared) ? shared : null;
     }
 
+    private Phase? TryApply(Entry entry, Operation operation, out OperationResult result)
+    {
+        CountWrite(entry, -1);
+        result = operation is CollectionOperation ? default : entry.Run(operation, _limits.MaxValueBytes);
+        var needsTree = operation is CollectionOperation || result.Outcome == Outcome.NeedsTree;
+        var fetch = needsTree ? TryRunOnTree(entry, operation, out result) : null;
+        CountWrite(entry, 1);
+        return fetch;
+    }
+
+    private Phase? TryRunOnTree(Entry entry, Operation operation, out OperationResult result)
+    {
+        var trees = _trees ??= new TreeEvaluator(context, timeoutMs);
+        result = ReadFailure ?? TreeFailure?.Result ?? default;
+        if (result.Kind == ResultKind.Refused)
+            return null;
+        if (trees.ContinueFetch() is { } fetch)
+            return fetch;
+        var processedBefore = trees.Pages.ProcessedBytes;
+        try
+        {
+            result = trees.Run(entry, operation);
+            trees.Pages.CheckWrite(entry.Key, _treeBytes + (entry.Changes.ChangedTree?.InlineBytes ?? 0));
+            SelectedBytes += operation is CollectionOperation ? trees.Pages.SelectedBytes : 0;
+            return null;
+        }
+        catch (PagesMissingException)
+        {
+            trees.Prefetch(GetOperationsAfter(operation));
+            if (payer.ChargeReads(_readBytes + trees.Pages.Bytes) is not { } refusal)
+                return trees.CreateFetch();
+            TreeFailure = new CollectionRefusedException(refusal);
+        }
+        catch (CollectionRefusedException e)
+        {
+            TreeFailure = e;
+        }
+        finally
+        {
+            ProcessedBytes += trees.Pages.ProcessedBytes - processedBefore;
+        }
+        trees.Pages.DiscardMissing();
+        result = TreeFailure.Result;
+        return null;
+    }
+
+    private IEnumerable<(TransactionKey, Operation)> GetOperationsAfter(Operation current) =>
+        RemainingCommands
+            .SelectMany(
+                (command, i) =>
+                    i > 0
+                        ? command.Operations
+                        : command.Operations.SkipWhile(use => !ReferenceEquals(use.Operation, current)).Skip(1)
+            )
+            .Where(use => _entries.ContainsKey(use.Key))
+            .Select(use => ((TransactionKey)_entries[use.Key], use.Operation));
+
     private void CountWrite(Entry entry, int sign)
     {
         if (!entry.HasChanges)
             return;
-        WrittenBytes += sign * (entry.Key.Length + (entry.Changes.Current.Value?.Length ?? 0));
+        _treeBytes += sign * (entry.Changes.ChangedTree?.InlineBytes ?? 0);
+        _commitBytes += sign * (entry.Key.Length + (entry.Changes.Current.Value?.Length ?? 0));
         _writeCount += sign;
     }
 

@@ -283,7 +283,7 @@ internal static class GatewayCodec
     private static Operation ReadOperation(ref ByteReader reader, out string? validationError)
     {
         var kinds = reader.ReadByte();
-        var (kind, valueKind) = ((OperationKind)(kinds & ~ValueKindBits.Mask), ValueKindBits.FromFlagsUnchecked(kinds));
+        var (kind, valueKind) = ((OperationKind)(kinds & ~ValueKindBits.Mask), ValueKindBits.FromFlags(kinds));
         if (kind is < OperationKind.Get or > OperationKind.Pull)
             throw new MalformedBytesException(
                 $"Operation kind {(byte)kind} is outside the supported range of 1 to {(byte)OperationKind.Pull}."
@@ -382,7 +382,7 @@ internal static class GatewayCodec
     {
         var bits = reader.ReadByte();
         var outcome = (Outcome)(bits & ~(HasReadVersion | HasDelay));
-        if (outcome is < Outcome.Applied or > Outcome.Conflict)
+        if (outcome is < Outcome.Applied or > Outcome.NeedsTree)
             throw new MalformedBytesException($"A reply has the unknown outcome {(byte)outcome}.");
         var readVersion = (bits & HasReadVersion) != 0 ? reader.ReadVersion() : RecordVersion.None;
         return (outcome, readVersion, (bits & HasDelay) != 0 ? (int)Math.Min(reader.ReadVarint(), Reply.MaxDelayMs) : 0);

@@ -21,7 +21,13 @@ public class CollectionTests
         var names = Enumerable.Range(0, 5000).Select(i => BitConverter.GetBytes(i)).ToList();
         var (before, operand) = (CollectionValue.EncodeSet(names.SkipLast(1)), CollectionEdit.Add(names.TakeLast(1)).Value!);
         var allocatedBefore = GC.GetAllocatedBytesForCurrentThread();
-        CollectionEdit.Apply(operand, before, out var after, out _, out _);
+        CollectionEdit.Apply(
+            Operation.FromUpdate(new Update { Change = UpdateChange.EditCollection }, operand),
+            before,
+            out var after,
+            out _,
+            out _
+        );
         Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - allocatedBefore, 0, before.Length * 3 / 2);
         Assert.Equal(CollectionValue.EncodeSet(names), after);
     }
@@ -67,7 +73,7 @@ public class CollectionTests
 
     [Fact]
     public void Edit_writes_nothing_when_the_result_is_too_large() =>
-        Assert.Equal(Decision.NoChange(Outcome.TooLarge), AddScores.Decide(Record.None, maxValueBytes: (6 * 17) - 1));
+        Assert.Equal(Decision.NoChange(Outcome.NeedsTree), AddScores.Decide(Record.None, maxValueBytes: (6 * 17) - 1));
 
     [Theory]
     [InlineData(ValueKind.Set, "00")]

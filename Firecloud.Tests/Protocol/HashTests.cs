@@ -82,11 +82,11 @@ public class HashTests
     }
 
     [Fact]
-    public void Setting_a_hash_field_returns_TooLarge_if_the_hash_would_exceed_the_size_limit()
+    public void Setting_a_hash_field_returns_NeedsTree_if_the_hash_would_exceed_the_size_limit()
     {
         var record = CreateRecord("a=1");
         Assert.Equal(
-            Outcome.TooLarge,
+            Outcome.NeedsTree,
             CreateUpdate(UpdateChange.HashSet, "b=2").Decide(record, Hash("a=1 b=2").Length - 1).Outcome
         );
         Assert.True(CreateUpdate(UpdateChange.HashSet, "b=2").Decide(record, Hash("a=1 b=2").Length).Writes);
@@ -135,7 +135,7 @@ public class HashTests
         var operation = Operation.FromUpdate(new Update { Change = UpdateChange.SetBit, Offset = offset }, [bit]);
         var decision = operation.Decide(record);
         Assert.Equal((result, before), (Convert.ToHexString(decision.Value!), decision.Number));
-        Assert.Equal(Outcome.TooLarge, operation.Decide(Record.None, offset / 8).Outcome);
+        Assert.Equal(Outcome.NeedsTree, operation.Decide(Record.None, offset / 8).Outcome);
     }
 
     [Theory]

@@ -71,7 +71,7 @@ public class ValueKindTests
             },
             PutHash with
             {
-                ValueKind = ValueKinds.Highest + 1,
+                ValueKind = ValueKind.List,
             },
             Operation.Delete() with
             {

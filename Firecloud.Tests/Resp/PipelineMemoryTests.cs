@@ -52,7 +52,8 @@ public sealed class PipelineMemoryTests
         {
             var workspace = new Workspace(
                 new TransactionContext(() => 0, () => 1, () => cluster.Node(0).Limits, () => null),
-                pipeline
+                pipeline,
+                1000
             );
             await pipeline.EvaluateAsync(command, workspace);
             Assert.True(workspace.HasGuesses);

@@ -6,6 +6,8 @@
   href: transactions.md
 - name: Command groups
   href: command-groups.md
+- name: Collections
+  href: collections.md
 - name: Backups and transactions
   href: backups.md
 - name: Lua sandbox

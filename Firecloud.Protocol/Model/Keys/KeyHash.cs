@@ -17,7 +17,7 @@ internal static class KeyHash
         var hash = XxHash3.HashToUInt64(key);
         if (key[0] == 0 && BinaryPrimitives.TryReadUInt32BigEndian(GetExplicitHash(key), out var shardHash))
             return ((ulong)shardHash << 32) | (uint)hash;
-        var tag = GetTag(LockNames.TrimPrefix(key));
+        var tag = GetTag(key[0] == 0 ? LockNames.TrimPrefix(PageKeys.GetCollectionKey(key)) : key);
         return tag.Length == key.Length ? hash : (XxHash3.HashToUInt64(tag) >> 32 << 32) | (uint)hash;
     }
 

@@ -77,6 +77,23 @@ internal static class CollectionEdit
     /// <summary>Returns the type of the collection that a valid operand changes.</summary>
     public static ValueKind GetKind(byte[] operand) => (ValueKind)operand[0];
 
+    /// <summary>Returns the type of the hash, set or sorted set whose elements an operation edits, or null.</summary>
+    public static ValueKind? GetEditedType(Operation operation) =>
+        operation.Update?.Change is not { } change ? null
+        : change == UpdateChange.EditCollection ? GetKind(operation.Value!)
+        : HashEdit.IsHashChange(change) ? ValueKind.Hash
+        : null;
+
+    /// <summary>Returns the query by which an edit removes members, or null if the edit names its elements.</summary>
+    public static CollectionQuery? GetQuery(Operation edit) =>
+        edit is { Update.Change: UpdateChange.EditCollection, Value: [_, (byte)EditAction.RemoveSelected, ..] }
+            ? CollectionQuery.Decode(edit.Value.AsSpan(HeaderBytes))
+            : null;
+
+    /// <summary>Returns the elements that an edit names, in the encoding of a hash.</summary>
+    public static ReadOnlySpan<byte> GetFields(Operation edit) =>
+        edit.Value.AsSpan(edit.Update!.Change == UpdateChange.EditCollection ? HeaderBytes : 0);
+
     /// <summary>Returns true if an operation adds to a score, so that it fails if the sum is not a number.</summary>
     public static bool IsIncrement(Operation operation) =>
         operation is { Update.Change: UpdateChange.EditCollection, Value: [_, _, var options, ..] }
@@ -97,16 +114,19 @@ internal static class CollectionEdit
         return isValid ? null : $"The collection edit with the action {action} is not known, or its payload is invalid.";
     }
 
-    /// <summary>Applies a valid operand to a collection. An edit that would change nothing fails its condition.</summary>
-    /// <param name="operand">The operand of the update.</param>
+    /// <summary>Applies a valid edit to a flat collection. An edit of members that changes nothing fails its condition.</summary>
+    /// <param name="edit">The edit of a hash, a set or a sorted set.</param>
     /// <param name="before">The current collection, or null if the key does not exist.</param>
     /// <param name="after">The resulting collection, or null if no members remain.</param>
     /// <param name="number">The numeric result of the edit.</param>
     /// <param name="removed">The members that a query has removed, or null for any other edit.</param>
     /// <returns><see cref="Outcome.Applied"/>, or the reason why the collection is unchanged.</returns>
-    public static Outcome Apply(byte[] operand, byte[]? before, out byte[]? after, out long number, out byte[]? removed)
+    public static Outcome Apply(Operation edit, byte[]? before, out byte[]? after, out long number, out byte[]? removed)
     {
         (after, removed) = (null, null);
+        var operand = edit.Value!;
+        if (edit.Update!.Change != UpdateChange.EditCollection)
+            return HashEdit.Apply(edit.Update.Change, before, operand, out after, out number);
         var payload = operand.AsSpan(HeaderBytes);
         switch ((EditAction)operand[1])
         {

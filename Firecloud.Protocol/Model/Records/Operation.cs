@@ -47,7 +47,7 @@ internal enum OperationKind : byte
 /// An immutable description of one operation on one key. The operation is sent to the owner of the key's shard, which executes
 /// it.
 /// </summary>
-internal sealed record Operation
+internal record Operation
 {
     /// <summary>Gets the kind of the operation.</summary>
     public required OperationKind Kind { get; init; }
@@ -145,6 +145,9 @@ internal sealed record Operation
     /// </summary>
     public bool IsBlind => Kind is OperationKind.Put or OperationKind.Delete && !ReturnsOld && !IsRestore;
 
+    /// <summary>Gets a value indicating whether the operation removes and returns members of a set or a sorted set.</summary>
+    public bool IsPop => ReturnsOld && Update?.Change == UpdateChange.EditCollection;
+
     /// <summary>Gets a value indicating whether the operation always deletes the key when it is applied.</summary>
     public bool DeletesKey =>
         Kind switch
@@ -181,8 +184,6 @@ internal sealed record Operation
     /// <summary>Gets the reason why the value is invalid for its type, or null if it is valid.</summary>
     internal string? ValueKindValidationError =>
         ValueKind == ValueKind.String ? null
-        : ValueKind > ValueKinds.Highest
-            ? $"Value type {(byte)ValueKind} is not supported by this node. The client may be a newer version."
         : Value is null || Update is { Change: not UpdateChange.Set }
             ? "Only an operation that replaces the entire value may specify the type of the value."
         : !ValueKinds.IsWellFormed(ValueKind, Value)

@@ -121,7 +121,7 @@ internal readonly struct PackedDedupList
     {
         var header = reader.ReadByte();
         var outcome = (Outcome)(header & ~UsesRecordBallot);
-        if (outcome is < Outcome.Applied or > Outcome.TooLarge)
+        if (outcome is < Outcome.Applied or Outcome.Conflict or > Outcome.NeedsTree)
             throw new MalformedBytesException($"A deduplication entry has the unknown outcome {(byte)outcome}.");
         var id = reader.ReadRequestId();
         var version = (header & UsesRecordBallot) != 0 ? new RecordVersion(ballot, reader.ReadVarint()) : reader.ReadVersion();

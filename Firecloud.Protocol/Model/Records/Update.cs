@@ -279,18 +279,14 @@ internal sealed record Update
 
     private Decision EditFields(Operation operation, Record record, int maxValueBytes, long expiresAt)
     {
-        var kind = Change == UpdateChange.EditCollection ? CollectionEdit.GetKind(operation.Value!) : ValueKind.Hash;
+        var kind = CollectionEdit.GetEditedType(operation)!.Value;
         if (record.Value is not null && record.ValueKind != kind)
-            return Decision.NoChange(Outcome.NotANumber);
-        byte[]? removed = null;
-        var outcome =
-            kind == ValueKind.Hash
-                ? HashEdit.Apply(Change, record.Value, operation.Value, out var value, out var number)
-                : CollectionEdit.Apply(operation.Value!, record.Value, out value, out number, out removed);
+            return Decision.NoChange(record.ValueKind == ValueKinds.ToTree(kind) ? Outcome.NeedsTree : Outcome.NotANumber);
+        var outcome = CollectionEdit.Apply(operation, record.Value, out var value, out var number, out var removed);
         if (outcome != Outcome.Applied)
             return Decision.NoChange(outcome);
-        if (value?.Length > maxValueBytes)
-            return Decision.NoChange(Outcome.TooLarge);
+        if (TreeRoot.IsNeededFor(value, maxValueBytes))
+            return Decision.NoChange(Outcome.NeedsTree);
         var write = value is null
             ? Decision.Write(null, 0, operation.ReturnsOld)
             : CreateWriteDecision(operation, record, value, expiresAt) with

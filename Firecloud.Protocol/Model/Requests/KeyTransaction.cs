@@ -37,6 +37,9 @@ internal sealed class KeyTransaction
     /// </summary>
     public bool HasChanges { get; private set; }
 
+    /// <summary>Gets or sets the tree for which the current value is only a placeholder, or null.</summary>
+    public TreeRoot? ChangedTree { get; set; }
+
     /// <summary>Gets a value indicating whether the key has a value neither before nor after the operations.</summary>
     public bool StaysAbsent => _initial.Value is null && _record.Value is null;
 
@@ -72,12 +75,17 @@ internal sealed class KeyTransaction
 
     /// <summary>Undoes the operations since a call of <see cref="Save"/>.</summary>
     public void Restore(KeyTransaction saved) =>
-        (_record, HasChanges, _expiry, _expiryOperation) = (
+        (_record, HasChanges, _expiry, _expiryOperation, ChangedTree) = (
             saved._record,
             saved.HasChanges,
             saved._expiry,
-            saved._expiryOperation
+            saved._expiryOperation,
+            saved.ChangedTree
         );
+
+    /// <summary>Replaces the placeholder of <see cref="ChangedTree"/> with the encoded root.</summary>
+    public void SetEncodedTree(byte[] root) =>
+        (_record, ChangedTree) = (CreateRecord(root, _record.ValueKind, _record.ExpiresAt, _record.LeaseMs), null);
 
     /// <summary>Evaluates the next operation against the transaction's local state.</summary>
     /// <param name="operation">
@@ -92,7 +100,7 @@ internal sealed class KeyTransaction
     {
         // Treat the value as absent if an earlier operation of this transaction set an expiration time that has already passed.
         if (_expiry == ExpiryRule.At && _record.EffectiveExpiresAt != 0 && _record.EffectiveExpiresAt <= wallMs)
-            (_record, _expiry) = (Record.None, ExpiryRule.None);
+            (_record, _expiry, ChangedTree) = (Record.None, ExpiryRule.None, null);
         var before = _record;
         var decision = operation.IsRead
             ? Decision.NoChange(Outcome.Applied) with
@@ -104,6 +112,7 @@ internal sealed class KeyTransaction
         {
             HasChanges |= before.Value is not null || decision.Value is not null;
             _record = CreateRecord(decision.Value, decision.ValueKind, decision.ExpiresAt, decision.LeaseMs);
+            ChangedTree = decision.Value == before.Value ? ChangedTree : null;
             UpdateExpiry(operation);
         }
         var returnsNew = !decision.Writes || operation.Update is { ReturnsNew: true };

@@ -45,6 +45,7 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// </summary>
     internal string? ValidateRequest(Key key, Operation operation, bool allowReservedKeys = false) =>
         LastBackup.IsAccess(key, operation) ? null
+        : PageKeys.Contains(key.Span) ? ValidatePage(key, operation)
         : !TransactionKeys.Contains(key) ? ValidateKeyOrLock(key.Span, operation.Value?.Length ?? 0, allowReservedKeys)
         : operation is { Kind: OperationKind.Get or OperationKind.Put or OperationKind.CompareVersionAndSet, ReturnsOld: false }
         || operation.Kind == OperationKind.Pull
@@ -57,6 +58,15 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
     /// </summary>
     internal long MaxCommitBytes => Math.Max(2 * (long)MaxValueBytes, 64 << 10);
 
+    /// <summary>Gets the size above which a node of a tree splits, in bytes.</summary>
+    internal int PageBytes => Math.Clamp(MaxValueBytes / 4, 32, 3800);
+
+    /// <summary>Gets the maximum size of the pages that one command reads, in bytes.</summary>
+    internal long MaxTreeReadBytes => Math.Max(64 << 20, 4 * MaxCommitBytes);
+
+    /// <summary>Gets the maximum size of the pages that one command writes, in bytes.</summary>
+    internal long MaxTreeWriteBytes => Math.Max(4096L * PageBytes, 4 * MaxCommitBytes);
+
     /// <summary>Checks the encoded size of a transaction's writes, in bytes.</summary>
     internal string? ValidateCommit(long bytes) =>
         bytes > MaxCommitBytes
@@ -68,4 +78,9 @@ internal sealed record SizeLimits(int MaxKeyBytes, int MaxValueBytes)
         valueLength > MaxValueBytes
             ? $"The value has {valueLength} bytes, but the limit is {MaxValueBytes} (firecloud.limits.value). Split the value, or raise the limit on every node."
             : null;
+
+    private string? ValidatePage(Key page, Operation operation) =>
+        operation is { IsBlind: true } or { IsRestore: true } or { Kind: OperationKind.Get or OperationKind.Pull }
+            ? Validate(PageKeys.GetCollectionKey(page.Span), 0) ?? ValidateCommit(operation.Value?.Length ?? 0)
+            : ReservedKeys.Error;
 }

@@ -5,7 +5,7 @@ namespace Firecloud.Protocol.Model;
 /// <summary>Specifies how a <see cref="CollectionQuery"/> orders members. The numbers are part of the wire format.</summary>
 internal enum CollectionOrder : byte
 {
-    /// <summary>The members are in the order of their names, in which they are stored.</summary>
+    /// <summary>The members are in the order in which they are stored. In a flat value, that is the order of names.</summary>
     Name = 1,
 
     /// <summary>The members are in ascending order of score, and then of name.</summary>
@@ -99,29 +99,46 @@ internal sealed record CollectionQuery
 
     /// <summary>Returns the selected members in the order of the query. The time is at most that of sorting them once.</summary>
     /// <param name="value">A set or a sorted set, or null for an empty collection.</param>
-    public ArraySegment<CollectionMember> Select(byte[]? value)
+    public ArraySegment<CollectionMember> Select(byte[]? value) => SelectFrom(CollectionValue.Decode(value));
+
+    /// <summary>Returns the selected members of an array, which the method overwrites.</summary>
+    public ArraySegment<CollectionMember> SelectFrom(CollectionMember[] members)
     {
-        var (members, count) = (CollectionValue.Decode(value), 0);
+        var matchCount = 0;
         foreach (var member in members)
         {
             if (Matches(member))
-                members[count++] = member;
+                members[matchCount++] = member;
         }
-        var first = Math.Max(0, First < 0 ? First + count : First);
-        var last = Math.Min(count - 1, Last < 0 ? Last + count : Last);
-        if (first > last)
-            return ArraySegment<CollectionMember>.Empty;
-        var matches = members.AsSpan(0, count);
+        var (first, count) = ((int, int))GetRange(matchCount);
+        if (Order == CollectionOrder.Shuffled)
+            return Shuffle(matchCount).Skip(first).Take(count).Select(position => members[position]).ToArray();
+        var matches = members.AsSpan(0, count == 0 ? 0 : matchCount);
         if (Order is CollectionOrder.Ascending or CollectionOrder.Descending)
             matches.Sort();
         if (Order == CollectionOrder.Descending)
             matches.Reverse();
-        for (var i = 0; Order == CollectionOrder.Shuffled && i <= last; i++)
+        return new ArraySegment<CollectionMember>(members, first, count);
+    }
+
+    /// <summary>Returns the selected positions among the given number of matching members.</summary>
+    public (long First, long Count) GetRange(long matchCount)
+    {
+        var first = Math.Max(0, First < 0 ? First + matchCount : First);
+        var last = Math.Min(matchCount - 1, Last < 0 ? Last + matchCount : Last);
+        return first > last ? (0, 0) : (first, last - first + 1);
+    }
+
+    /// <summary>Returns the positions below a count in pseudorandom order, by a lazy Fisher-Yates shuffle.</summary>
+    public IEnumerable<long> Shuffle(long count)
+    {
+        Dictionary<long, long> moved = [];
+        for (var i = 0L; i < count; i++)
         {
-            var other = i + (int)(XxHash3.HashToUInt64([], unchecked(Seed + i)) % (ulong)(count - i));
-            (matches[i], matches[other]) = (matches[other], matches[i]);
+            var other = i + (long)(XxHash3.HashToUInt64([], unchecked(Seed + i)) % (ulong)(count - i));
+            yield return moved.GetValueOrDefault(other, other);
+            moved[other] = moved.GetValueOrDefault(i, i);
         }
-        return new ArraySegment<CollectionMember>(members, (int)first, (int)(last - first + 1));
     }
 
     private bool Matches(CollectionMember member) =>

@@ -8,11 +8,14 @@ using System.Buffers.Binary;
 
 namespace Firecloud.Protocol.Model;
 
-/// <summary>A member of a set or a sorted set. Members are ordered by score, and then by name.</summary>
-/// <param name="Name">The bytes of the member.</param>
-/// <param name="Score">The score, which is 1 in a set.</param>
+/// <summary>An element of a collection. Members are ordered by score, and then by name.</summary>
+/// <param name="Name">The bytes of a member or of a list element, or the name of a field.</param>
+/// <param name="Score">The score, which is 1 outside a sorted set.</param>
 internal readonly record struct CollectionMember(ArraySegment<byte> Name, double Score) : IComparable<CollectionMember>
 {
+    /// <summary>Gets the value of a field of a hash.</summary>
+    public ArraySegment<byte> Value { get; init; }
+
     /// <summary>Compares the names of two members in byte order.</summary>
     public static int CompareNames(CollectionMember a, CollectionMember b) => a.Name.AsSpan().SequenceCompareTo(b.Name);
 
@@ -62,17 +65,39 @@ internal static class CollectionValue
     }
 
     /// <summary>Returns the members in the order of their names. The names refer to the given array.</summary>
-    /// <param name="value">A set or a sorted set, or null for an empty collection.</param>
-    public static CollectionMember[] Decode(byte[]? value)
+    /// <param name="value">A flat collection, or null for an empty one.</param>
+    /// <param name="type">The type of the collection. The default also reads a set.</param>
+    public static CollectionMember[] Decode(byte[]? value, ValueKind type = ValueKind.SortedSet)
     {
-        var (members, index, offset) = (new CollectionMember[HashValue.CountFields(value)], 0, HashValue.LengthBytes);
+        var (members, index) = (new CollectionMember[HashValue.CountFields(value)], 0);
         for (var fields = new HashFields(value); fields.MoveNext(); )
-        {
-            members[index++] = new(new ArraySegment<byte>(value!, offset, fields.Name.Length), ReadScore(fields.Value));
-            offset += fields.Name.Length + fields.Value.Length + HashValue.FieldOverheadBytes;
-        }
+            members[index++] = GetMember(value!, fields, type);
         return members;
     }
+
+    /// <summary>Returns the current field of a value as a member that refers to the value.</summary>
+    public static CollectionMember GetMember(byte[] value, in HashFields fields, ValueKind type)
+    {
+        var name = new ArraySegment<byte>(
+            value,
+            value.Length - fields.RemainingBytes + HashValue.LengthBytes,
+            fields.Name.Length
+        );
+        return CreateMember(name, new(value, name.Offset + name.Count + HashValue.LengthBytes, fields.Value.Length), type);
+    }
+
+    /// <summary>Creates a member from its name and the result of <see cref="GetField"/>.</summary>
+    public static CollectionMember CreateMember(ArraySegment<byte> name, ArraySegment<byte> field, ValueKind type) =>
+        type == ValueKind.Hash ? new(name, 1) { Value = field } : new(name, ReadScore(field));
+
+    /// <summary>Returns the bytes that are stored with the name of a member.</summary>
+    public static ArraySegment<byte> GetField(in CollectionMember member, ValueKind type) =>
+        type switch
+        {
+            ValueKind.Hash => member.Value,
+            ValueKind.SortedSet => EncodeScore(member.Score),
+            _ => ArraySegment<byte>.Empty,
+        };
 
     /// <summary>Encodes a collection. The result is empty if there are no members.</summary>
     /// <param name="kind">The type of the collection.</param>
@@ -81,8 +106,8 @@ internal static class CollectionValue
     {
         members.Sort(CollectionMember.CompareNames);
         var output = new ArrayBufferWriter<byte>();
-        foreach (var (name, score) in members)
-            HashValue.WriteField(output, name, kind == ValueKind.Set ? [] : EncodeScore(score));
+        foreach (var member in members)
+            HashValue.WriteField(output, member.Name, GetField(member, kind));
         return output.WrittenSpan.ToArray();
     }
 

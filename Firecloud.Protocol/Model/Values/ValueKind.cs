@@ -17,4 +17,16 @@ internal enum ValueKind : byte
 
     /// <summary>The value is a set whose members have scores, as encoded by <see cref="CollectionValue"/>.</summary>
     SortedSet = 3,
+
+    /// <summary>The value is the <see cref="TreeRoot"/> of a list.</summary>
+    List = 4,
+
+    /// <summary>The value is the <see cref="TreeRoot"/> of a large hash.</summary>
+    HashTree = 5,
+
+    /// <summary>The value is the <see cref="TreeRoot"/> of a large set.</summary>
+    SetTree = 6,
+
+    /// <summary>The value is the <see cref="TreeRoot"/> of a large sorted set.</summary>
+    SortedSetTree = 7,
 }

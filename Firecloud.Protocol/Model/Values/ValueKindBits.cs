@@ -14,11 +14,7 @@ internal static class ValueKindBits
     public static int ToFlags(ValueKind kind) => (int)kind << Shift;
 
     /// <summary>Extracts the type from a flags byte.</summary>
-    /// <exception cref="MalformedBytesException">The type is not known.</exception>
-    public static ValueKind FromFlags(int flags) => FromNumber(flags >> Shift);
-
-    /// <summary>Extracts the type from a flags byte, for a caller that reports an unknown type itself.</summary>
-    public static ValueKind FromFlagsUnchecked(int flags) => (ValueKind)(flags >> Shift);
+    public static ValueKind FromFlags(int flags) => (ValueKind)((flags & Mask) >> Shift);
 
     /// <summary>Converts the number of a type to the type.</summary>
     /// <exception cref="MalformedBytesException">The type is not known.</exception>

@@ -4,12 +4,24 @@ namespace Firecloud.Protocol.Model;
 internal static class ValueKinds
 {
     /// <summary>The type with the highest number.</summary>
-    public const ValueKind Highest = ValueKind.SortedSet;
+    public const ValueKind Highest = ValueKind.SortedSetTree;
+
+    private const int TreeOffset = ValueKind.HashTree - ValueKind.Hash;
+
+    /// <summary>Returns true if a value of this kind is a <see cref="TreeRoot"/>.</summary>
+    public static bool IsTree(ValueKind kind) => kind >= ValueKind.List;
+
+    /// <summary>Returns the type that users see, which is the same for a flat collection and for a tree.</summary>
+    public static ValueKind ToType(ValueKind kind) => kind > ValueKind.List ? kind - TreeOffset : kind;
+
+    /// <summary>Returns the kind of the tree that stores a collection of the given type.</summary>
+    public static ValueKind ToTree(ValueKind type) => IsTree(type) ? type : type + TreeOffset;
 
     /// <summary>Returns the name that Redis uses for a type. The HTTP API, the command line and exports use it too.</summary>
     public static string GetName(ValueKind kind) =>
-        kind switch
+        ToType(kind) switch
         {
+            ValueKind.List => "list",
             ValueKind.Hash => "hash",
             ValueKind.Set => "set",
             ValueKind.SortedSet => "zset",
@@ -24,6 +36,6 @@ internal static class ValueKinds
             ValueKind.Hash => HashValue.IsWellFormed(value),
             ValueKind.Set => CollectionValue.IsWellFormed(value, 0, 0),
             ValueKind.SortedSet => CollectionValue.IsWellFormed(value, 1, 1),
-            _ => false,
+            _ => kind <= Highest && TreeRoot.IsWellFormed(kind, value),
         };
 }

@@ -1,0 +1,38 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Collections;
+
+/// <summary>Stops an operation on a tree until its caller has fetched <see cref="PageSet.TakeMissing"/>.</summary>
+internal sealed class PagesMissingException() : Exception("The operation needs pages that have not been fetched.");
+
+/// <summary>Stops an operation on a tree that exceeds a limit or cannot read a page.</summary>
+internal sealed class CollectionRefusedException(OperationResult result) : Exception(result.Message)
+{
+    private const int MaxQuotedKeyLength = 128;
+
+    /// <summary>Creates the refusal of a command that cannot succeed.</summary>
+    /// <param name="key">The key of the collection.</param>
+    /// <param name="problem">The predicate of a sentence about the command.</param>
+    /// <param name="remedy">A sentence that tells the user what to do.</param>
+    public CollectionRefusedException(Key key, string problem, string remedy)
+        : this(
+            OperationResult.Refused(
+                RefusalCode.BadRequest,
+                $"The command on the key '{Quote(key)}' {problem}. Nothing was written. {remedy}"
+            )
+        ) { }
+
+    public OperationResult Result => result;
+
+    /// <summary>Gets the page that does not exist, or null. The tree is corrupt only if a later root still refers to it.</summary>
+    public Key? AbsentPage { get; private init; }
+
+    public static CollectionRefusedException ForCorruption(Key key, string detail, Key? absentPage = null) =>
+        new(key, $"found a corrupt collection. {detail.TrimEnd('.')}", "Delete the key, or restore it from a backup.")
+        {
+            AbsentPage = absentPage,
+        };
+
+    private static string Quote(Key key) =>
+        string.Concat(key.ToString().Take(MaxQuotedKeyLength).Select(c => char.IsControl(c) ? '?' : c));
+}

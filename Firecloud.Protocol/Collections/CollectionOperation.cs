@@ -1,0 +1,83 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Collections;
+
+/// <summary>
+/// An operation that applies a function to a collection. The function can run any number of times and can be interrupted by an
+/// exception, so it must only overwrite the results of its earlier runs. If the key has another type, the function does not run,
+/// and the outcome is <see cref="Outcome.NotANumber"/>.
+/// </summary>
+internal sealed record CollectionOperation : Operation
+{
+    private static readonly Update SetValue = new() { Change = UpdateChange.Set };
+
+    // An empty list reads no page and selects nothing, so the limits do not matter.
+    private static readonly SizeLimits AnyLimits = new(1, 1);
+
+    /// <summary>Gets the required type, or null if any collection is accepted.</summary>
+    public ValueKind? Type { get; private init; }
+
+    public Action<Collection>? Reader { get; private init; }
+
+    public Func<TreeCollection, TreeCollection>? Editor { get; private init; }
+
+    /// <summary>Gets the elements that replace the value.</summary>
+    public ArraySegment<CollectionMember> Members { get; private init; }
+
+    /// <summary>Creates a read. An owner executes it as a get, after which <see cref="ReadFlat"/> completes it.</summary>
+    public static CollectionOperation Read(ValueKind? type, Action<Collection> read) =>
+        new()
+        {
+            Kind = OperationKind.Get,
+            Type = type,
+            Reader = read,
+        };
+
+    /// <summary>Creates a change of a list, whose condition fails if the function returns its argument.</summary>
+    public static CollectionOperation EditList(Func<TreeCollection, TreeCollection> edit) =>
+        new()
+        {
+            Kind = OperationKind.Update,
+            Update = SetValue,
+            Type = ValueKind.List,
+            Editor = edit,
+        };
+
+    /// <summary>Creates a put of a collection. It deletes the key if there are no elements.</summary>
+    /// <param name="type">The type of the collection.</param>
+    /// <param name="members">The elements, whose names must be distinct unless the collection is a list.</param>
+    public static CollectionOperation Replace(ValueKind type, ArraySegment<CollectionMember> members) =>
+        new()
+        {
+            Kind = OperationKind.Put,
+            Value = [],
+            Type = type,
+            Members = members,
+        };
+
+    /// <summary>
+    /// Returns true if an operation must not be sent to the owner. A pop could run there, but only a commit slot shows its result
+    /// after a failover.
+    /// </summary>
+    public static bool NeedsGroup(Operation operation) => operation is CollectionOperation { IsRead: false } or { IsPop: true };
+
+    /// <summary>Returns true if the key is absent or has the required type.</summary>
+    public bool Accepts(in OperationResult state) =>
+        state.Value is null || (Type is null ? state.ValueKind != ValueKind.String : ValueKinds.ToType(state.ValueKind) == Type);
+
+    /// <summary>Runs the function of a read on the result of a get that is not a tree, and returns the read's result.</summary>
+    public OperationResult ReadFlat(in OperationResult result)
+    {
+        if (result.Kind != ResultKind.Done)
+            return result;
+        if (!Accepts(result))
+            return result with { Outcome = Outcome.NotANumber };
+        Invariant.That(result.Value is null || !ValueKinds.IsTree(result.ValueKind));
+        Reader!(
+            Type == ValueKind.List
+                ? new TreeCollection(default, ValueKind.List, null, new PageSet(null, AnyLimits))
+                : new FlatCollection(Type ?? (result.Value is null ? ValueKind.Set : result.ValueKind), result.Value)
+        );
+        return result;
+    }
+}

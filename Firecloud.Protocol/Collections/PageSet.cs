@@ -1,0 +1,192 @@
+// The tree code performs no I/O. An operation notes all pages that it lacks at one level and stops, and its caller fetches them
+// and runs the operation again. Nodes are immutable, so a stopped operation has no effect.
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Collections;
+
+/// <summary>The pages that a sequence of operations has read or still needs. The class bounds their memory and work.</summary>
+/// <param name="cache">The shared cache, or null.</param>
+/// <param name="limits">The size limits of the cluster.</param>
+internal sealed class PageSet(PageCache? cache, SizeLimits limits)
+{
+    /// <summary>The maximum number of pages that are read or written in one round.</summary>
+    public const int MaxPagesPerRound = 256;
+
+    /// <summary>The size at which a round takes no further page, in bytes.</summary>
+    public const int MaxBytesPerRound = 1 << 20;
+
+    // The memory of a selected element without its name and value.
+    private const int ElementOverheadBytes = 40;
+    private const int MaxSelectedElements = 2 << 20;
+    private const int MaxPrefetchWorkBytes = 64 << 10;
+    private const string Remedy = "Use fewer elements at a time, for example with HSCAN, SSCAN, ZSCAN or a shorter range.";
+
+    private readonly Dictionary<PageAddress, Page> _pages = [];
+    private readonly Queue<Page> _missing = new();
+    private bool _hasMissed;
+    private bool _isPrefetch;
+    private long _startBytes;
+    private long _scannedBytes;
+    private long _selectedCount;
+
+    public SizeLimits Limits => limits;
+
+    /// <summary>Gets the size of the distinct pages that operations have used or requested, in bytes.</summary>
+    public long Bytes { get; private set; }
+
+    /// <summary>Gets the size of the nodes that operations have visited, counted for each visit, in bytes.</summary>
+    public long ProcessedBytes { get; private set; }
+
+    /// <summary>Gets or sets the memory of the elements that the current operation has selected, in bytes.</summary>
+    public long SelectedBytes { get; set; }
+
+    public bool HasMissing => _missing.Count > 0;
+
+    /// <summary>Resets the limits of a single operation.</summary>
+    /// <param name="isPrefetch">True if the operation runs only to find its pages, and must stop after little work.</param>
+    public void BeginOperation(bool isPrefetch = false)
+    {
+        (_hasMissed, _isPrefetch, _startBytes) = (false, isPrefetch, ProcessedBytes);
+        (_scannedBytes, _selectedCount, SelectedBytes) = (0, 0, 0);
+    }
+
+    /// <summary>Returns the keys of one round of missing pages. Pass the result of each get to <see cref="Add"/>.</summary>
+    public List<Key> TakeMissing()
+    {
+        List<Key> keys = [];
+        for (var bytes = 0L; bytes < MaxBytesPerRound && keys.Count < MaxPagesPerRound && _missing.TryDequeue(out var page); )
+        {
+            keys.Add(page.Address.ToKey());
+            bytes += page.Bytes;
+        }
+        return keys;
+    }
+
+    /// <summary>Forgets the missing pages of an operation that will not run again.</summary>
+    public void DiscardMissing()
+    {
+        while (_missing.TryDequeue(out var page))
+        {
+            _pages.Remove(page.Address);
+            Bytes -= page.Bytes;
+        }
+    }
+
+    /// <summary>Stores the result of a get. A failure is reported to the operations that need the page.</summary>
+    /// <returns>False if the page is unavailable, absent or invalid.</returns>
+    public bool Add(Key pageKey, in OperationResult result)
+    {
+        Invariant.That(PageKeys.TryParse(pageKey.Span, out var key, out var treeId, out var pageId));
+        var page = _pages[new PageAddress(key, treeId, pageId)];
+        if (result.Kind == default)
+        {
+            _missing.Enqueue(page); // The get was never sent.
+            return false;
+        }
+        page.Failure =
+            result.Kind == ResultKind.Refused ? new(result)
+            : result.Kind == ResultKind.Unknown ? new(OperationResult.Refused(RefusalCode.TimedOut, result.Message!))
+            : result.Value is null ? CollectionRefusedException.ForCorruption(key, $"Page {pageId} does not exist.", pageKey)
+            : Decode(page, result.Value);
+        return page.Failure is null;
+    }
+
+    /// <summary>Returns the node of a child, or null if it is missing. <see cref="ThrowIfMissing"/> must follow.</summary>
+    /// <exception cref="CollectionRefusedException">The page cannot be read, or the pages exceed the limit.</exception>
+    public TreeNode? Load(Key key, UInt128 treeId, in TreeChild child)
+    {
+        var expectedBytes = child.Node?.Size ?? (child.Height == 0 ? child.Bytes : limits.PageBytes);
+        ProcessedBytes += expectedBytes;
+        if (_isPrefetch && ProcessedBytes - _startBytes > MaxPrefetchWorkBytes)
+            throw CreateReadRefusal(key);
+        if (child.Node is not null)
+            return child.Node;
+        var address = new PageAddress(key, treeId, child.PageId);
+        if (!_pages.TryGetValue(address, out var page))
+        {
+            var node = cache?.Find(address);
+            page = new Page(address, child, Math.Max(node?.Size ?? expectedBytes, limits.PageBytes / 4)) { Node = node };
+            if (Bytes + page.Bytes > limits.MaxTreeReadBytes)
+                throw CreateReadRefusal(key);
+            _pages.Add(address, page);
+            Bytes += page.Bytes;
+            if (node is null)
+                _missing.Enqueue(page);
+        }
+        _hasMissed |= page.Node is null;
+        return page.Failure is not null ? throw page.Failure
+            : page.Node is null ? null
+            : child.Verify(page.Node);
+    }
+
+    /// <exception cref="PagesMissingException"><see cref="Load"/> has returned null.</exception>
+    public void ThrowIfMissing()
+    {
+        if (!_hasMissed)
+            return;
+        BeginOperation(_isPrefetch);
+        throw new PagesMissingException();
+    }
+
+    /// <summary>Counts a node that a scan visits. A forged tree can refer to one page any number of times.</summary>
+    public void CountScan(Key key, int bytes)
+    {
+        _scannedBytes += Math.Max(bytes, limits.PageBytes / 4);
+        if (_scannedBytes > 2 * limits.MaxTreeReadBytes)
+            throw CreateReadRefusal(key);
+    }
+
+    /// <summary>Counts elements before an operation allocates memory for them.</summary>
+    public void CountSelection(Key key, long count)
+    {
+        _selectedCount += count;
+        if (_selectedCount > (_isPrefetch ? MaxPrefetchWorkBytes / ElementOverheadBytes : MaxSelectedElements))
+            throw new CollectionRefusedException(
+                key,
+                $"selects {_selectedCount} elements, but the limit is {MaxSelectedElements}",
+                Remedy
+            );
+        SelectedBytes += count * ElementOverheadBytes;
+    }
+
+    /// <summary>Refuses a command whose new nodes have more than the allowed number of bytes.</summary>
+    public void CheckWrite(Key key, long bytes)
+    {
+        if (bytes > limits.MaxTreeWriteBytes)
+            throw new CollectionRefusedException(
+                key,
+                $"would write at least {bytes} bytes of pages, but the limit is {limits.MaxTreeWriteBytes}",
+                "Change, copy or remove at most 1,000 elements at a time."
+            );
+    }
+
+    /// <summary>Removes a page that an edit replaces from the cache, where it would displace live pages.</summary>
+    public void OnReplaced(in PageAddress page) => cache?.Remove(page);
+
+    private CollectionRefusedException CreateReadRefusal(Key key) =>
+        new(key, $"would read more than the limit of {limits.MaxTreeReadBytes} bytes", Remedy);
+
+    private CollectionRefusedException? Decode(Page page, byte[] value)
+    {
+        try
+        {
+            Bytes += Math.Max(0, value.Length - page.Bytes);
+            if (Bytes > limits.MaxTreeReadBytes)
+                return CreateReadRefusal(page.Address.Collection);
+            page.Node = TreeNode.Decode(page.Child, value);
+            cache?.Add(page.Address, page.Node);
+            return null;
+        }
+        catch (MalformedBytesException e)
+        {
+            return CollectionRefusedException.ForCorruption(page.Address.Collection, e.Message);
+        }
+    }
+
+    private sealed record Page(PageAddress Address, TreeChild Child, long Bytes)
+    {
+        public TreeNode? Node { get; set; }
+
+        public CollectionRefusedException? Failure { get; set; }
+    }
+}

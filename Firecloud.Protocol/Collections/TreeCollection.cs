@@ -1,0 +1,272 @@
+// The first index of a hash, set or sorted set maps the hash and the name of each element to its value or score. The second index
+// of a sorted set has the score and the name as its key. The entries of a list have empty keys.
+using System.Runtime.InteropServices;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Collections;
+
+/// <summary>A list or a large collection. The methods that change it return a new collection.</summary>
+/// <param name="key">The key of the collection.</param>
+/// <param name="type">The type of the collection.</param>
+/// <param name="root">The root, or null for an empty collection.</param>
+/// <param name="pages">The source of the pages.</param>
+internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, PageSet pages) : Collection
+{
+    private const int ByName = 0;
+    private const int ByScore = 1;
+    private const int MaxScanBytes = 1 << 20;
+
+    private readonly TreeReader _reader = new(key, root?.Id ?? 0, pages);
+    private readonly TreeChild[] _indexes = root?.Indexes
+        ?? (type == ValueKind.SortedSet ? [TreeEditor.Empty, TreeEditor.Empty] : [TreeEditor.Empty]);
+
+    /// <summary>Gets the root, or null if the collection is empty.</summary>
+    public TreeRoot? Root => root;
+
+    public override ValueKind Type => type;
+
+    public override long Count => _indexes[0].Count;
+
+    public override CollectionMember? Find(byte[] name) => Find([name])[0];
+
+    public override CollectionMember?[] Find(IReadOnlyList<byte[]> names)
+    {
+        pages.CountSelection(key, names.Count);
+        var found = new CollectionMember?[names.Count];
+        for (var i = 0; i < found.Length; i++)
+        {
+            if (_reader.Seek(_indexes[ByName], IndexKeys.ForName(names[i])).Entry is { } entry)
+                found[i] = ToMember(ByName, entry);
+        }
+        pages.ThrowIfMissing();
+        return found;
+    }
+
+    public override ArraySegment<CollectionMember> Select(CollectionQuery query)
+    {
+        var index = _indexes.Length - 1;
+        if (FindBounds(query) is not var (start, end))
+            return query.SelectFrom(GetRange(index, 0, Count));
+        var (first, count) = query.GetRange(end - start);
+        if (query.Order == CollectionOrder.Shuffled)
+        {
+            pages.CountSelection(key, first + count);
+            return GetAt([.. query.Shuffle(end - start).Skip((int)first).Take((int)count).Select(position => start + position)]);
+        }
+        if (query.Order != CollectionOrder.Descending)
+            return GetRange(index, start + first, start + first + count);
+        var members = GetRange(index, end - first - count, end - first);
+        Array.Reverse(members);
+        return members;
+    }
+
+    public override long CountOf(CollectionQuery query) =>
+        FindBounds(query) is var (start, end) ? query.GetRange(end - start).Count : Select(query).Count;
+
+    public override long GetRank(CollectionMember member) => Seek(ByScore, IndexKeys.ForScore(member.Score, member.Name));
+
+    public override CollectionMember[] GetAt(IReadOnlyList<long> positions)
+    {
+        pages.CountSelection(key, positions.Count);
+        TreeEntry[] entries = [.. positions.Select(position => _reader.GetAt(_indexes[^1], position))];
+        pages.ThrowIfMissing();
+        return Array.ConvertAll(entries, entry => ToMember(_indexes.Length - 1, entry));
+    }
+
+    public override ArraySegment<CollectionMember> Scan(ulong cursor, long count, out ulong next)
+    {
+        var start =
+            type == ValueKind.List ? (long)Math.Min(cursor, (ulong)Count)
+            : cursor > uint.MaxValue ? Count
+            : Seek(ByName, IndexKeys.ForHash((uint)cursor));
+        var end = start + Math.Min(count, Math.Min(Count - start, CountElementsIn(MaxScanBytes)));
+        next = (ulong)end;
+        if (type != ValueKind.List && end < Count)
+        {
+            // A cursor cannot point between elements that have the same hash.
+            next = IndexKeys.GetHash(GetRange(ByName, end - 1, end)[0].Name) + 1UL;
+            end = next > uint.MaxValue || next <= cursor ? Count : Math.Max(end, Seek(ByName, IndexKeys.ForHash((uint)next)));
+        }
+        next = end < Count ? next : 0;
+        return GetRange(ByName, start, end);
+    }
+
+    /// <summary>Returns the positions of a value in a list, and reads only about as far as the caller enumerates.</summary>
+    /// <param name="value">The value to find.</param>
+    /// <param name="fromEnd">True to search backwards. Positions always count from the start.</param>
+    /// <param name="maxLength">The maximum number of elements to compare, or 0 for all.</param>
+    public IEnumerable<long> Search(byte[] value, bool fromEnd, long maxLength = 0)
+    {
+        var length = maxLength == 0 ? Count : Math.Min(maxLength, Count);
+        // A missing page restarts the search, so the steps grow to keep the total work linear.
+        for (var (done, step) = (0L, CountElementsIn(pages.Limits.PageBytes)); done < length; step = Math.Max(step, done / 2))
+        {
+            var count = Math.Min(step, length - done);
+            var position = fromEnd ? Count - done - count : done;
+            List<long> found = [];
+            foreach (var run in GetRuns(0, position, position + count))
+            {
+                var foundBefore = found.Count;
+                for (var remaining = run; remaining.Count > 0; position++)
+                {
+                    if (TreeEntry.Read(ref remaining).Value.AsSpan().SequenceEqual(value))
+                        found.Add(position);
+                }
+                pages.CountSelection(key, found.Count - foundBefore);
+            }
+            done += count;
+            for (var i = 0; i < found.Count; i++)
+                yield return found[fromEnd ? ^(i + 1) : i];
+        }
+    }
+
+    /// <summary>Inserts values into a list before a position from 0 to <see cref="Count"/>.</summary>
+    public TreeCollection Insert(long position, IEnumerable<byte[]> values) =>
+        Insert(position, values.Select(value => new ArraySegment<byte>(value)));
+
+    /// <inheritdoc cref="Insert(long, IEnumerable{byte[]})"/>
+    public TreeCollection Insert(long position, IEnumerable<ArraySegment<byte>> values) =>
+        Apply([
+            [.. values.Select(value => new TreeChange(position, 0, new TreeEntry(default, value)))],
+        ]);
+
+    /// <summary>Removes consecutive elements from a list. Only the pages at the ends of the range are read.</summary>
+    public TreeCollection RemoveRange(long position, long count) =>
+        count <= 0
+            ? this
+            : Apply([
+                [new TreeChange(position, count)],
+            ]);
+
+    /// <summary>Removes the elements at distinct, ascending positions from a list.</summary>
+    public TreeCollection RemoveAt(IEnumerable<long> positions) =>
+        Apply([
+            [.. positions.Select(at => new TreeChange(at, 1))],
+        ]);
+
+    public TreeCollection Clear() => new(key, type, null, pages);
+
+    /// <summary>Removes existing elements from a hash, set or sorted set, and adds elements whose names are then unused.</summary>
+    public TreeCollection Replace(ReadOnlySpan<CollectionMember> removed, ReadOnlySpan<CollectionMember> added)
+    {
+        var changes = new List<TreeChange>[_indexes.Length];
+        var isConsistent = true;
+        for (var index = 0; index < changes.Length; index++)
+        {
+            changes[index] = new(removed.Length + added.Length);
+            foreach (var member in removed)
+            {
+                var (position, entry) = _reader.Seek(_indexes[index], ToEntry(index, member).Key);
+                changes[index].Add(new TreeChange(position, 1));
+                isConsistent &= entry is not null;
+            }
+            foreach (var member in added)
+            {
+                var entry = ToEntry(index, member);
+                changes[index].Add(new TreeChange(_reader.Seek(_indexes[index], entry.Key).Position, 0, entry));
+            }
+        }
+        pages.ThrowIfMissing();
+        Array.ForEach(changes, list => list.Sort());
+        return isConsistent ? Apply(changes) : throw new MalformedBytesException("An index lacks an element.");
+    }
+
+    private TreeCollection Apply(List<TreeChange>[] changes)
+    {
+        if (changes[0].Count == 0)
+            return this;
+        ValidateSizes(changes[0]);
+        var indexes = new TreeChild[_indexes.Length];
+        for (var i = 0; i < indexes.Length; i++)
+            indexes[i] = new TreeEditor(_reader).Apply(_indexes[i], CollectionsMarshal.AsSpan(changes[i]));
+        pages.ThrowIfMissing();
+        return indexes[0].Count == indexes[^1].Count
+            ? new TreeCollection(key, type, indexes[0].Count == 0 ? null : new TreeRoot(_reader.TreeId, indexes), pages)
+            : throw new MalformedBytesException("The indexes have different elements.");
+    }
+
+    private void ValidateSizes(List<TreeChange> changes)
+    {
+        var (totalBytes, maxBytes) = (0L, pages.Limits.MaxValueBytes);
+        foreach (var (_, _, entry) in changes)
+        {
+            var bytes =
+                Math.Max(0, entry.Key.Count - IndexKeys.HashBytes) + (type == ValueKind.SortedSet ? 0 : entry.Value.Count);
+            totalBytes += bytes;
+            if (bytes > maxBytes)
+                throw new CollectionRefusedException(
+                    key,
+                    $"stores an element of {bytes} bytes, but the limit is {maxBytes} (firecloud.limits.value)",
+                    "Split the element, or raise the limit on every node."
+                );
+        }
+        pages.CheckWrite(key, totalBytes);
+    }
+
+    // Returns the positions between which the query's filter holds, or null if the matching members are not consecutive.
+    private (long Start, long End)? FindBounds(CollectionQuery query)
+    {
+        if (type != ValueKind.SortedSet)
+            return (0, Count);
+        if (!(query.MinScore <= query.MaxScore))
+            return (0, 0);
+        var start = double.IsNegativeInfinity(query.MinScore) ? 0 : Seek(ByScore, IndexKeys.ForScore(query.MinScore));
+        var end = double.IsPositiveInfinity(query.MaxScore) ? Count : Seek(ByScore, IndexKeys.AboveScore(query.MaxScore));
+        if (start < end && query is not { MinName: [], EndName: null })
+        {
+            var ends = GetAt([start, end - 1]);
+            if (ends[0].Score != ends[1].Score)
+                return null;
+            start = Seek(ByScore, IndexKeys.ForScore(ends[0].Score, query.MinName));
+            end = query.EndName is null ? end : Seek(ByScore, IndexKeys.ForScore(ends[0].Score, query.EndName));
+        }
+        return (start, Math.Max(start, end));
+    }
+
+    // Returns the average number of elements in the given number of bytes, but at least 1.
+    private long CountElementsIn(long bytes) => 1 + (bytes * Count / Math.Max(1, _indexes[0].Bytes));
+
+    private long Seek(int index, byte[] indexKey)
+    {
+        var position = _reader.Seek(_indexes[index], indexKey).Position;
+        pages.ThrowIfMissing();
+        return position;
+    }
+
+    private List<ArraySegment<byte>> GetRuns(int index, long start, long end)
+    {
+        List<ArraySegment<byte>> runs = [];
+        _reader.GetRuns(_indexes[index], start, end, runs);
+        pages.ThrowIfMissing();
+        return runs;
+    }
+
+    private CollectionMember[] GetRange(int index, long start, long end)
+    {
+        pages.CountSelection(key, end - start);
+        var (runs, members, count) = (GetRuns(index, start, end), new CollectionMember[end - start], 0);
+        foreach (var run in runs)
+        {
+            for (var remaining = run; remaining.Count > 0; )
+                members[count++] = ToMember(index, TreeEntry.Read(ref remaining));
+        }
+        return members;
+    }
+
+    private TreeEntry ToEntry(int index, in CollectionMember member) =>
+        index == ByScore
+            ? new(IndexKeys.ForScore(member.Score, member.Name), default)
+            : new(IndexKeys.ForName(member.Name), CollectionValue.GetField(member, type));
+
+    private CollectionMember ToMember(int index, in TreeEntry entry)
+    {
+        pages.SelectedBytes += entry.Key.Count + entry.Value.Count;
+        if (type == ValueKind.List)
+            return new(entry.Value, 1);
+        if (index == ByScore)
+            return new(Score: IndexKeys.GetScore(entry.Key), Name: entry.Key[CollectionValue.ScoreBytes..]);
+        return entry.Key.Count >= IndexKeys.HashBytes
+            ? CollectionValue.CreateMember(entry.Key[IndexKeys.HashBytes..], entry.Value, type)
+            : throw new MalformedBytesException("An element has no hash.");
+    }
+}

@@ -1,0 +1,76 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Collections;
+
+/// <summary>
+/// Searches the counted B+-trees of one collection. If a page is missing, the result of a method is incomplete, so the caller
+/// must call <see cref="PageSet.ThrowIfMissing"/> before it uses the result.
+/// </summary>
+/// <param name="Key">The key of the collection.</param>
+/// <param name="TreeId">The <see cref="TreeRoot.Id"/>.</param>
+/// <param name="Pages">The source of the pages.</param>
+internal sealed record TreeReader(Key Key, UInt128 TreeId, PageSet Pages)
+{
+    public TreeNode? Load(in TreeChild child) => Pages.Load(Key, TreeId, child);
+
+    /// <summary>Returns the number of entries below a key, and the entry with that key if there is one.</summary>
+    public (long Position, TreeEntry? Entry) Seek(in TreeChild tree, ReadOnlySpan<byte> key)
+    {
+        var (node, position) = (Load(tree), 0L);
+        while (node is { Height: > 0, Children: var children })
+        {
+            var (low, high) = (0, children.Length - 1);
+            while (low < high)
+            {
+                var middle = (low + high + 1) / 2;
+                (low, high) = key.SequenceCompareTo(children[middle].Separator) >= 0 ? (middle, high) : (low, middle - 1);
+            }
+            for (var i = 0; i < low; i++)
+                position += children[i].Count;
+            node = Load(children[low]);
+        }
+        for (var remaining = node?.Entries ?? default; remaining.Count > 0; position++)
+        {
+            var entry = TreeEntry.Read(ref remaining);
+            if (key.SequenceCompareTo(entry.Key) is <= 0 and var order)
+                return (position, order == 0 ? entry : null);
+        }
+        return (position, null);
+    }
+
+    /// <summary>Returns the entry at a position within the tree.</summary>
+    public TreeEntry GetAt(in TreeChild tree, long position)
+    {
+        var node = Load(tree);
+        while (node is { Height: > 0, Children: var children })
+        {
+            var i = 0;
+            for (; position >= children[i].Count; i++)
+                position -= children[i].Count;
+            node = Load(children[i]);
+        }
+        if (node is null)
+            return default;
+        var remaining = TreeEntry.Skip(node.Entries, position);
+        return TreeEntry.Read(ref remaining);
+    }
+
+    /// <summary>Adds the encoded entries from a start position to an exclusive end position, one run for each leaf.</summary>
+    public void GetRuns(in TreeChild tree, long start, long end, List<ArraySegment<byte>> runs)
+    {
+        if (Math.Max(start, 0) >= Math.Min(end, tree.Count))
+            return;
+        var node = Load(tree);
+        Pages.CountScan(Key, node?.Size ?? 0);
+        if (node is { Height: 0 })
+        {
+            var tailBytes = end < node.Count ? TreeEntry.Skip(node.Entries, end).Count : 0;
+            runs.Add(TreeEntry.Skip(node.Entries, start)[..^tailBytes]);
+        }
+        foreach (ref readonly var child in (node?.Children).AsSpan())
+        {
+            GetRuns(child, start, end, runs);
+            (start, end) = (start - child.Count, end - child.Count);
+        }
+    }
+}

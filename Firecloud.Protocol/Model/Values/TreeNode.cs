@@ -1,0 +1,112 @@
+namespace Firecloud.Protocol.Model;
+
+/// <summary>
+/// An immutable node of a counted B+-tree. A leaf stays encoded, so it takes no memory per entry. See
+/// docs/internals/collections.md.
+/// </summary>
+internal sealed class TreeNode
+{
+    /// <summary>Creates a leaf.</summary>
+    /// <param name="entries">The length-prefixed key and value of each entry.</param>
+    /// <param name="count">The number of entries.</param>
+    public TreeNode(ArraySegment<byte> entries, long count) =>
+        (Entries, Count, Bytes, Size, InlineBytes) = (entries, count, entries.Count, entries.Count, entries.Count);
+
+    /// <summary>Creates an interior node from one or more children.</summary>
+    public TreeNode(TreeChild[] children)
+    {
+        (Children, Height) = (children, children[0].Height + 1);
+        foreach (ref readonly var child in children.AsSpan())
+        {
+            Count = TreeChild.CheckTotal((ulong)(Count + child.Count));
+            Bytes = TreeChild.CheckTotal((ulong)(Bytes + child.Bytes));
+            PageCount += child.PageCount;
+            Size += child.Separator.Count + TreeChild.OverheadBytes;
+            InlineBytes += child.Node?.InlineBytes ?? 0;
+        }
+        InlineBytes += Size;
+    }
+
+    /// <summary>Gets the encoded entries of a leaf.</summary>
+    public ArraySegment<byte> Entries { get; }
+
+    /// <summary>Gets the children, of which a leaf has none.</summary>
+    public TreeChild[] Children { get; } = [];
+
+    /// <inheritdoc cref="TreeChild.Height"/>
+    public int Height { get; }
+
+    /// <inheritdoc cref="TreeChild.Count"/>
+    public long Count { get; }
+
+    /// <inheritdoc cref="TreeChild.Bytes"/>
+    public long Bytes { get; }
+
+    /// <summary>Gets the number of pages below the node.</summary>
+    public long PageCount { get; }
+
+    /// <summary>Gets the approximate size of the node as a page, in bytes.</summary>
+    public int Size { get; }
+
+    /// <summary>Gets the total <see cref="Size"/> of the node and its inline descendants.</summary>
+    public long InlineBytes { get; }
+
+    /// <summary>Decodes the page to which a child refers. The node refers to the given array.</summary>
+    /// <exception cref="MalformedBytesException">The page is invalid or does not match the child.</exception>
+    public static TreeNode Decode(in TreeChild child, byte[] page) => child.Verify(Decode(page, child.Height));
+
+    /// <summary>Decodes a node of the given height. The order of its keys is not validated.</summary>
+    /// <exception cref="MalformedBytesException">The bytes are not a valid node.</exception>
+    public static TreeNode Decode(ArraySegment<byte> bytes, int height)
+    {
+        if (height > 0)
+        {
+            List<TreeChild> children = [];
+            do children.Add(TreeChild.Read(ref bytes, height - 1));
+            while (bytes.Count > 0);
+            return new TreeNode([.. children]);
+        }
+        var count = 0;
+        for (var remaining = bytes; remaining.Count > 0; count++)
+            TreeEntry.Read(ref remaining);
+        return new TreeNode(bytes, count);
+    }
+
+    /// <summary>Reads a length-prefixed byte sequence without copying it.</summary>
+    /// <exception cref="MalformedBytesException">The bytes are truncated.</exception>
+    public static ArraySegment<byte> ReadSegment(ref ArraySegment<byte> remaining)
+    {
+        var reader = new ByteReader(remaining, 0, 0);
+        var length = reader.ReadSpan().Length;
+        var end = remaining.Count - reader.Remaining.Length;
+        var segment = remaining.Slice(end - length, length);
+        remaining = remaining.Slice(end);
+        return segment;
+    }
+
+    public byte[] Encode()
+    {
+        if (Height == 0)
+            return Entries.Count == Entries.Array!.Length ? Entries.Array : [.. Entries.AsSpan()];
+        var writer = new ByteWriter(0, 0, (int)(InlineBytes + (Size / 2)));
+        foreach (ref readonly var child in Children.AsSpan())
+            child.Write(writer);
+        return writer.ToArray();
+    }
+}
+
+/// <summary>An entry of a leaf.</summary>
+internal readonly record struct TreeEntry(ArraySegment<byte> Key, ArraySegment<byte> Value)
+{
+    public static TreeEntry Read(ref ArraySegment<byte> remaining) =>
+        new(TreeNode.ReadSegment(ref remaining), TreeNode.ReadSegment(ref remaining));
+
+    /// <summary>Returns the encoded entries that follow the given number of entries.</summary>
+    public static ArraySegment<byte> Skip(ArraySegment<byte> entries, long count)
+    {
+        var reader = new ByteReader(entries, 0, 0);
+        for (var i = 0; i < 2 * count; i++)
+            reader.ReadSpan();
+        return entries[^reader.Remaining.Length..];
+    }
+}

@@ -1,0 +1,95 @@
+using System.Buffers.Binary;
+
+namespace Firecloud.Protocol.Model;
+
+/// <summary>The value of a key that holds a list or a large collection. See docs/internals/collections.md.</summary>
+/// <param name="Id">The random ID that is part of each page's key, or 0 until a new tree is committed.</param>
+/// <param name="Indexes">The B+-trees. A sorted set has a second one, which is ordered by score.</param>
+internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
+{
+    /// <summary>The maximum size of a root that has no inline node, in bytes.</summary>
+    public const int MaxPagedBytes = 88;
+
+    /// <summary>The size above which the inline nodes of a root become pages, and a flat collection a tree, in bytes.</summary>
+    public const int MaxInlineBytes = 16 << 10;
+
+    // A few large fields gain little from a tree, and a write at the owner takes fewer round trips.
+    private const int MaxFlatElements = 64;
+    private const int MaxHeight = 48;
+
+    /// <summary>Gets the number of elements.</summary>
+    public long Count => Indexes[0].Count;
+
+    /// <summary>Gets the total size of all leaves, in bytes.</summary>
+    public long Bytes => Indexes.Sum(index => index.Bytes);
+
+    /// <summary>Gets the number of pages that are reachable from the root.</summary>
+    public long PageCount => Indexes.Sum(index => index.PageCount);
+
+    /// <summary>Gets the approximate size of the inline nodes, in bytes.</summary>
+    public long InlineBytes => Indexes.Sum(index => index.Node?.InlineBytes ?? 0);
+
+    /// <summary>Returns true if a flat hash, set or sorted set has grown enough to become a tree.</summary>
+    public static bool IsNeededFor(ReadOnlySpan<byte> flat, int maxValueBytes) =>
+        flat.Length > maxValueBytes || (flat.Length > MaxInlineBytes && HashValue.CountFields(flat) > MaxFlatElements);
+
+    /// <summary>Returns the number of elements from the first eight bytes of a root, or 0 if they are missing.</summary>
+    public static long GetCount(ReadOnlySpan<byte> value) => BinaryPrimitives.TryReadInt64LittleEndian(value, out var n) ? n : 0;
+
+    /// <summary>Decodes a root. Its inline nodes refer to the given array.</summary>
+    /// <exception cref="MalformedBytesException">The value is not a valid root of the given kind.</exception>
+    public static TreeRoot Decode(ValueKind kind, byte[] value)
+    {
+        var reader = new ByteReader(value, 0, 0);
+        var (count, id) = ((long)reader.ReadFixed64(), new UInt128(reader.ReadFixed64(), reader.ReadFixed64()));
+        var remaining = new ArraySegment<byte>(value)[^reader.Remaining.Length..];
+        var indexes = new TreeChild[kind == ValueKind.SortedSetTree ? 2 : 1];
+        for (var i = 0; i < indexes.Length; i++)
+        {
+            if (remaining is not [<= MaxHeight and var height, ..])
+                throw new MalformedBytesException($"The height of the tree is missing or exceeds {MaxHeight}.");
+            remaining = remaining[1..];
+            indexes[i] = TreeChild.Read(ref remaining, height);
+        }
+        return remaining.Count == 0 && id != 0 && Array.TrueForAll(indexes, index => index.Count == count)
+            ? new TreeRoot(id, indexes)
+            : throw new MalformedBytesException("The header of the root does not match its contents.");
+    }
+
+    public static bool IsWellFormed(ValueKind kind, ReadOnlySpan<byte> value)
+    {
+        try
+        {
+            return value.Length <= MaxInlineBytes && Decode(kind, value.ToArray()).Count > 0;
+        }
+        catch (MalformedBytesException)
+        {
+            return false;
+        }
+    }
+
+    public byte[] Encode()
+    {
+        var writer = new ByteWriter(0, 0, (int)InlineBytes + MaxPagedBytes);
+        writer.WriteFixed64((ulong)Count);
+        writer.WriteFixed64((ulong)(Id >> 64));
+        writer.WriteFixed64((ulong)Id);
+        foreach (var index in Indexes)
+        {
+            writer.WriteByte((byte)index.Height);
+            (index with { Separator = default }).Write(writer);
+        }
+        return writer.ToArray();
+    }
+
+    /// <summary>Returns the value that stands for a changed tree until its commit. It contains only the count.</summary>
+    public byte[] CreatePlaceholder()
+    {
+        var value = new byte[MaxPagedBytes];
+        BinaryPrimitives.WriteInt64LittleEndian(value, Count);
+        return value;
+    }
+
+    /// <summary>Returns the pages to which the root and its inline nodes refer.</summary>
+    public IEnumerable<TreeChild> GetPages() => Indexes.SelectMany(index => index.GetPages());
+}

@@ -1,0 +1,103 @@
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>Describes how an attempt has changed the pages of one key.</summary>
+/// <param name="WrittenPages">The number of new pages.</param>
+/// <param name="GarbagePages">The number of pages that have probably become unreachable.</param>
+/// <param name="LivePages">The number of pages in the key's tree.</param>
+internal readonly record struct TreeWrite(long WrittenPages, long GarbagePages, long LivePages);
+
+/// <summary>Encodes the roots of the trees that one attempt has changed, and stores their new pages.</summary>
+/// <param name="transaction">The transaction, which holds the locks of the keys and receives the failures.</param>
+/// <param name="context">The state that the client's transactions share.</param>
+internal sealed class PageWriter(Transaction transaction, TransactionContext context)
+{
+    private readonly Queue<(PageAddress Address, int Height, byte[] Value)> _pages = new();
+    private readonly List<(Key Key, long Before, long Written, long After)> _pageCounts = [];
+    private ulong _lastPageId = (ulong)context.CreateRandomId();
+
+    /// <summary>Returns true if an attempt creates, changes or replaces the tree of a key.</summary>
+    public static bool IsNeededFor(TransactionKey key) =>
+        key.HasChanges && (key.Changes.ChangedTree is not null || ValueKinds.IsTree(key.Read.ValueKind));
+
+    /// <summary>Returns the phases. Afterwards, either every page is stored or the attempt has failed.</summary>
+    public IEnumerable<Phase> Run()
+    {
+        EncodeRoots();
+        while (_pages.Count > 0 && !transaction.HasFailed && !transaction.TryTimeOut())
+        {
+            List<(PageAddress Address, int Height, byte[] Value)> round = [];
+            for (var bytes = 0; bytes < PageSet.MaxBytesPerRound && round.Count < PageSet.MaxPagesPerRound && _pages.Count > 0; )
+            {
+                round.Add(_pages.Dequeue());
+                bytes += round[^1].Value.Length;
+            }
+            var requests = round.ConvertAll(page => (page.Address.ToKey(), Operation.Put(page.Value)));
+            var puts = new Phase(requests, transaction.RemainingUntilCommitMs) { IsUrgent = true };
+            yield return puts;
+            foreach (var (page, result) in round.Zip(puts.Results))
+            {
+                if (result.Kind == ResultKind.Unknown)
+                    _pages.Enqueue(page);
+                else if (transaction.HasSucceeded(result, page.Address.Collection))
+                    context.Pages?.Add(page.Address, TreeNode.Decode(page.Value, page.Height));
+            }
+        }
+        transaction.HasFailed |= _pages.Count > 0;
+    }
+
+    /// <summary>Reports the garbage of an attempt that has ended.</summary>
+    public void Report(bool hasCommitted)
+    {
+        foreach (var (key, before, written, after) in _pageCounts)
+        {
+            var live = hasCommitted ? after : before;
+            if (written > 0 || live != before)
+                context.OnTreeWritten?.Invoke(key, new TreeWrite(written, before + written - live, live));
+        }
+    }
+
+    private static long CountPages(ValueKind kind, byte[]? value) =>
+        ValueKinds.IsTree(kind) && value is [_, ..] ? TreeRoot.Decode(kind, value).PageCount : 0;
+
+    // A root keeps its inline nodes only while the commit has room for them.
+    private void EncodeRoots()
+    {
+        var limits = context.Limits;
+        var freeBytes = limits.MaxCommitBytes - CommitRecord.MaxWriteOverheadBytes;
+        foreach (var key in transaction.Keys.Where(key => key.HasChanges))
+            freeBytes -= key.Key.Length + (key.Changes.Current.Value?.Length ?? 0) + CommitRecord.MaxWriteOverheadBytes;
+        foreach (var key in transaction.Keys.Where(IsNeededFor))
+        {
+            var (before, pageCount) = (CountPages(key.Read.ValueKind, key.Read.Value), _pages.Count);
+            if (key.Changes.ChangedTree is not { } root)
+            {
+                _pageCounts.Add((key.Key, before, 0, CountPages(key.Changes.Current.ValueKind, key.Changes.Current.Value)));
+                continue;
+            }
+            var id = root.Id != 0 ? root.Id : context.CreateRandomId() | 1;
+            var maxBytes = Math.Min(Math.Min(TreeRoot.MaxInlineBytes, limits.MaxValueBytes), freeBytes / 2);
+            var value = root.InlineBytes <= maxBytes ? (root with { Id = id }).Encode() : null;
+            if (value is null || value.Length > maxBytes)
+            {
+                root = new TreeRoot(id, Array.ConvertAll(root.Indexes, index => ToPage(key.Key, id, index)));
+                value = root.Encode();
+            }
+            freeBytes -= value.Length - TreeRoot.MaxPagedBytes;
+            key.Changes.SetEncodedTree(value);
+            _pageCounts.Add((key.Key, before, _pages.Count - pageCount, root.PageCount));
+        }
+    }
+
+    private TreeChild ToPage(Key key, UInt128 treeId, TreeChild child)
+    {
+        if (child.Node is not { } node)
+            return child;
+        if (node.Height > 0)
+            node = new TreeNode(Array.ConvertAll(node.Children, each => each.Node is null ? each : ToPage(key, treeId, each)));
+        _pages.Enqueue((new PageAddress(key, treeId, ++_lastPageId), node.Height, node.Encode()));
+        return child with { Node = null, PageId = _lastPageId, PageCount = node.PageCount + 1 };
+    }
+}

@@ -1,0 +1,169 @@
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>Evaluates the operations of a <see cref="Workspace"/> that may need a tree, and fetches their pages.</summary>
+/// <param name="context">The state that the transactions share.</param>
+/// <param name="timeoutMs">The time in which the pages of the evaluation must arrive, in milliseconds.</param>
+internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
+{
+    private const int MaxPrefetchMs = 20;
+    private const int MaxPrefetchBytes = 8 << 20;
+
+    private readonly long _deadlineMs = context.NowMs + timeoutMs;
+    private readonly Dictionary<byte[], TreeRoot> _rootsByValue = [];
+    private Dictionary<Operation, TransactionKey>? _toPrefetch;
+    private (Phase Phase, long StartMs)? _fetch;
+
+    public PageSet Pages { get; } = new(context.Pages, context.Limits);
+
+    /// <summary>Gets the time for which the evaluation has waited for pages, in milliseconds.</summary>
+    public long WaitedMs { get; private set; }
+
+    /// <summary>Evaluates an operation. The key is unchanged if the method throws.</summary>
+    /// <exception cref="PagesMissingException">The caller must send <see cref="CreateFetch"/> and call again.</exception>
+    /// <exception cref="CollectionRefusedException">The operation exceeds a limit, or a page cannot be read.</exception>
+    public OperationResult Run(TransactionKey key, Operation operation)
+    {
+        _toPrefetch?.Remove(operation);
+        Pages.BeginOperation();
+        var function = operation as CollectionOperation;
+        if (function is { Kind: OperationKind.Put })
+            return Replace(key, function);
+        var state = key.Run(operation.IsRead ? operation : Operation.Get, 0);
+        if (function?.Accepts(state) == false)
+            return state with { Outcome = Outcome.NotANumber };
+        if (operation.IsRead && !ValueKinds.IsTree(state.ValueKind))
+            return function!.ReadFlat(state);
+        try
+        {
+            var (tree, result) = TreeOperations.Apply(Open(key, GetRequiredType(operation)), operation);
+            // The caller does not need the root, and must not be charged for it.
+            if (operation.IsRead)
+                return state with { Value = state.Value![..sizeof(long)] };
+            if (result.Outcome == Outcome.Applied)
+                Store(key, operation, tree);
+            return result;
+        }
+        catch (MalformedBytesException e)
+        {
+            throw CollectionRefusedException.ForCorruption(key.Key, e.Message);
+        }
+    }
+
+    /// <summary>Runs later operations without effect, so that the next fetch also includes their pages.</summary>
+    /// <param name="later">The operations. Only the first call enumerates them.</param>
+    public void Prefetch(IEnumerable<(TransactionKey Key, Operation Operation)> later)
+    {
+        if (_toPrefetch is null)
+        {
+            _toPrefetch = new(ReferenceEqualityComparer.Instance);
+            foreach (var (key, operation) in later)
+                _toPrefetch[operation] = key;
+        }
+        var endMs = context.NowMs + MaxPrefetchMs;
+        foreach (var (operation, key) in _toPrefetch)
+        {
+            if (context.NowMs > endMs || Pages.Bytes > MaxPrefetchBytes)
+                return;
+            if (!LacksPages(key, operation))
+                _toPrefetch.Remove(operation);
+        }
+    }
+
+    /// <summary>Returns the gets for one round of missing pages.</summary>
+    public Phase CreateFetch()
+    {
+        var (gets, bytes) = (Pages.TakeMissing().ConvertAll(page => (page, Operation.Get)), 0L);
+        var phase = new Phase(gets, _deadlineMs - context.NowMs)
+        {
+            // The pages of a forged tree can be much larger than their parents state.
+            Filter = (_, result) =>
+                (bytes += result.Value?.Length ?? 0) > Pages.Limits.MaxTreeReadBytes ? result with { Value = [] } : result,
+        };
+        _fetch = (phase, context.NowMs);
+        return phase;
+    }
+
+    /// <summary>Stores the results of the last fetch, and returns the next round if there is one.</summary>
+    public Phase? ContinueFetch()
+    {
+        if (_fetch is not var (phase, startMs))
+            return null;
+        (_fetch, WaitedMs) = (null, WaitedMs + context.NowMs - startMs);
+        for (var i = 0; i < phase.Requests.Count; i++)
+        {
+            // A host that stops a command may leave its fetch unsent.
+            var result = phase.Results.ElementAtOrDefault(i);
+            if (!Pages.Add(phase.Requests[i].Key, result))
+                Pages.DiscardMissing();
+        }
+        return Pages.HasMissing ? CreateFetch() : null;
+    }
+
+    private static ValueKind? GetRequiredType(Operation operation) =>
+        operation is CollectionOperation function ? function.Type : CollectionEdit.GetEditedType(operation);
+
+    // The write keeps the operation's rule for the expiration.
+    private static OperationResult Store(TransactionKey key, Operation operation, TreeCollection tree)
+    {
+        if (tree.Root is null)
+            return key.Run(Operation.Delete(), 0);
+        var write = operation with
+        {
+            Value = tree.Root.CreatePlaceholder(),
+            ValueKind = ValueKinds.ToTree(tree.Type),
+            Update = operation.Update is { } update ? update with { Change = UpdateChange.Set } : null,
+        };
+        var result = key.Run(write, int.MaxValue);
+        Invariant.That(result.Outcome == Outcome.Applied);
+        key.Changes.ChangedTree = tree.Root;
+        return result;
+    }
+
+    private bool LacksPages(TransactionKey key, Operation operation)
+    {
+        var kind = key.Changes.Current.ValueKind;
+        if (!ValueKinds.IsTree(kind) || GetRequiredType(operation) != ValueKinds.ToType(kind))
+            return false;
+        try
+        {
+            Pages.BeginOperation(isPrefetch: true);
+            TreeOperations.Apply(Open(key, null), operation);
+            return false;
+        }
+        catch (Exception e) when (e is PagesMissingException or CollectionRefusedException or MalformedBytesException)
+        {
+            return e is PagesMissingException;
+        }
+    }
+
+    private OperationResult Replace(TransactionKey key, CollectionOperation put)
+    {
+        var (type, maxValueBytes) = (put.Type!.Value, Pages.Limits.MaxValueBytes);
+        var minBytes = put.Members.Count == 0 ? 0 : put.Members.Sum(member => member.Name.Count + member.Value.Count + 2L);
+        Pages.CheckWrite(key.Key, minBytes);
+        if (minBytes == 0)
+            return key.Run(Operation.Delete(), 0);
+        var flat =
+            type != ValueKind.List && minBytes <= maxValueBytes ? CollectionValue.Encode(type, put.Members.ToArray()) : null;
+        return flat is null || TreeRoot.IsNeededFor(flat, maxValueBytes)
+            ? Store(key, put, TreeOperations.Fill(new TreeCollection(key.Key, type, null, Pages), put.Members))
+            : key.Run(put with { Value = flat, ValueKind = type }, maxValueBytes);
+    }
+
+    // A flat or absent value is converted to a tree of the given type.
+    private TreeCollection Open(TransactionKey key, ValueKind? type)
+    {
+        var (value, kind) = (key.Changes.Current.Value, key.Changes.Current.ValueKind);
+        if (!ValueKinds.IsTree(kind))
+            return TreeOperations.Fill(
+                new TreeCollection(key.Key, type!.Value, null, Pages),
+                CollectionValue.Decode(value, kind)
+            );
+        if (key.Changes.ChangedTree is not { } root && !_rootsByValue.TryGetValue(value!, out root))
+            root = _rootsByValue[value!] = TreeRoot.Decode(kind, value!);
+        return new TreeCollection(key.Key, ValueKinds.ToType(kind), root, Pages);
+    }
+}

@@ -1,0 +1,123 @@
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.TestSupport.Data;
+
+namespace Firecloud.Tests.Collections;
+
+/// <summary>Runs command groups one at a time against a dictionary, and counts their page requests.</summary>
+internal sealed class GroupHarness
+{
+    public static readonly Key Key = new("k");
+
+    private readonly TransactionContext _context;
+    private ulong _sequence;
+
+    public GroupHarness(int maxValueBytes, PageCache? cache = null)
+    {
+        var (random, limits, map) = (new Random(1), new SizeLimits(100, maxValueBytes), Make.Map(4));
+        _context = new(() => NowMs, () => (ulong)random.NextInt64(), () => limits, () => map) { Pages = cache };
+    }
+
+    public Dictionary<Key, (byte[]? Value, ValueKind Kind)> Values { get; } = [];
+
+    public long NowMs { get; set; }
+
+    public int PageGets { get; set; }
+
+    public int PagePuts { get; set; }
+
+    public int Rounds { get; set; }
+
+    /// <summary>Gets or sets a function that may replace the result of a request, which is then not executed.</summary>
+    public Func<Key, Operation, OperationResult?>? Intercept { get; set; }
+
+    public TreeRoot? Root =>
+        Values.GetValueOrDefault(Key) is ({ } value, var kind) && ValueKinds.IsTree(kind) ? TreeRoot.Decode(kind, value) : null;
+
+    /// <summary>Runs each operation as one command of a group, and returns the results.</summary>
+    public OperationResult[] Run(params IEnumerable<Operation> operations) =>
+        RunCommands(operations.Select(operation => new[] { (Key, operation) }));
+
+    /// <summary>Runs commands of several operations, and returns the last result of each.</summary>
+    public OperationResult[] RunCommands(params IEnumerable<(Key Key, Operation Operation)[]> operations)
+    {
+        Command[] commands = [.. operations.Select(each => new Command(each))];
+        var group = new CommandGroup(_context, 5000);
+        group.Add(new TestPipeline(commands) { SubmittedMs = NowMs });
+        foreach (var phase in group.Run(Finish))
+        {
+            if (phase == Phase.Evaluation)
+                Evaluate((Command)group.Current.Command, group.Workspace);
+            else
+                Send(phase);
+        }
+        return Array.ConvertAll(commands, each => each.Result!.Value.Kind == ResultKind.Done ? each.Last : each.Result.Value);
+    }
+
+    public T Read<T>(Func<Collection, T> read)
+    {
+        T value = default!;
+        var result = Run(CollectionOperation.Read(null, collection => value = read(collection)))[0];
+        return result.Outcome == Outcome.Applied ? value : throw new InvalidOperationException(result.Message);
+    }
+
+    private void Evaluate(Command command, Workspace workspace)
+    {
+        foreach (var (key, operation) in command.Operations)
+        {
+            OperationResult result;
+            while (workspace.TryRun(key, operation, out result) is { } fetch)
+                Send(fetch);
+            command.Last = result;
+        }
+    }
+
+    private void Finish(IEnumerator<Phase> phases)
+    {
+        do Send(phases.Current);
+        while (phases.MoveNext());
+    }
+
+    private void Send(Phase phase)
+    {
+        Rounds++;
+        phase.Results = [.. phase.Requests.Select(r => Intercept?.Invoke(r.Key, r.Operation) ?? Execute(r.Key, r.Operation))];
+    }
+
+    private OperationResult Execute(Key key, Operation operation)
+    {
+        if (PageKeys.Contains(key.Span))
+            _ = operation.IsGet ? PageGets++ : PagePuts++;
+        if (!operation.IsRead && operation.Step is null or { Writes: true })
+            Values[key] = (operation.Value, operation.ValueKind);
+        var (value, kind) = Values.GetValueOrDefault(key);
+        var version = new RecordVersion(new Ballot(1, 1, 0, 1), ++_sequence);
+        return OperationResult.Applied with
+        {
+            Value = value,
+            ValueKind = kind,
+            ValueKnown = true,
+            Version = version,
+            Chosen = version,
+        };
+    }
+
+    private sealed class Command : GroupCommand
+    {
+        public Command((Key Key, Operation Operation)[] operations)
+        {
+            Operations = operations;
+            Keys.AddRange(operations.Select(use => new KeyUse(use.Key, !use.Operation.IsRead, NeedsValue: true)));
+        }
+
+        public override IEnumerable<(Key Key, Operation Operation)> Operations { get; }
+
+        public OperationResult Last { get; set; }
+    }
+
+    private sealed class TestPipeline(GroupCommand[] commands) : Pipeline(commands, 1)
+    {
+        public override void Complete() { }
+    }
+}

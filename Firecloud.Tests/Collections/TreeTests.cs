@@ -1,0 +1,204 @@
+using System.Text;
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+using Xunit;
+
+namespace Firecloud.Tests.Collections;
+
+public sealed class TreeTests
+{
+    private const int SmallValueBytes = 512;
+
+    [Theory, InlineData(1), InlineData(2), InlineData(3)]
+    public void List_agrees_with_an_array(int seed)
+    {
+        var (random, store, model, maxHeight) = (new Random(seed), new GroupHarness(SmallValueBytes), new List<string>(), 0);
+        for (var step = 0; step < 400; step++)
+        {
+            var (at, value) = (random.Next(model.Count + 1), $"{random.Next(100)}");
+            var count = Math.Min(model.Count - at, random.Next(step % 50 == 0 ? 2000 : 20));
+            string[] added = [.. Enumerable.Range(0, random.Next(40)).Select(_ => CreateName(random, 100))];
+            store.Run(
+                CollectionOperation.EditList(list => list.RemoveRange(at, count).Insert(at, added.Select(Bytes))),
+                CollectionOperation.EditList(list => list.RemoveAt(list.Search(Bytes(value), step % 2 == 0).Order()))
+            );
+            model.RemoveRange(at, count);
+            model.InsertRange(at, added);
+            model.RemoveAll(each => each == value);
+            Assert.Equal(string.Join(' ', model), store.Read(list => string.Join(' ', list.Select(new()).Select(GetName))));
+            maxHeight = Math.Max(maxHeight, store.Root?.Indexes[0].Height ?? 0);
+        }
+        Assert.InRange(maxHeight, 3, 6);
+    }
+
+    [Theory, InlineData(1), InlineData(5), InlineData(1000)]
+    public void Sorted_set_agrees_with_a_flat_value(int scoreCount)
+    {
+        var (random, store) = (new Random(scoreCount), new GroupHarness(SmallValueBytes, new PageCache(20_000)));
+        byte[]? flat = null;
+        for (var step = 0; step < 500; step++)
+        {
+            var edit = CreateEdit(random, scoreCount);
+            var outcome = CollectionEdit.Apply(edit, flat, out var after, out var number, out _);
+            flat = outcome == Outcome.Applied ? after : flat;
+            var result = store.Run(edit)[0];
+            Assert.Equal((outcome, number), (result.Outcome, result.Number));
+            var (model, query) = (new FlatCollection(ValueKind.SortedSet, flat), CreateQuery(random, scoreCount));
+            Assert.Equal(Describe(model, query), store.Read(tree => Describe(tree, query)));
+        }
+        Assert.InRange(store.Root!.Indexes[1].Height, 3, 8);
+        List<string> scanned = [];
+        var next = 0UL;
+        do
+        {
+            var cursor = next;
+            scanned.AddRange(store.Read(tree => tree.Scan(cursor, 7, out next)).Select(GetName));
+        } while (next != 0);
+        Assert.Equal(CollectionValue.Decode(flat).Select(GetName), scanned.Order(StringComparer.Ordinal));
+    }
+
+    [Fact]
+    public void Group_fetches_the_pages_of_all_commands_in_one_round_per_level()
+    {
+        var store = CreateSet(100_000, 1 << 20);
+        store.Rounds = 0;
+        var results = store.Run(
+            Enumerable
+                .Range(0, 64)
+                .Select(i => CollectionOperation.Read(ValueKind.Set, set => Assert.NotNull(set.Find(Bytes($"{i}")))))
+        );
+        Assert.All(results, result => Assert.Equal(Outcome.Applied, result.Outcome));
+        Assert.Equal(2 + store.Root!.Indexes[0].Height, store.Rounds);
+    }
+
+    [Fact]
+    public void Long_queue_writes_few_pages_per_element()
+    {
+        var store = new GroupHarness(1 << 20);
+        store.Run(Push(100_000, 40));
+        store.PagePuts = 0;
+        for (var i = 0; i < 100; i++)
+            store.Run(
+                Enumerable
+                    .Range(0, 40)
+                    .Select(j => j % 2 == 0 ? Push(1, 40) : CollectionOperation.EditList(l => l.RemoveRange(0, 1)))
+            );
+        Assert.InRange(store.PagePuts, 1, 200);
+    }
+
+    [Fact]
+    public void Tree_shrinks_when_scattered_elements_are_removed()
+    {
+        var store = CreateSet(10_000, SmallValueBytes);
+        foreach (var chunk in Enumerable.Range(100, 9900).Chunk(50))
+            store.Run(CollectionEdit.Remove(ValueKind.Set, chunk.Select(i => Bytes($"{i}"))));
+        Assert.Equal(100, store.Root!.Count);
+        Assert.InRange(store.Root.PageCount, 0, 35);
+    }
+
+    [Fact]
+    public void Command_may_change_more_roots_than_fit_into_a_commit()
+    {
+        var store = new GroupHarness(1 << 20);
+        (Key, Operation)[] pushes = [.. Enumerable.Range(0, 500).Select(i => (new Key($"{i}"), (Operation)Push(10, 1000)))];
+        Assert.Equal(Outcome.Applied, store.RunCommands(pushes)[0].Outcome);
+    }
+
+    [Theory, InlineData(1, 513, "limit is 512"), InlineData(2000, 500, "limit is 524288")]
+    public void Command_above_a_limit_is_refused_alone(int count, int bytes, string message)
+    {
+        var store = new GroupHarness(SmallValueBytes);
+        var results = store.Run(Push(1, 1), Push(count, bytes), Push(1, SmallValueBytes));
+        Assert.Equal([ResultKind.Done, ResultKind.Refused, ResultKind.Done], results.Select(result => result.Kind));
+        Assert.Matches($"'k'.*{message}.*Nothing was written", results[1].Message);
+        Assert.Equal(2, store.Root!.Count);
+    }
+
+    [Theory, InlineData(1, true), InlineData(2, false)]
+    public void Absent_page_restarts_a_read_once_and_then_counts_as_corruption(int absences, bool succeeds)
+    {
+        var store = CreateSet(1000, SmallValueBytes);
+        store.Intercept = (key, _) => PageKeys.Contains(key.Span) && absences-- > 0 ? OperationResult.Applied : null;
+        var result = store.Run(CollectionOperation.Read(ValueKind.Set, set => Assert.NotNull(set.Find(Bytes("1")))))[0];
+        Assert.Equal(succeeds ? RefusalCode.None : RefusalCode.BadRequest, result.Reason);
+    }
+
+    [Fact]
+    public void Page_put_with_an_unknown_outcome_is_repeated()
+    {
+        var (store, failures) = (new GroupHarness(SmallValueBytes), 5);
+        store.Intercept = (key, _) => PageKeys.Contains(key.Span) && failures-- > 0 ? OperationResult.Unknown("lost") : null;
+        store.Run(Push(100, 10));
+        Assert.Equal(100, store.Read(list => list.Select(new()).Count));
+    }
+
+    [Fact]
+    public void Damaged_pages_cause_only_refusals()
+    {
+        var (random, store, refusals) = (new Random(1), new GroupHarness(SmallValueBytes), 0);
+        store.Run(CollectionEdit.Add(Enumerable.Range(0, 100).Select(i => (Bytes($"{i}"), i % 5.0)), ScoreOptions.None));
+        var (original, pages) = (store.Values.ToList(), store.Values.Keys.Where(key => PageKeys.Contains(key.Span)).ToArray());
+        for (var step = 0; step < 2000; step++)
+        {
+            original.ForEach(pair => store.Values[pair.Key] = ([.. pair.Value.Value!], pair.Value.Kind));
+            var page = store.Values[pages[random.Next(pages.Length)]].Value!;
+            page[random.Next(page.Length)] = (byte)random.Next(256);
+            var query = CreateQuery(random, 5);
+            var read = CollectionOperation.Read(null, tree =>
+                tree.Scan((uint)step << 21, 1 + Describe(tree, query).Length % 9, out _)
+            );
+            refusals += store.Run(CreateEdit(random, 5), read).Count(result => result.Kind == ResultKind.Refused);
+        }
+        Assert.InRange(refusals, 100, 3000);
+    }
+
+    private static GroupHarness CreateSet(int count, int maxValueBytes)
+    {
+        var store = new GroupHarness(maxValueBytes);
+        store.Run(CollectionEdit.Add(Enumerable.Range(0, count).Select(i => Bytes($"{i}"))));
+        return store;
+    }
+
+    private static CollectionOperation Push(int count, int bytes) =>
+        CollectionOperation.EditList(list => list.Insert(list.Count, Enumerable.Repeat(new byte[bytes], count)));
+
+    private static Operation CreateEdit(Random random, int scoreCount)
+    {
+        byte[][] names = [.. Enumerable.Range(0, 1 + random.Next(30)).Select(_ => Bytes(CreateName(random, 1500)))];
+        return random.Next(5) switch
+        {
+            0 => CollectionEdit.Remove(ValueKind.SortedSet, names),
+            1 => CollectionEdit.Remove(ValueKind.SortedSet, CreateQuery(random, scoreCount)),
+            _ => CollectionEdit.Add([.. names.Select(name => (name, random.Next(scoreCount) - 2.0))], ScoreOptions.CountsUpdates),
+        };
+    }
+
+    private static CollectionQuery CreateQuery(Random random, int scoreCount)
+    {
+        CollectionQuery filter = random.Next(3) switch
+        {
+            0 => new() { MinScore = random.Next(scoreCount) - 2, MaxScore = random.Next(scoreCount) - 2 },
+            1 => new() { MinName = Bytes($"{random.Next(60)}"), EndName = Bytes($"{random.Next(100)}") },
+            _ => new(),
+        };
+        var order = random.Next(2) == 0 ? CollectionOrder.Ascending : CollectionOrder.Descending;
+        return filter.Take(random.Next(30), random.Next(20)) with { Order = order };
+    }
+
+    private static string Describe(Collection collection, CollectionQuery query) =>
+        $"{collection.Count} {collection.CountOf(query)} "
+        + string.Join(
+            ' ',
+            collection
+                .Select(query)
+                .Select(m => (GetName(m), m.Score, collection.GetRank(m), collection.Find([.. m.Name])?.Score))
+        );
+
+    // A few names share a prefix that is longer than a page.
+    private static string CreateName(Random random, int count) =>
+        $"{random.Next(count)}".PadLeft(random.Next(40) == 0 ? 200 : 0, 'x');
+
+    private static string GetName(CollectionMember member) => Encoding.ASCII.GetString(member.Name);
+
+    private static byte[] Bytes(string text) => Encoding.ASCII.GetBytes(text);
+}
