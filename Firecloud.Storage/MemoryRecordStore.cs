@@ -211,6 +211,7 @@ internal sealed class MemoryRecordStore : IOpenStore
         Invariant.That(before.Version == (slot < 0 ? RecordVersion.None : _heap.VersionAt(leaf[slot])));
         var metadata = RecordMetadata.From(key, after);
         LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
+        LargeValues.Trees.Set(key, after.Record.ValueKind);
         Totals = metadata.UpdateTotals(Totals, key, before);
         Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);
         _indexBytes += (after.Record.Exists ? GetIndexBytes(key, metadata) : 0) - (slot < 0 ? 0 : GetIndexBytes(key, before));

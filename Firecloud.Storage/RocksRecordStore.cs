@@ -414,6 +414,7 @@ internal sealed class RocksRecordStore : IOpenStore
         _pending.Totals = _totals = metadata.UpdateTotals(_totals, key, before);
         _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);
         LargeValues.Set(key, metadata.ValueBytes, before.ValueBytes);
+        LargeValues.Trees.Set(key, after.Record.ValueKind);
         ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_pending.Records, key, out var hasPendingEntry);
         var wasTombstone = before.IsTombstone || (hasPendingEntry && entry.WasTombstone);
         entry = hasPendingEntry

@@ -5,6 +5,9 @@ namespace Firecloud.Protocol.Collections;
 /// <summary>Stops an operation on a tree until its caller has fetched <see cref="PageSet.TakeMissing"/>.</summary>
 internal sealed class PagesMissingException() : Exception("The operation needs pages that have not been fetched.");
 
+/// <summary>Stops an operation on a tree that needs more work than <see cref="PageSet.BeginOperation"/> has allowed.</summary>
+internal sealed class LongOperationException() : Exception("The operation has exceeded its limit for work.");
+
 /// <summary>Stops an operation on a tree that exceeds a limit or cannot read a page.</summary>
 internal sealed class CollectionRefusedException(OperationResult result) : Exception(result.Message)
 {

@@ -18,13 +18,12 @@ internal sealed class PageSet(PageCache? cache, SizeLimits limits)
     // The memory of a selected element without its name and value.
     private const int ElementOverheadBytes = 40;
     private const int MaxSelectedElements = 2 << 20;
-    private const int MaxPrefetchWorkBytes = 64 << 10;
     private const string Remedy = "Use fewer elements at a time, for example with HSCAN, SSCAN, ZSCAN or a shorter range.";
 
     private readonly Dictionary<PageAddress, Page> _pages = [];
     private readonly Queue<Page> _missing = new();
     private bool _hasMissed;
-    private bool _isPrefetch;
+    private long _maxWorkBytes = long.MaxValue;
     private long _startBytes;
     private long _scannedBytes;
     private long _selectedCount;
@@ -43,10 +42,10 @@ internal sealed class PageSet(PageCache? cache, SizeLimits limits)
     public bool HasMissing => _missing.Count > 0;
 
     /// <summary>Resets the limits of a single operation.</summary>
-    /// <param name="isPrefetch">True if the operation runs only to find its pages, and must stop after little work.</param>
-    public void BeginOperation(bool isPrefetch = false)
+    /// <param name="maxWorkBytes">The size of the visited nodes or selected elements at which the operation stops.</param>
+    public void BeginOperation(long maxWorkBytes = long.MaxValue)
     {
-        (_hasMissed, _isPrefetch, _startBytes) = (false, isPrefetch, ProcessedBytes);
+        (_hasMissed, _maxWorkBytes, _startBytes) = (false, maxWorkBytes, ProcessedBytes);
         (_scannedBytes, _selectedCount, SelectedBytes) = (0, 0, 0);
     }
 
@@ -97,8 +96,8 @@ internal sealed class PageSet(PageCache? cache, SizeLimits limits)
     {
         var expectedBytes = child.Node?.Size ?? (child.Height == 0 ? child.Bytes : limits.PageBytes);
         ProcessedBytes += expectedBytes;
-        if (_isPrefetch && ProcessedBytes - _startBytes > MaxPrefetchWorkBytes)
-            throw CreateReadRefusal(key);
+        if (ProcessedBytes - _startBytes > _maxWorkBytes)
+            throw new LongOperationException();
         if (child.Node is not null)
             return child.Node;
         var address = new PageAddress(key, treeId, child.PageId);
@@ -124,7 +123,7 @@ internal sealed class PageSet(PageCache? cache, SizeLimits limits)
     {
         if (!_hasMissed)
             return;
-        BeginOperation(_isPrefetch);
+        BeginOperation(_maxWorkBytes);
         throw new PagesMissingException();
     }
 
@@ -140,12 +139,14 @@ internal sealed class PageSet(PageCache? cache, SizeLimits limits)
     public void CountSelection(Key key, long count)
     {
         _selectedCount += count;
-        if (_selectedCount > (_isPrefetch ? MaxPrefetchWorkBytes / ElementOverheadBytes : MaxSelectedElements))
+        if (_selectedCount > MaxSelectedElements)
             throw new CollectionRefusedException(
                 key,
                 $"selects {_selectedCount} elements, but the limit is {MaxSelectedElements}",
                 Remedy
             );
+        if (_selectedCount * ElementOverheadBytes > _maxWorkBytes)
+            throw new LongOperationException();
         SelectedBytes += count * ElementOverheadBytes;
     }
 

@@ -21,6 +21,9 @@ internal sealed class LargeValueSizes
     /// <summary>Gets a value indicating whether any large value has been recorded since the node started.</summary>
     public bool HasRecordedAny => _slots is not null;
 
+    /// <summary>Gets the keys whose values are the roots of trees.</summary>
+    public TreeKeys Trees { get; } = new();
+
     /// <summary>Returns the size of a key's value in bytes, or 0 if the value is small or its size is unknown.</summary>
     public int Get(Key key)
     {

@@ -17,6 +17,9 @@ internal sealed class Phase(IReadOnlyList<(Key Key, Operation Operation)> reques
     /// <summary>The phase in which the host must deliver the messages of a <see cref="CommandGroup"/>.</summary>
     public static readonly Phase Publication = new([], 0);
 
+    /// <summary>The phase in which the host must move an evaluation to a thread that it may occupy for milliseconds.</summary>
+    public static readonly Phase LongOperation = new([], 0);
+
     public IReadOnlyList<(Key Key, Operation Operation)> Requests => requests;
 
     /// <inheritdoc cref="PendingRequest.Fences"/>

@@ -10,6 +10,11 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
 {
     private const int MaxPrefetchMs = 20;
     private const int MaxPrefetchBytes = 8 << 20;
+    private const int MaxPrefetchWorkBytes = 64 << 10;
+
+    // An operation within these limits takes about a millisecond.
+    private const int MaxShortWorkBytes = 512 << 10;
+    private const int MaxShortPutCount = 1024;
 
     private readonly long _deadlineMs = context.NowMs + timeoutMs;
     private readonly Dictionary<byte[], TreeRoot> _rootsByValue = [];
@@ -24,13 +29,16 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
     /// <summary>Evaluates an operation. The key is unchanged if the method throws.</summary>
     /// <exception cref="PagesMissingException">The caller must send <see cref="CreateFetch"/> and call again.</exception>
     /// <exception cref="CollectionRefusedException">The operation exceeds a limit, or a page cannot be read.</exception>
-    public OperationResult Run(TransactionKey key, Operation operation)
+    /// <exception cref="LongOperationException">The operation must be short, but is not.</exception>
+    public OperationResult Run(TransactionKey key, Operation operation, bool mustBeShort)
     {
         _toPrefetch?.Remove(operation);
-        Pages.BeginOperation();
+        Pages.BeginOperation(mustBeShort ? MaxShortWorkBytes : long.MaxValue);
         var function = operation as CollectionOperation;
         if (function is { Kind: OperationKind.Put })
-            return Replace(key, function);
+            return mustBeShort && function.Members.Count > MaxShortPutCount
+                ? throw new LongOperationException()
+                : Replace(key, function);
         var state = key.Run(operation.IsRead ? operation : Operation.Get, 0);
         if (function?.Accepts(state) == false)
             return state with { Outcome = Outcome.NotANumber };
@@ -129,11 +137,12 @@ internal sealed class TreeEvaluator(TransactionContext context, int timeoutMs)
             return false;
         try
         {
-            Pages.BeginOperation(isPrefetch: true);
+            Pages.BeginOperation(MaxPrefetchWorkBytes);
             TreeOperations.Apply(Open(key, null), operation);
             return false;
         }
-        catch (Exception e) when (e is PagesMissingException or CollectionRefusedException or MalformedBytesException)
+        catch (Exception e)
+            when (e is PagesMissingException or LongOperationException or CollectionRefusedException or MalformedBytesException)
         {
             return e is PagesMissingException;
         }

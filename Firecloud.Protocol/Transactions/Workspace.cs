@@ -43,6 +43,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// <summary>Gets the total memory of the elements that operations have selected from trees, in bytes.</summary>
     public long SelectedBytes { get; private set; }
 
+    /// <inheritdoc cref="PageSet.Bytes"/>
+    public long PageBytes => _trees?.Pages.Bytes ?? 0;
+
     /// <summary>Gets the total size of the values on which operations have been evaluated, in bytes.</summary>
     public long ProcessedBytes { get; private set; }
 
@@ -99,6 +102,9 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     /// <summary>Returns true if the key has been declared or guessed.</summary>
     public bool Contains(Key key) => _entries.ContainsKey(key);
 
+    /// <summary>Returns the kind of the current value of a declared key.</summary>
+    public ValueKind GetKind(Key key) => _entries[key].Changes.Current.ValueKind;
+
     /// <summary>
     /// Adds an undeclared key, whose state is assumed to match an unlocked read, or to be absent if that failed.
     /// </summary>
@@ -119,8 +125,11 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
     }
 
     /// <summary>Evaluates an operation of the current command. Its result has no version.</summary>
-    /// <returns>Null, or the gets of missing pages. The host must send them and then repeat the call.</returns>
-    public Phase? TryRun(Key key, Operation operation, out OperationResult result)
+    /// <returns>
+    /// Null, or the gets of missing pages. The host must send them and then repeat the call. An operation that must be short can
+    /// also return <see cref="Phase.LongOperation"/>.
+    /// </returns>
+    public Phase? TryRun(Key key, Operation operation, out OperationResult result, bool mustBeShort = false)
     {
         if (!_entries.TryGetValue(key, out var entry))
         {
@@ -133,14 +142,14 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         ProcessedBytes +=
             (entry.Changes.Current.Value?.Length ?? 0) + (operation.Value?.Length ?? 0) + (operation.Update?.Offset ?? 0);
         if (operation.IsRead)
-            return TryApply(entry, operation, out result);
+            return TryApply(entry, operation, mustBeShort, out result);
         if (!entry.MayWrite && entry.IsAcquired)
             _guesses.Add((entry, entry.Read, entry.Changes));
         if (entry.LastWriter != CommandNumber)
             _savepoint.Add((entry, entry.Changes.Save()));
         (entry.MayWrite, entry.LastWriter) = (true, CommandNumber);
         var before = entry.Changes.Current;
-        var fetch = TryApply(entry, operation, out result);
+        var fetch = TryApply(entry, operation, mustBeShort, out result);
         if (entry.Changes.Current != before)
         {
             HasWrites = true;
@@ -274,17 +283,17 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         return command.Keys.Exists(use => map.Locate(use.Key).Cell == shared) ? shared : null;
     }
 
-    private Phase? TryApply(Entry entry, Operation operation, out OperationResult result)
+    private Phase? TryApply(Entry entry, Operation operation, bool mustBeShort, out OperationResult result)
     {
         CountWrite(entry, -1);
         result = operation is CollectionOperation ? default : entry.Run(operation, _limits.MaxValueBytes);
         var needsTree = operation is CollectionOperation || result.Outcome == Outcome.NeedsTree;
-        var fetch = needsTree ? TryRunOnTree(entry, operation, out result) : null;
+        var fetch = needsTree ? TryRunOnTree(entry, operation, mustBeShort, out result) : null;
         CountWrite(entry, 1);
         return fetch;
     }
 
-    private Phase? TryRunOnTree(Entry entry, Operation operation, out OperationResult result)
+    private Phase? TryRunOnTree(Entry entry, Operation operation, bool mustBeShort, out OperationResult result)
     {
         var trees = _trees ??= new TreeEvaluator(context, timeoutMs);
         result = ReadFailure ?? TreeFailure?.Result ?? default;
@@ -295,7 +304,7 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
         var processedBefore = trees.Pages.ProcessedBytes;
         try
         {
-            result = trees.Run(entry, operation);
+            result = trees.Run(entry, operation, mustBeShort);
             trees.Pages.CheckWrite(entry.Key, _treeBytes + (entry.Changes.ChangedTree?.InlineBytes ?? 0));
             SelectedBytes += operation is CollectionOperation ? trees.Pages.SelectedBytes : 0;
             return null;
@@ -306,6 +315,11 @@ internal sealed class Workspace(TransactionContext context, Pipeline payer, int 
             if (payer.ChargeReads(_readBytes + trees.Pages.Bytes) is not { } refusal)
                 return trees.CreateFetch();
             TreeFailure = new CollectionRefusedException(refusal);
+        }
+        catch (LongOperationException)
+        {
+            trees.Pages.DiscardMissing();
+            return Phase.LongOperation;
         }
         catch (CollectionRefusedException e)
         {

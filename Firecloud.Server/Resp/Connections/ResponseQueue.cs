@@ -37,6 +37,8 @@ internal sealed class ResponseQueue(RespConnection connection, RespWriter writer
                     cost == StepCost.Normal && call.Spec.IsExpensive ? StepCost.High : cost,
                     canRefuse
                 );
+                if (call.Command is null && _elements.Count == 0)
+                    call.FirstRequest?.ReadFlat();
             }
             catch (TimeoutException)
             {

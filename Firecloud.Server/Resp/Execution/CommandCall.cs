@@ -45,6 +45,9 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>True if a script has called the command. The limits of the script then bound the response.</summary>
     public bool IsInScript { get; init; }
 
+    /// <summary>True if the command has been found to use so much of a tree that its steps take milliseconds.</summary>
+    public bool IsLong { get; set; }
+
     /// <summary>The error with which the command was rejected before it was planned, or null.</summary>
     public string? Rejection { get; set; }
 
@@ -104,7 +107,7 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Classifies the processor time needed to plan, evaluate or respond to the command.</summary>
     /// <param name="valueBytes">An upper bound for the size of the values that are processed.</param>
     public StepCost GetStepCost(long valueBytes = 0) =>
-        Count > MaxInlineArguments ? StepCost.High
+        Count > MaxInlineArguments || IsLong ? StepCost.High
         : Count > MaxUnmeasuredArguments || valueBytes > MaxUnmeasuredValueBytes ? StepCost.Normal
         : Spec.Keys.First == 0 || (Spec.Flags & (CommandFlags.Fast | CommandFlags.Write)) == 0 ? StepCost.Normal
         : StepCost.Negligible;
@@ -172,8 +175,12 @@ internal sealed record CommandCall(IClientContext Client, CommandSpec Spec, byte
     /// <summary>Adds an operation to the command. A key or value that violates a size limit fails the whole command.</summary>
     /// <param name="key">The key to operate on.</param>
     /// <param name="operation">The operation to perform on the key.</param>
-    public RespRequest Submit(byte[] key, Operation operation) =>
-        SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.Validate(key, operation.Value?.Length ?? 0));
+    public RespRequest Submit(byte[] key, Operation operation)
+    {
+        // In a collection, the limit applies to each element.
+        var valueBytes = CollectionEdit.GetEditedType(operation) is null ? operation.Value?.Length ?? 0 : 0;
+        return SubmitOrRefuse(key, operation, Server.Node.Settings.Limits.Validate(key, valueBytes));
+    }
 
     /// <summary>Adds a write that depends on the results of the command's earlier operations.</summary>
     /// <param name="key">The key that may be written.</param>

@@ -25,6 +25,7 @@ internal sealed class ExecCommand : StoreCommand
             Bytes += command.Bytes;
             UndeclaredKeys ??= command.UndeclaredKeys;
             MayUseAnyKey |= command.MayUseAnyKey;
+            NeedsLock |= command.NeedsLock;
             Publishes |= command.Publishes;
         }
         foreach (var key in watched?.Keys ?? [])
@@ -33,6 +34,9 @@ internal sealed class ExecCommand : StoreCommand
 
     /// <inheritdoc/>
     public override IEnumerable<PendingMessage> Messages => _commands.SelectMany(command => command.Messages);
+
+    /// <inheritdoc/>
+    public override IEnumerable<(Key Key, Operation Operation)> Operations => _commands.SelectMany(command => command.Operations);
 
     /// <inheritdoc/>
     public override ResponseWriter Response =>
@@ -66,4 +70,7 @@ internal sealed class ExecCommand : StoreCommand
         Publishes = _commands.Exists(command => command.Publishes);
         return bytes;
     }
+
+    /// <inheritdoc/>
+    public override void ReleaseResults() => _commands.ForEach(command => command.ReleaseResults());
 }

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Transactions;
@@ -14,6 +15,8 @@ namespace Firecloud.Server.Resp.Execution;
 /// <param name="server">The server whose node executes the operations.</param>
 internal sealed class GroupExecutor(ServerContext server)
 {
+    private const int MaxPageCacheBytes = 64 << 20;
+
     private readonly ConcurrentDictionary<string, GroupQueue> _queuesByUser = new(StringComparer.Ordinal);
 
     // Timeouts use the system clock, like those of other requests.
@@ -22,7 +25,10 @@ internal sealed class GroupExecutor(ServerContext server)
         RandomId.Next128,
         () => server.Node.Limits,
         () => server.Node.Cells.Placement.Map
-    );
+    )
+    {
+        Pages = new PageCache(AvailableMemory.GetFraction(MaxPageCacheBytes, divisor: 32)),
+    };
 
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>
     public long CreatePriority() => _context.CreatePriority(server.Time.UnixMs());
@@ -46,11 +52,13 @@ internal sealed class GroupExecutor(ServerContext server)
     private void Enqueue(RespPipeline pipeline)
     {
         var user = pipeline.Client.Account.Flow.Principal;
-        var queue = _queuesByUser.GetOrAdd(
-            user,
-            static (_, state) => new GroupQueue(state._context, state.RequestTimeoutMs),
-            (_context, server.Node.Settings.RequestTimeoutMs)
-        );
+        var queue = pipeline.RunsAlone
+            ? new GroupQueue(_context, server.Node.Settings.RequestTimeoutMs)
+            : _queuesByUser.GetOrAdd(
+                user,
+                static (_, state) => new GroupQueue(state._context, state.RequestTimeoutMs),
+                (_context, server.Node.Settings.RequestTimeoutMs)
+            );
         CommandGroup? group;
         lock (queue)
             group = queue.Add(pipeline);

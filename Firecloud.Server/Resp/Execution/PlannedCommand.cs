@@ -1,4 +1,6 @@
 using System.Buffers;
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Limits;
@@ -12,10 +14,14 @@ internal sealed class PlannedCommand : StoreCommand
 {
     private const int MinCompactedBytes = 16 * 1024;
 
+    // An operation on a tree counts each node several times, but searches it instead of processing all of its bytes.
+    private const int TreeCostDivisor = 8;
+
     private static readonly OperationResult Skipped = new(ResultKind.Done) { Outcome = Outcome.NotMatched };
 
     private readonly ResponseWriter _planned;
     private ResponseWriter _response;
+    private Operation? _interrupted; // The operation for which TryRun has last returned a phase.
     private (Workspace Workspace, int Number)? _evaluation; // Kept only for a client that tracks keys.
 
     /// <param name="call">The command, which has been planned or rejected.</param>
@@ -23,6 +29,7 @@ internal sealed class PlannedCommand : StoreCommand
         : base(call)
     {
         (_planned, _response, Publishes) = (call.Response, call.Response, call.Message is not null);
+        NeedsLock = call.FirstRequest is { NeedsTree: true, Operation.IsRead: false };
         Bytes = call.Message?.Message.Size ?? 0;
         for (var request = call.FirstRequest; request is not null; request = request.Next)
             Declare(call.GetUse(request), request.Operation.Value?.Length ?? 0);
@@ -41,34 +48,96 @@ internal sealed class PlannedCommand : StoreCommand
     public override OperationKind Kind =>
         Call.FirstRequest is { Next: null, CreateOperation: null, Operation: { IsRead: false } only } ? only.Kind : base.Kind;
 
-    /// <summary>Evaluates the command in one step, for a caller that accounts for the time itself.</summary>
-    public void Evaluate(Func<Key, Operation, OperationResult> run)
+    /// <inheritdoc/>
+    public override IEnumerable<(Key Key, Operation Operation)> Operations
     {
-        for (var request = Call.FirstRequest; request is not null; request = request.Next)
-            request.Result = GetOperation(request) is { } operation ? run(request.Key, operation) : Skipped;
+        get
+        {
+            for (var request = Call.FirstRequest; request is not null; request = request.Next)
+                yield return (request.Key, request.Operation);
+        }
     }
+
+    /// <summary>True if the command must run alone, so that no writer waits or holds a lock while it fetches its pages.</summary>
+    public bool IsLongRead => Call.IsLong && !IsInExec && !Keys.Exists(use => use.MayWrite);
+
+    /// <summary>Evaluates one of the command's operations. The caller accounts for the time.</summary>
+    /// <param name="request">The request, which receives the result.</param>
+    /// <param name="workspace">The group's copy of the keys.</param>
+    /// <param name="operation">The operation, or null if the command has skipped it.</param>
+    /// <returns>Null, or a phase that the caller must pass to <see cref="FetchAsync"/> before it repeats the call.</returns>
+    public Phase? TryRun(RespRequest request, Workspace workspace, out Operation? operation)
+    {
+        operation = _interrupted ?? (request.CreateOperation is { } create ? create() : request.Operation);
+        var result = Skipped;
+        var phase = operation is null ? null : workspace.TryRun(request.Key, operation, out result, mustBeShort: !Call.IsLong);
+        (request.Result, _interrupted) = (result, phase is null ? null : operation);
+        Call.IsLong |= phase == Phase.LongOperation;
+        return phase;
+    }
+
+    /// <summary>Fetches the pages of a phase. Other commands may need them, so the end of the connection cancels no get.</summary>
+    public Task FetchAsync(Phase phase) =>
+        phase == Phase.LongOperation
+            ? Task.CompletedTask
+            : Call.Server.Groups.SendAsync(phase, new Flow(Call.Account.Flow.Principal));
 
     /// <inheritdoc/>
     public override async ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline)
     {
-        var (cost, valueBytes) = (Call.Spec.IsExpensive ? StepCost.High : StepCost.Normal, 0L);
-        for (var request = Call.FirstRequest; request is not null; request = request.Next)
+        var (valueBytes, selectedBefore, pagesBefore) = (0L, workspace.SelectedBytes, workspace.PageBytes);
+        _interrupted = null;
+        for (var request = Call.FirstRequest; request is not null; )
         {
-            var step = await Call.Account.BeginStepAsync(request.CreateOperation is null ? StepCost.Normal : cost);
+            if (IsLongRead && !pipeline.RunsAlone)
+            {
+                pipeline.DeferLongRead(this);
+                return 0;
+            }
+            var step = await Call.Account.BeginStepAsync(
+                GetCost(request.CreateOperation is not null || request.Operation is CollectionOperation)
+            );
             var processedBefore = workspace.ProcessedBytes;
-            request.Result = GetOperation(request) is { } operation ? workspace.Run(request.Key, operation) : Skipped;
-            valueBytes += request.Result.Value?.Length ?? 0;
-            if (Call.GetStepCost(workspace.ProcessedBytes - processedBefore) != StepCost.Negligible)
+            var phase = TryRun(request, workspace, out _);
+            var kind = workspace.GetKind(request.Key);
+            var processedBytes = (workspace.ProcessedBytes - processedBefore) / (ValueKinds.IsTree(kind) ? TreeCostDivisor : 1);
+            if (Call.GetStepCost(processedBytes) != StepCost.Negligible)
                 step.End();
+            if (phase is not null)
+            {
+                await FetchAsync(phase);
+                continue;
+            }
+            if (request.Result.Kind == ResultKind.Refused)
+                return 0; // The workspace has a violation, which aborts the command.
+            Call.Server.Node.LargeValues.Trees.Set(request.Key, kind);
+            valueBytes += request.Result.Value?.Length ?? 0;
+            request = request.Next;
         }
+        // A selected element keeps its whole page in memory.
+        var selectedBytes = workspace.SelectedBytes - selectedBefore;
+        valueBytes += selectedBytes == 0 ? 0 : Math.Max(selectedBytes, workspace.PageBytes - pagesBefore);
         _response = _planned;
         if (!IsInExec && Call.Client.Notifications.Tracking is not null)
             _evaluation = (workspace, workspace.CommandNumber);
+        var isLarge = selectedBytes >= MinCompactedBytes;
         // The response of PUBLISH contains the number of receivers, which is known only after the commit.
-        if (Publishes || !(IsInExec || (valueBytes >= MinCompactedBytes && !Call.Spec.IsExpensive)))
+        if (Publishes || !(IsInExec || (valueBytes >= MinCompactedBytes && !Call.Spec.IsExpensive && !isLarge)))
             return valueBytes;
-        using (await Call.Account.BeginStepAsync(cost))
-            return Encode(valueBytes);
+        using (await Call.Account.BeginStepAsync(GetCost(runsHandler: true)))
+            return Encode(valueBytes, findsOnlyErrors: isLarge && !Call.Spec.IsExpensive);
+    }
+
+    /// <inheritdoc/>
+    public override void ReleaseResults()
+    {
+        for (var request = Call.FirstRequest; request is not null; request = request.Next)
+        {
+            request.Result = request.Result with { Value = null };
+            // Reading an empty collection overwrites the elements that the function has captured.
+            if (request.Operation is CollectionOperation { IsRead: true } read)
+                read.ReadFlat(OperationResult.Applied);
+        }
     }
 
     /// <inheritdoc/>
@@ -102,25 +171,24 @@ internal sealed class PlannedCommand : StoreCommand
         }
     }
 
-    private static Operation? GetOperation(RespRequest request) =>
-        request.CreateOperation is { } create ? create() : request.Operation;
+    private StepCost GetCost(bool runsHandler) =>
+        (runsHandler && Call.Spec.IsExpensive) || Call.IsLong ? StepCost.High : StepCost.Normal;
 
     // Encoding the response reveals its errors before the commit. A short response about a large value, such as that of STRLEN,
     // is kept in this form, so that the intermediate value does not stay in memory.
-    private long Encode(long valueBytes)
+    private long Encode(long valueBytes, bool findsOnlyErrors)
     {
         var buffer = new ArrayBufferWriter<byte>();
-        var encoder = new RespWriter(buffer) { Protocol = Call.Session.Protocol };
+        var encoder = new RespWriter(buffer) { Protocol = Call.Session.Protocol, IsMuted = findsOnlyErrors };
         _planned(encoder);
         var error = encoder.FirstError;
         if (IsInExec && error is not null && !RespErrors.IsRaisedByRedis(error))
             throw new ScriptStoppedException(OperationResult.Refused(RefusalCode.BadRequest, error));
-        if (encoder.HasPending || (buffer.WrittenCount >= MinCompactedBytes && !Call.Spec.IsExpensive))
+        if (findsOnlyErrors || encoder.HasPending || (buffer.WrittenCount >= MinCompactedBytes && !Call.Spec.IsExpensive))
             return valueBytes;
         var encoded = buffer.WrittenSpan.ToArray();
         _response = writer => writer.Encoded(encoded, error);
-        for (var request = Call.FirstRequest; request is not null; request = request.Next)
-            request.Result = request.Result with { Value = null };
+        ReleaseResults();
         return encoded.Length;
     }
 }

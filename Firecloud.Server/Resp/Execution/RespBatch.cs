@@ -4,7 +4,9 @@
 //
 // A write with an unknown outcome could still take effect after later commands, so the next batch fences it first.
 using System.IO.Pipelines;
+using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Limits;
@@ -35,6 +37,9 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private UnknownWrite? _writeToFence;
     private RespRequest[]? _sequence; // The direct operations, if each is sent only when the previous one is done.
     private bool _hasWrites;
+    private Key _sampledKey; // The key of one randomly chosen edit of a collection.
+    private int _editCount;
+    private int? _hotEdit;
     private int _operationCount;
     private int _pendingCount;
     private long _bytes;
@@ -72,6 +77,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         }
         _operationCount += call.FirstRequest is null ? 1 : 0;
         _calls.Add(call);
+        if (!call.Spec.UsesVersions)
+            Route(call);
     }
 
     /// <summary>Takes over the charge for the commands that an EXEC of this batch runs.</summary>
@@ -79,15 +86,17 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
 
     /// <summary>Runs the commands and sets their responses.</summary>
     /// <returns>A task that is canceled if the batch is abandoned.</returns>
-    public Task RunAsync() =>
-        _calls switch
-        {
-            [] => Task.CompletedTask,
-            [var only] when IsDirect(only) && _writeToFence is null && _expectedBytes < Reservation.MinBytes => SendDirectAsync(
-                only
-            ),
-            _ => RunInStepsAsync(),
-        };
+    public ValueTask RunAsync()
+    {
+        if (_editCount > 0)
+            _hotEdit ??= Server.HotCollections.BeginEdit(_sampledKey);
+        if (_calls is not [var only] || !IsDirect(only) || _writeToFence is not null || _expectedBytes >= Reservation.MinBytes)
+            return _calls.Count == 0 ? default : new(RunInStepsAsync());
+        AddDirect(only);
+        return _editCount > 0 || only.FirstRequest!.Operation is CollectionOperation
+            ? RunOnCollectionAsync(only)
+            : new(SubmitDirectAsync());
+    }
 
     /// <summary>Ensures that no earlier write of the connection can still take effect.</summary>
     /// <returns>The refusal for the next command if that is not possible now, or null.</returns>
@@ -129,6 +138,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         _useCounts.Clear();
         client.Account.Charge(-Interlocked.Exchange(ref _bytes, 0) - _queuedBytes);
         (_operationCount, _expectedBytes, _queuedBytes, _hasWrites) = (0, 0, 0, false);
+        Server.HotCollections.EndEdit(_hotEdit);
+        (_hotEdit, _editCount) = (null, 0);
     }
 
     /// <summary>Frees the capacity that a large batch has left behind.</summary>
@@ -146,14 +157,14 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         return client.Account.Charge(bytes) && totalBytes <= Server.Settings.MaxOutputBytes;
     }
 
-    internal void OnCompleted(in OperationResult result)
+    internal void OnCompleted(in OperationResult result, bool needsTree)
     {
         if (result.UnknownWrite is not null && IsOrdered)
             _writeToFence = result.UnknownWrite;
         var pendingCount = Interlocked.Decrement(ref _pendingCount);
         if (pendingCount > 0 && _sequence is null)
             return;
-        if (pendingCount > 0 && result.Kind == ResultKind.Done && !_isAbandoned)
+        if (pendingCount > 0 && result.Kind == ResultKind.Done && !needsTree && !_isAbandoned)
         {
             Server.Node.Submit(_sequence![^pendingCount]);
             return;
@@ -166,12 +177,40 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
     private static bool IsDirect(CommandCall call) =>
         call.Spec.UsesVersions || call is { Command: null, FirstRequest: { Next: null, CreateOperation: null } };
 
+    // Assigns a command to a group if its collections require one. See "Collections" in docs/internals/command-groups.md.
+    private void Route(CommandCall call)
+    {
+        if (call.Command is ExecCommand exec)
+        {
+            foreach (var (key, operation) in exec.Operations)
+                Route(call, key, operation);
+        }
+        for (var request = call.FirstRequest; request is not null; request = request.Next)
+            Route(call, request.Key, request.Operation);
+    }
+
+    private void Route(CommandCall call, Key key, Operation operation)
+    {
+        if (operation is not CollectionOperation && operation.Update is null)
+            return;
+        var (needsLock, values) = (CollectionOperation.NeedsGroup(operation), Server.Node.LargeValues);
+        if (CollectionEdit.GetEditedType(operation) is not null)
+        {
+            // A sequence has only one operation in flight, so counting all of its edits would overestimate the contention.
+            if (Random.Shared.Next(++_editCount) == 0)
+                _sampledKey = key;
+            needsLock |= operation.Value!.Length > Server.Node.Limits.MaxValueBytes || Server.HotCollections.Contains(key);
+        }
+        if (needsLock || values.Trees.Contains(key) || (operation.IsRead && values.Get(key) > 0))
+            (call.Command ??= new PlannedCommand(call)).NeedsLock |= needsLock;
+    }
+
     private void AddUse(KeyUse use, int valueBytes, ref HashSet<Key>? largeKeys)
     {
         _operationCount++;
         _hasWrites |= use.MayWrite;
         // A command reads each value once, however often it uses the key.
-        if (use.NeedsValue && Server.Node.LargeValues.Get(use.Key) is > 0 and var bytes && (largeKeys ??= []).Add(use.Key))
+        if (use.NeedsValue && Server.GetExpectedBytes(use.Key) is > 0 and var bytes && (largeKeys ??= []).Add(use.Key))
             _expectedBytes += bytes;
         // Further uses of a key cause no store operation that would make the connection wait for its share.
         if (CollectionsMarshal.GetValueRefOrAddDefault(_useCounts, use.Key, out _)++ == 0)
@@ -210,7 +249,8 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         _sequence = _calls.Count > 1 ? [.. _direct] : null;
         await SubmitDirectAsync();
         _sequence = null;
-        return _calls[^_pendingCount..]; // The sequence stops at the first failure.
+        // The sequence stops at the first operation that fails or needs a tree.
+        return _calls[^(_pendingCount + (_direct[^(_pendingCount + 1)].NeedsTree ? 1 : 0))..];
     }
 
     // Returns the calls that have not run.
@@ -226,6 +266,7 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
         }
         if (_direct.Count > 0)
             await SubmitDirectAsync();
+        remaining.InsertRange(0, _calls.Where(call => call.FirstRequest is { NeedsTree: true }));
         return remaining;
     }
 
@@ -242,10 +283,14 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
                 commands.ForEach(command => command.Call.Fail(failure));
                 return;
             }
-            var pipeline = new RespPipeline(client, commands, reservedBytes);
+            var runsAlone = commands[0] is PlannedCommand { IsLongRead: true };
+            var pipeline = new RespPipeline(client, runsAlone ? commands[..1] : commands, reservedBytes)
+            {
+                RunsAlone = runsAlone,
+            };
             await pipeline.RunAsync();
             (commands, _writeToFence) = (commands[pipeline.CompletedCount..], IsOrdered ? pipeline.WriteToFence : null);
-            wantedBytes = pipeline.WantedBytes;
+            (reservedBytes, wantedBytes) = (pipeline.ReservedBytes, pipeline.WantedBytes);
         }
     }
 
@@ -254,10 +299,12 @@ internal sealed class RespBatch(IClientContext client, PipeScheduler smallBatchS
             ? null
             : OperationResult.Refused(RefusalCode.Busy, RespErrors.NoMemoryReason);
 
-    private Task SendDirectAsync(CommandCall call)
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder))]
+    private async ValueTask RunOnCollectionAsync(CommandCall call)
     {
-        AddDirect(call);
-        return SubmitDirectAsync();
+        await SubmitDirectAsync();
+        if (call.FirstRequest!.NeedsTree)
+            await RunInGroupsAsync([call.Command = new PlannedCommand(call)]);
     }
 
     private void AddDirect(CommandCall call)

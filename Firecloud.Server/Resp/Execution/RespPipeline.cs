@@ -1,19 +1,22 @@
 // An evaluation never waits for memory, because other transactions may be waiting for its keys. A command whose response outgrows
-// the connection's reservation is deferred, and the connection submits it again with a larger one.
+// the memory that can be reserved immediately is deferred, and the connection submits it again with a larger reservation.
 using System.Diagnostics;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Scripts;
+using Firecloud.Server.Resp.Wire;
 
 namespace Firecloud.Server.Resp.Execution;
 
 /// <summary>The commands that a connection has submitted to the executor. The pipeline charges their memory to it.</summary>
 internal sealed class RespPipeline : Pipeline
 {
+    // The size of a long read is not known in advance. This reservation limits the number of such reads that a user runs.
+    private const long LongReadBytes = 8 << 20;
+
     private readonly TaskCompletionSource _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly long _reservedBytes;
     private readonly List<StoreCommand> _evaluated = [];
     private Workspace? _workspace;
     private long _readBytes;
@@ -26,10 +29,16 @@ internal sealed class RespPipeline : Pipeline
     public RespPipeline(IClientContext client, List<StoreCommand> commands, long reservedBytes)
         : base(commands, client.Server.Groups.CreatePriority())
     {
-        (Client, _reservedBytes, MayLock) = (client, reservedBytes, client.Session.MayWrite);
+        (Client, ReservedBytes, MayLock) = (client, reservedBytes, client.Session.MayWrite);
     }
 
     public IClientContext Client { get; }
+
+    /// <summary>Gets a value indicating whether the pipeline neither joins nor delays another group.</summary>
+    public bool RunsAlone { get; init; }
+
+    /// <summary>Gets the memory that the connection has reserved for responses, in bytes.</summary>
+    public long ReservedBytes { get; private set; }
 
     /// <summary>Gets the reservation that a deferred command needs, in bytes.</summary>
     public long WantedBytes { get; private set; }
@@ -37,12 +46,13 @@ internal sealed class RespPipeline : Pipeline
     private long MaxBytes => Client.Server.Settings.MaxOutputBytes;
 
     /// <summary>Returns the refusal of a command that would read or return more than a client may retain.</summary>
-    public static OperationResult CreateSizeRefusal(ServerContext server, string verb, long bytes) =>
+    public static OperationResult CreateSizeRefusal(ServerContext server, string verb, long bytes, Key? key = null) =>
         OperationResult.Refused(
             RefusalCode.BadRequest,
-            $"The command would {verb} at least {bytes} bytes of values, but the limit per client is "
+            (key is { } only ? $"The command on the key '{RespErrors.Excerpt(only.Bytes)}'" : "The command")
+                + $" would {verb} at least {bytes} bytes of values, but the limit per client is "
                 + $"{server.Settings.MaxOutputBytes} (firecloud.advanced.resp.max-output). "
-                + "Nothing was written. Use fewer keys at a time."
+                + "Nothing was written. Use fewer keys or elements at a time."
         );
 
     /// <summary>Runs the commands, and sets the responses of the first <see cref="Pipeline.CompletedCount"/>.</summary>
@@ -85,6 +95,8 @@ internal sealed class RespPipeline : Pipeline
             var responseBytes = await command.EvaluateAsync(workspace, this);
             if (Admit(command, responseBytes, responseBytes))
                 Retain(command, responseBytes, Math.Max(0, workspace.WrittenBytes - writtenBefore));
+            else
+                command.ReleaseResults();
         }
         catch (ScriptStoppedException e)
         {
@@ -105,15 +117,20 @@ internal sealed class RespPipeline : Pipeline
     {
         var otherBytes = Client.Batch.Bytes;
         if (otherBytes + bytes > MaxBytes)
-            command.Abort = CreateSizeRefusal(Client.Server, "return", otherBytes + bytes);
-        else if (bytes >= Reservation.MinBytes && bytes > _reservedBytes)
-            // Doubling keeps the number of waits small if the response outgrows the estimate.
-            (command.IsDeferred, WantedBytes) = (
-                true,
-                Math.Min(MaxBytes, Math.Max(2 * _reservedBytes, otherBytes + expectedBytes))
+            command.Abort = CreateSizeRefusal(
+                Client.Server,
+                "return",
+                otherBytes + bytes,
+                command.Keys is [var only] ? only.Key : default(Key?)
             );
+        else if (bytes >= Reservation.MinBytes && bytes > ReservedBytes)
+            // Doubling keeps the number of waits small if the response outgrows the estimate.
+            Reserve(command, Math.Min(MaxBytes, Math.Max(2 * ReservedBytes, otherBytes + expectedBytes)));
         return command is { Abort: null, IsDeferred: false };
     }
+
+    /// <summary>Defers a long read, which the connection then submits in a pipeline that runs alone.</summary>
+    public void DeferLongRead(StoreCommand command) => (command.IsDeferred, WantedBytes) = (true, LongReadBytes);
 
     /// <inheritdoc/>
     public override OperationResult? ChargeReads(long bytes)
@@ -130,6 +147,14 @@ internal sealed class RespPipeline : Pipeline
     {
         Cancel();
         _ = exception is null ? _completion.TrySetCanceled() : _completion.TrySetException(exception);
+    }
+
+    private void Reserve(StoreCommand command, long bytes)
+    {
+        if (Client.Account.Reservation.TryGrowTo(bytes))
+            ReservedBytes = bytes;
+        else
+            (command.IsDeferred, WantedBytes) = (true, bytes);
     }
 
     // A pipeline can span many transactions, and must neither keep nor pay for the values of those that have ended.

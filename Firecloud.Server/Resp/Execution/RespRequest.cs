@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Resp.Push;
@@ -36,15 +37,20 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
     /// <summary>Gets or sets the next request of the same command.</summary>
     public RespRequest? Next { get; set; }
 
+    /// <summary>True if the owner has not executed the operation, because it needs a tree. It must then run in a group.</summary>
+    public bool NeedsTree { get; private set; }
+
     // True if the key holds a different type than the command requires. The store reports NotANumber both for a wrong type and
     // for an increment of a non-numeric string. For increments, the value's type is inspected to distinguish the two cases.
     private bool HasWrongType
     {
         get
         {
+            if (Operation is CollectionOperation)
+                return Result.Outcome == Outcome.NotANumber;
             if (spec.RequiredKind is not { } requiredKind)
                 return false;
-            var isOtherType = Result.Value is not null && Result.ValueKind != requiredKind;
+            var isOtherType = Result.Value is not null && ValueKinds.ToType(Result.ValueKind) != requiredKind;
             var addsNumber =
                 Operation.Kind == OperationKind.Increment
                 || Operation.Update?.Change is UpdateChange.AddDecimal or UpdateChange.HashAdd or UpdateChange.HashAddDecimal
@@ -53,10 +59,19 @@ internal sealed class RespRequest(RespBatch batch, CommandSpec spec, Key key, Op
         }
     }
 
+    /// <summary>Completes the read of a collection that the owner has returned. The caller accounts for the time.</summary>
+    public void ReadFlat()
+    {
+        if (Operation is CollectionOperation read && !NeedsTree)
+            Result = read.ReadFlat(Result);
+    }
+
     /// <inheritdoc/>
     public override void Complete(in OperationResult result)
     {
-        Result = batch.TryCharge(result.Value?.Length ?? 0) ? result : result with { Value = null };
-        batch.OnCompleted(result);
+        NeedsTree =
+            result.Outcome == Outcome.NeedsTree || (Operation is CollectionOperation && ValueKinds.IsTree(result.ValueKind));
+        Result = !NeedsTree && batch.TryCharge(result.Value?.Length ?? 0) ? result : result with { Value = null };
+        batch.OnCompleted(result, NeedsTree);
     }
 }

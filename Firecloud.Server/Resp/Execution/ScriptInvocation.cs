@@ -77,14 +77,7 @@ internal sealed class ScriptInvocation : StoreCommand
     public override async ValueTask<long> EvaluateAsync(Workspace workspace, RespPipeline pipeline)
     {
         DeadlineMs = Call.Server.Time.MonotonicMs() + Call.Server.Node.Settings.RequestTimeoutMs;
-        var run = new ScriptRun(
-            this,
-            key => ProvideAsync(workspace, key),
-            (key, operation) =>
-                workspace.Run(key, operation) is var result && workspace.Violation is { } violation
-                    ? throw new ScriptStoppedException(violation)
-                    : result
-        );
+        var run = new ScriptRun(this, workspace);
         try
         {
             await run.ExecuteAsync();
@@ -127,14 +120,15 @@ internal sealed class ScriptInvocation : StoreCommand
                 + "other scripts of this user were running. Nothing was written, so it is safe to retry."
         );
 
-    // The read is only a hint. It must not wait for a lock, whose holder may be waiting for the locks of this script.
-    private async ValueTask ProvideAsync(Workspace workspace, Key key)
+    /// <summary>Makes a key available before a command of the script uses it.</summary>
+    public async ValueTask ProvideAsync(Workspace workspace, Key key)
     {
         if (_declaredKeys.Contains(key))
             return;
         Script.UsesUndeclaredKeys = true;
         if (!workspace.WantsHints || workspace.Contains(key))
             return;
+        // The read is only a hint. It must not wait for a lock, whose holder may be waiting for the locks of this script.
         var peek = new Phase(
             [(key, TransactionStep.CreatePeek(TransactionStep.NeverWaits))],
             DeadlineMs - Call.Server.Time.MonotonicMs()

@@ -3,21 +3,17 @@ using System.Diagnostics;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
 using Firecloud.Server.Resp.Scripts;
 using Firecloud.Server.Resp.Wire;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Execution;
 
-/// <summary>Makes a key available to a script before a command uses it.</summary>
-/// <exception cref="ScriptStoppedException">The key is not available.</exception>
-internal delegate ValueTask KeyProvider(Key key);
-
 /// <summary>One execution of a script against a local copy of its keys. It has no effect outside that copy.</summary>
 /// <param name="invocation">The script and its arguments.</param>
-/// <param name="provide">Runs before each operation.</param>
-/// <param name="run">Applies an operation to the copy of a key.</param>
-internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide, Func<Key, Operation, OperationResult> run)
+/// <param name="workspace">The copy of the keys.</param>
+internal sealed class ScriptRun(ScriptInvocation invocation, Workspace workspace)
 {
     // The clock also counts garbage collections and the time of other processes, so one long step must not exhaust the limit.
     private static readonly TimeSpan MaxCountedStep = TimeSpan.FromMilliseconds(100);
@@ -26,6 +22,7 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
     private readonly HashSet<byte[]> _channels = new(BytesComparer.Instance);
     private long _retainedBytes; // The size of the written values and of the messages.
     private long _chargedBytes;
+    private (PlannedCommand Command, RespRequest Request, Phase Phase)? _interrupted; // A command that the next step continues.
 
     /// <summary>Gets the response of the script, encoded as RESP.</summary>
     public byte[] Response { get; private set; } = [];
@@ -59,10 +56,15 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
             var (step, time) = (LuaStep.Paused, TimeSpan.Zero);
             while (step != LuaStep.Done)
             {
-                var command = step is LuaStep.Call or LuaStep.ProtectedCall ? Measure(() => Plan(interpreter!), ref time) : null;
+                var command = _interrupted?.Command;
+                if (command is not null)
+                    await command.FetchAsync(_interrupted!.Value.Phase);
+                else if (step is LuaStep.Call or LuaStep.ProtectedCall)
+                    command = Measure(() => Plan(interpreter!), ref time);
                 foreach (var use in command?.Keys ?? [])
-                    await provide(use.Key);
-                var isExpensive = command?.Call.Spec.IsExpensive == true || interpreter?.HasLargeObjects == true;
+                    await invocation.ProvideAsync(workspace, use.Key);
+                var isExpensive =
+                    command?.Call is { Spec.IsExpensive: true } or { IsLong: true } || interpreter?.HasLargeObjects == true;
                 if (user.TakeTurnIfDue(invocation.Flow, isExpensive) is { } turn && !await turn)
                     throw new OperationCanceledException();
                 CheckLimits(time, interpreter?.MemoryBytes ?? 0);
@@ -116,10 +118,12 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
             interpreter = invocation.User.Rent();
             interpreter.Start(invocation.Script, invocation.KeyArguments, invocation.Arguments, invocation.Protocol);
         }
+        if (command is not null && !TryEvaluate(command))
+            return step;
         if (step == LuaStep.Hash)
             interpreter.Respond(Encoding.ASCII.GetBytes(Script.ComputeHash(interpreter.GetRequest()[0])));
         else if (command is not null)
-            interpreter.Respond(Evaluate(command, interpreter.CallProtocol));
+            interpreter.Respond(Encode(command, interpreter.CallProtocol));
         // A slow step must not occupy a thread that serves other clients.
         if (interpreter.HasLargeObjects && !Client.Server.Work.IsCurrentThread)
             return LuaStep.Paused;
@@ -148,9 +152,8 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
         return new PlannedCommand(call);
     }
 
-    private byte[] Evaluate(PlannedCommand command, int protocol)
+    private byte[] Encode(PlannedCommand command, int protocol)
     {
-        command.Evaluate(Run);
         var buffer = new BoundedBuffer(Settings);
         var writer = new RespWriter(buffer) { Protocol = protocol };
         for (command.Response(writer); writer.HasPending; writer.WritePending())
@@ -167,14 +170,27 @@ internal sealed class ScriptRun(ScriptInvocation invocation, KeyProvider provide
         return buffer.ToArray();
     }
 
-    private OperationResult Run(Key key, Operation operation)
+    private bool TryEvaluate(PlannedCommand command)
     {
-        var result = run(key, operation);
-        if (operation.IsRead)
-            return result;
-        var bytes = key.Length + (run(key, Operation.Get).Value?.Length ?? 0);
+        for (var request = _interrupted?.Request ?? command.Call.FirstRequest; request is not null; request = request.Next)
+        {
+            _interrupted = command.TryRun(request, workspace, out var operation) is { } phase ? (command, request, phase) : null;
+            if (_interrupted is not null)
+                return false;
+            if (workspace.Violation is { } violation)
+                throw new ScriptStoppedException(violation);
+            if (operation is { IsRead: false })
+                CountWrite(request.Key);
+        }
+        return true;
+    }
+
+    private void CountWrite(Key key)
+    {
+        var bytes = key.Length + (workspace.Run(key, Operation.Get).Value?.Length ?? 0);
         (_retainedBytes, _writtenBytesByKey[key]) = (_retainedBytes + bytes - _writtenBytesByKey.GetValueOrDefault(key), bytes);
-        return _retainedBytes <= Settings.MaxMemoryBytes ? result : throw LuaInterpreter.CreateMemoryError(Settings);
+        if (_retainedBytes > Settings.MaxMemoryBytes)
+            throw LuaInterpreter.CreateMemoryError(Settings);
     }
 
     // A short command can have a response of any size, for example MGET with one key repeated many times.

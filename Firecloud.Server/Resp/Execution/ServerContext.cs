@@ -5,6 +5,7 @@ using Akka.Event;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client.Calls;
+using Firecloud.Protocol.Model;
 using Firecloud.Server.Access;
 using Firecloud.Server.Limits;
 using Firecloud.Server.Resp.Push;
@@ -64,6 +65,8 @@ internal abstract class ServerContext
 
     public GroupExecutor Groups { get; }
 
+    public HotCollections HotCollections { get; } = new();
+
     public AuditLog Audit { get; }
 
     public RespCounters Counters { get; } = new();
@@ -94,6 +97,10 @@ internal abstract class ServerContext
     /// <summary>Returns the scripts of a session's user.</summary>
     public UserScripts GetScripts(RespSession session) =>
         _scripts.GetOrAdd(session.User!.Name, static (_, server) => new UserScripts(server.Settings.Scripts, server.Work), this);
+
+    /// <summary>Returns the size of the value that a command on a key processes in bytes, or 0 if it is small or unknown.</summary>
+    public int GetExpectedBytes(Key key) =>
+        Node.LargeValues.Get(key) is > 0 and var bytes && !Node.LargeValues.Trees.Contains(key) ? bytes : 0;
 
     protected void StopServices()
     {

@@ -33,6 +33,9 @@ internal abstract class StoreCommand(CommandCall call) : GroupCommand
     /// <summary>Drops all references to the workspace of a transaction that has ended.</summary>
     public virtual void ReleaseWorkspace() { }
 
+    /// <summary>Drops the values of the latest evaluation, which no response needs and no client is charged for.</summary>
+    public virtual void ReleaseResults() { }
+
     /// <summary>Sets the response of the call from the command's final result.</summary>
     public virtual void SetResponse(in OperationResult result)
     {
@@ -46,6 +49,7 @@ internal abstract class StoreCommand(CommandCall call) : GroupCommand
     protected void Declare(KeyUse use, int valueBytes)
     {
         Keys.Add(use);
-        Bytes += use.Key.Length + valueBytes + call.Server.Node.LargeValues.Get(use.Key);
+        Bytes += use.Key.Length + valueBytes + call.Server.GetExpectedBytes(use.Key);
+        NeedsLock |= use.MayWrite && call.Server.Node.LargeValues.Trees.Contains(use.Key);
     }
 }

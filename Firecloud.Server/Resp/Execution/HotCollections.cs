@@ -1,0 +1,49 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Server.Resp.Execution;
+
+/// <summary>
+/// Detects the collections that several connections of the node edit concurrently. The table is lossy and only a hint. The class
+/// is thread-safe.
+/// </summary>
+internal sealed class HotCollections
+{
+    private const int SlotCount = 1 << 14;
+
+    // An edit that overlaps another one raises the score of its key, and any other edit lowers it by 1. A chance overlap therefore
+    // does not make a key hot, and a key stays hot between two groups, when no edit is in flight.
+    private const int OverlapScore = 2;
+    private const int MinHotScore = 4;
+    private const int MaxScore = 64;
+
+    private readonly Lock _lock = new();
+    private readonly (int Hash, int EditCount, int Score)[] _slots = new (int, int, int)[SlotCount];
+
+    public bool Contains(Key key) =>
+        key.GetHashCode() is var hash && _slots[hash & (SlotCount - 1)] is { Score: >= MinHotScore } slot && slot.Hash == hash;
+
+    /// <summary>Records the start of an edit.</summary>
+    /// <returns>The argument for <see cref="EndEdit"/>, or null if another key occupies the slot.</returns>
+    public int? BeginEdit(Key key)
+    {
+        var hash = key.GetHashCode();
+        var index = hash & (SlotCount - 1);
+        ref var slot = ref _slots[index];
+        lock (_lock)
+        {
+            slot.Score = Math.Clamp(slot.Score + (slot.Hash == hash && slot.EditCount > 0 ? OverlapScore : -1), 0, MaxScore);
+            if (slot.Hash != hash && slot is not { EditCount: 0, Score: 0 })
+                return null;
+            (slot.Hash, slot.EditCount) = (hash, slot.EditCount + 1);
+            return index;
+        }
+    }
+
+    public void EndEdit(int? edit)
+    {
+        if (edit is not { } index)
+            return;
+        lock (_lock)
+            _slots[index].EditCount--;
+    }
+}
