@@ -75,8 +75,8 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
             };
 
     /// <summary>
-    /// Returns the reason why the caller may not send a request, or null if it may. A lock counts as its name. A commit slot is
-    /// protected by its secret name, and its commit may name only keys that the caller may write.
+    /// Returns the reason why the caller may not send a request, or null if it may. A lock counts as its name, and a page as
+    /// its key. A commit slot is protected by its secret name, and its commit may name only keys that the caller may write.
     /// </summary>
     public string? GetDenial(Request request) =>
         GetDenial(
@@ -84,7 +84,9 @@ internal readonly record struct Caller(Principal Principal, Requester Requester)
                 : request.Operation.IsRead && !TransactionKeys.IsSlot(request.Key.Span) ? AccessLevel.Read
                 : TransactionKeys.IsBackupList(request.Key) ? AccessLevel.Admin
                 : AccessLevel.Write,
-            Principal.Prefixes.Count == 0 || TransactionKeys.Contains(request.Key) ? null : GetKeyOrLockName(request.Key.Bytes)
+            Principal.Prefixes.Count == 0 || TransactionKeys.Contains(request.Key) ? null
+                : PageKeys.Contains(request.Key.Span) ? PageKeys.GetCollectionKey(request.Key.Span).ToArray()
+                : GetKeyOrLockName(request.Key.Bytes)
         ) ?? GetCommitDenial(request);
 
     /// <summary>Returns the reason why the caller may not read any key of an interval, or null if it may read some.</summary>

@@ -36,13 +36,14 @@ internal sealed class DenialAudit(ActorSystem system)
         var name =
             isSlot ? "Transaction"
             : LockNames.IsLockKey(key) ? $"Lock.{operation}"
+            : PageKeys.Contains(key) ? $"Page.{operation}"
             : operation;
         _writer.Write(
             user,
             address,
             AuditWriter.WasRefused,
             name,
-            isSlot || key.IsEmpty ? [] : [LockNames.TrimPrefix(key).ToArray()]
+            isSlot || key.IsEmpty ? [] : [LockNames.TrimPrefix(PageKeys.GetCollectionKey(key)).ToArray()]
         );
     }
 }

@@ -20,6 +20,10 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
     // The writes of the commits that were logged in this interval. Each one exempts one Finish operation from the log. A keyed
     // hash stands for the key, so that the size of the set is bounded.
     private readonly HashSet<(string Principal, TransactionId Id, int KeyHash)> _committedWrites = [];
+
+    // The collections for which a write of a page was logged in this interval. Omitting all such writes would let a client that
+    // bypasses the library change a collection without an entry.
+    private readonly HashSet<(string Principal, int KeyHash)> _pageWrites = [];
     private readonly AuditWriter _writer = new(log, "writes", time: null);
     private long _intervalEndMs;
 
@@ -39,6 +43,7 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
             return;
         _intervalEndMs = nowMs + AuditWriter.IntervalMs;
         _committedWrites.Clear();
+        _pageWrites.Clear();
         EndInterval();
     }
 
@@ -80,6 +85,13 @@ internal sealed class ClientWriteAudit(ActorSystem system, ILoggingAdapter log)
         var (key, operation) = (remote.Key, remote.Operation);
         if (TransactionKeys.IsSlot(key.Span))
             return DescribeSlotWrite(remote, reply, principal, isRefused);
+        if (PageKeys.TryParse(key.Span, out var collection, out _, out _))
+        {
+            if (_pageWrites.Count == MaxCommittedWrites)
+                _pageWrites.Clear();
+            var isLogged = isRefused || _pageWrites.Add((principal, collection.GetHashCode()));
+            return isLogged ? ($"Page.{operation.Kind}", [collection]) : null;
+        }
         if (TransactionKeys.IsBackupList(key) && key.ShardHash != 0 && !isRefused)
             return null; // A backup makes the same change in every shard.
         if (operation.Step is { } step && !isRefused)

@@ -17,15 +17,15 @@ public readonly record struct StoreKey(byte[] Bytes)
     public string Text => Encoding.UTF8.GetString(Bytes ?? []);
 
     /// <summary>
-    /// Gets a value indicating whether the key may be the key of a lock. Applications cannot set this property, so their data
-    /// operations cannot reach a lock.
+    /// Gets a value indicating whether the key may be the key of a lock or a page. Applications cannot set this property, so
+    /// their data operations reach neither.
     /// </summary>
     internal bool AllowsLock { get; init; }
 
     /// <summary>Gets the reason why the client refuses this key without contacting a node, or null.</summary>
     internal string? ValidationError =>
         Bytes is not { Length: > 0 } ? SizeLimits.EmptyKeyError
-        : !LockNames.IsLockKey(Bytes) ? null
+        : !LockNames.IsLockKey(Bytes) && !PageKeys.Contains(Bytes) ? null
         : !AllowsLock ? ReservedKeys.Error
         : LockNames.TrimPrefix(Bytes).IsEmpty ? LockNames.EmptyNameError
         : null;

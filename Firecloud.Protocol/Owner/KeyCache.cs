@@ -18,6 +18,7 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
     // The maximum number of keys that one eviction pass may skip because they are in use. The pass may skip more keys when the
     // cache is far over capacity.
     private const int MaxRetainedPerPass = 64;
+    private const int PagesPerRetainedPage = 256;
     private const int MaxGhostEntries = 1 << 20;
 
     // The number of hashes in each bucket of the table of recently evicted keys. A full bucket drops its oldest hash.
@@ -26,6 +27,11 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
     private readonly int _smallQueueCapacity = Math.Min(maxKeys, Math.Max(1, maxKeys / 10));
     private readonly Queue<(ShardKeys Keys, KeyState State)> _smallQueue = new();
     private readonly Queue<(ShardKeys Keys, KeyState State)> _mainQueue = new();
+
+    // The pages of trees stay only while they have pending work, because their readers cache them. Tombstones stay much longer
+    // than values, which must not wait behind them.
+    private readonly Queue<(ShardKeys Keys, KeyState State)> _pages = new();
+    private readonly Queue<(ShardKeys Keys, KeyState State)> _deletedPages = new();
     private uint[] _ghostHashes = []; // The hashes of the keys that were recently evicted from the small queue.
 
     /// <summary>Gets the approximate total size of the cached records, in bytes.</summary>
@@ -33,6 +39,11 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
 
     public void Add(ShardKeys keys, KeyState state)
     {
+        if (PageKeys.Contains(state.Key.Span))
+        {
+            _pages.Enqueue((keys, state));
+            return;
+        }
         var hash = (uint)state.Key.Hash;
         var wasRecentlyEvicted = _ghostHashes.Length > 0 && GetBucket(hash).Contains(hash);
         (wasRecentlyEvicted ? _mainQueue : _smallQueue).Enqueue((keys, state));
@@ -47,6 +58,8 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
     /// </summary>
     public void Evict()
     {
+        EvictPages(_pages);
+        EvictPages(_deletedPages);
         EvictFrom(_smallQueue, static c => c._smallQueue.Count > c._smallQueueCapacity);
         EvictFrom(_mainQueue, static c => c.IsOverCapacity);
         // The cache can still be over capacity if all keys in the main queue are in use. In that case, evict more keys from the
@@ -75,6 +88,18 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
             {
                 AddToGhostTable(state.Key);
             }
+        }
+    }
+
+    private void EvictPages(Queue<(ShardKeys Keys, KeyState State)> queue)
+    {
+        for (var retained = 0; retained <= queue.Count / PagesPerRetainedPage && queue.TryDequeue(out var page); )
+        {
+            if (page.Keys.TryEvict(page.State))
+                continue;
+            var next = page.State.Latest is { IsTombstone: true } ? _deletedPages : _pages;
+            next.Enqueue(page);
+            retained += next == queue ? 1 : 0;
         }
     }
 

@@ -133,7 +133,8 @@ internal static class RangePageServer
     }
 
     // Fetches keys in small batches to bound memory usage, because a malicious client can craft many keys that hash to the same
-    // Merkle tree leaf.
+    // Merkle tree leaf. The pages of collections are skipped, except for the first one of each leaf, which makes the seek count
+    // toward the record limit.
     private static IEnumerable<(Key Key, StoredRecord Stored)> ReadLeaves(IRecordStore store, KeyInterval interval, int shards)
     {
         var (leaf, end) = LeafOrder.GetLeaves(interval, shards);
@@ -144,14 +145,18 @@ internal static class RangePageServer
             var keys = store.GetKeys(shard, (int)(leaf % MerkleTree.LeafCount), after, KeyBatchSize);
             foreach (var key in keys)
             {
-                if (interval.Contains(LeafOrder.GetPosition(key, shards)))
+                var isSkipped = IsTreePage(after) && IsTreePage(key);
+                if (!isSkipped && interval.Contains(LeafOrder.GetPosition(key, shards)))
                     yield return (key, store.Get(shard, key));
+                after = key;
             }
-            if (keys.Count == KeyBatchSize)
-                after = keys[^1];
-            else
+            if (keys.Count < KeyBatchSize)
                 (leaf, after) = (leaf + 1, null);
+            else if (IsTreePage(after))
+                after = new Key(PageKeys.Interval.End!);
         }
+
+        static bool IsTreePage(Key? key) => key is { } known && PageKeys.Contains(known.Span);
     }
 
     private static PageEntry CreateEntry(

@@ -44,5 +44,7 @@ internal sealed class Rules
 
     public GroupRules Groups { get; init; } = new();
 
+    public PageRules Pages { get; init; } = new();
+
     public WatchRules Watches { get; init; } = new();
 }

@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Model;
 internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
 {
     /// <summary>The maximum size of a root that has no inline node, in bytes.</summary>
-    public const int MaxPagedBytes = 88;
+    public const int MaxPagedBytes = 96;
 
     /// <summary>The size above which the inline nodes of a root become pages, and a flat collection a tree, in bytes.</summary>
     public const int MaxInlineBytes = 16 << 10;
@@ -36,12 +36,19 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
     /// <summary>Returns the number of elements from the first eight bytes of a root, or 0 if they are missing.</summary>
     public static long GetCount(ReadOnlySpan<byte> value) => BinaryPrimitives.TryReadInt64LittleEndian(value, out var n) ? n : 0;
 
+    /// <summary>Returns the <see cref="PageCount"/> from the header of a root, or 0 for any other value.</summary>
+    public static long GetPageCount(ValueKind kind, ReadOnlySpan<byte> value) =>
+        ValueKinds.IsTree(kind) && value.Length >= 2 * sizeof(long)
+            ? Math.Max(0, BinaryPrimitives.ReadInt64LittleEndian(value[sizeof(long)..]))
+            : 0;
+
     /// <summary>Decodes a root. Its inline nodes refer to the given array.</summary>
     /// <exception cref="MalformedBytesException">The value is not a valid root of the given kind.</exception>
     public static TreeRoot Decode(ValueKind kind, byte[] value)
     {
         var reader = new ByteReader(value, 0, 0);
-        var (count, id) = ((long)reader.ReadFixed64(), new UInt128(reader.ReadFixed64(), reader.ReadFixed64()));
+        var (count, pageCount) = ((long)reader.ReadFixed64(), (long)reader.ReadFixed64());
+        var id = new UInt128(reader.ReadFixed64(), reader.ReadFixed64());
         var remaining = new ArraySegment<byte>(value)[^reader.Remaining.Length..];
         var indexes = new TreeChild[kind == ValueKind.SortedSetTree ? 2 : 1];
         for (var i = 0; i < indexes.Length; i++)
@@ -51,8 +58,9 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
             remaining = remaining[1..];
             indexes[i] = TreeChild.Read(ref remaining, height);
         }
-        return remaining.Count == 0 && id != 0 && Array.TrueForAll(indexes, index => index.Count == count)
-            ? new TreeRoot(id, indexes)
+        var root = new TreeRoot(id, indexes);
+        return remaining.Count == 0 && id != 0 && root.PageCount == pageCount && Array.TrueForAll(indexes, i => i.Count == count)
+            ? root
             : throw new MalformedBytesException("The header of the root does not match its contents.");
     }
 
@@ -72,6 +80,7 @@ internal sealed record TreeRoot(UInt128 Id, TreeChild[] Indexes)
     {
         var writer = new ByteWriter(0, 0, (int)InlineBytes + MaxPagedBytes);
         writer.WriteFixed64((ulong)Count);
+        writer.WriteFixed64((ulong)PageCount);
         writer.WriteFixed64((ulong)(Id >> 64));
         writer.WriteFixed64((ulong)Id);
         foreach (var index in Indexes)
