@@ -1,5 +1,6 @@
 // Tests the inline dispatcher, which runs actors on the transport's receive thread.
 using System.Collections.Concurrent;
+using System.Diagnostics;
 using Akka.Actor;
 using Akka.Dispatch;
 using Firecloud.Transport;
@@ -49,8 +50,11 @@ public sealed class InlineWorkQueueTests
             var threads = new ConcurrentBag<int>();
             InlineWorkQueue.TryAdd(
                 new WorkItem(() =>
-                    SpinWait.SpinUntil(() => false, InlineWorkQueue.DefaultTimeLimit + InlineWorkQueue.DefaultTimeLimit)
-                )
+                {
+                    // The timeout of SpinUntil uses a coarser clock than the queue, and can end too early.
+                    var startedAt = Stopwatch.GetTimestamp();
+                    SpinWait.SpinUntil(() => Stopwatch.GetElapsedTime(startedAt) > InlineWorkQueue.DefaultTimeLimit);
+                })
             );
             for (var i = 0; i < 2; i++)
                 InlineWorkQueue.TryAdd(new WorkItem(Signal));
