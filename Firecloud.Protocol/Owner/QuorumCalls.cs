@@ -87,7 +87,8 @@ internal sealed class AcceptCall(
     /// <summary>Gets the client request that caused the write, or null for an internal write by the owner.</summary>
     public PendingOperation? PendingOperation { get; } = pendingOperation;
 
-    public Decision Decision { get; } = decision;
+    public (bool Writes, bool KeepsPrevious, Outcome Outcome, long Number) Decision { get; } =
+        (decision.Writes, decision.KeepsPrevious, decision.Outcome, decision.Number);
 
     /// <summary>
     /// Gets or sets a value indicating whether the call has reached a quorum and is kept only for retransmission to the remaining

@@ -49,6 +49,8 @@ internal enum OperationKind : byte
 /// </summary>
 internal record Operation
 {
+    private readonly object? _expectedVersion; // Gets and puts have no such version, so it is boxed.
+
     /// <summary>Gets the kind of the operation.</summary>
     public required OperationKind Kind { get; init; }
 
@@ -76,7 +78,11 @@ internal record Operation
     /// Gets the version that a version-based compare-and-set or update expects. <see cref="RecordVersion.None"/> requires the key
     /// to be absent.
     /// </summary>
-    public RecordVersion ExpectedVersion { get; init; }
+    public RecordVersion ExpectedVersion
+    {
+        get => _expectedVersion as RecordVersion? ?? default;
+        init => _expectedVersion = value == default ? null : value;
+    }
 
     /// <summary>Gets the amount that an increment adds, or the epoch of the move to which a pull belongs.</summary>
     public long Delta { get; init; }
