@@ -40,13 +40,10 @@ internal sealed class IngestQueue(IRecordStore store, Configuration configuratio
         var (ingest, sender) = _queue.Dequeue();
         if (!IsAllowed(ingest, sender))
             return;
-        // The store may have any number of other keys between the records, so a sequential read replaces the lookups only if it
-        // finds nothing. That is the usual case in a new cell.
-        var areNew = AreInEmptyInterval(ingest.Records);
         foreach (var (key, sent) in ingest.Records)
         {
             var (shard, adopted) = (key.Shard(configuration.Shards), rules.Moves.AdoptIngested(sent, ingest.MoveEpoch));
-            var local = areNew ? default : store.GetMetadata(shard, key);
+            var local = store.GetMetadata(shard, key);
             var isRepeated = local.Version == adopted.Version && !local.IsUnaccepted;
             if (isRepeated || !rules.Moves.StoresIngested(local.Version, adopted.Version))
                 continue;
@@ -56,11 +53,6 @@ internal sealed class IngestQueue(IRecordStore store, Configuration configuratio
         var ack = new IngestAck(self, configuration.Epoch, ingest.Nonce, configuration.Votes, store.CrashVector);
         afterSync.Add(ReplicaReceiver.OtherCell, self, new IngestReply(sender, ack));
     }
-
-    private bool AreInEmptyInterval(IReadOnlyList<IngestedRecord> records) =>
-        records is [var first, .., var last]
-        && Enumerable.Range(1, records.Count - 1).All(i => Key.ByBytes.Compare(records[i - 1].Key, records[i].Key) < 0)
-        && !store.GetRange(new KeyInterval(first.Key.Bytes, [.. last.Key.Span, 0]), isReverse: false, maxCount: 1).Any();
 
     private bool IsAllowed(Ingest ingest, Member sender)
     {

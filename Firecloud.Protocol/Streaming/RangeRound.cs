@@ -109,7 +109,7 @@ internal sealed class RangeRound(RangePageRequest request, Configuration configu
             {
                 if (cursor.Current is not { } entry || !(ReferenceEquals(entry, first) || entry.Key == first.Key))
                     continue;
-                merge.Add(entry, cursor.Senders & Counted);
+                merge.Add(entry, cursor.Senders);
                 cursor.MoveNext();
             }
             if (getResult(merge, first.Key) is { } merged)
