@@ -17,6 +17,7 @@ Suite[] suites =
     GrowthBench.Suite,
     RangesBench.Suite,
     ScriptsBench.Suite,
+    CollectionsBench.Suite,
     CellsBench.Suite,
     WatchBench.Suite,
     OverheadBench.Telemetry,

@@ -19,6 +19,9 @@ internal sealed class CommandLoad(string title, Func<int, string[][]> createRequ
     /// <summary>Gets the number of requests in a pipeline.</summary>
     public int Depth { get; init; } = 1;
 
+    /// <summary>Gets a value indicating whether every request is new, instead of one of a fixed number.</summary>
+    public bool EncodesEachRequest { get; init; }
+
     /// <summary>Gets a command that each connection sends first, or null.</summary>
     public string[]? Setup { get; init; }
 
@@ -69,7 +72,8 @@ internal sealed class CommandLoad(string title, Func<int, string[][]> createRequ
 
     private async ValueTask SendPipelineAsync(RespClient client, int repliesPerRequest)
     {
-        await client.SendAsync(_pipelines![Random.Shared.Next(_pipelines.Length)], CancellationToken.None);
+        var pipeline = EncodesEachRequest ? EncodePipeline() : _pipelines![Random.Shared.Next(_pipelines.Length)];
+        await client.SendAsync(pipeline, CancellationToken.None);
         for (var request = 0; request < Depth; request++)
         {
             var reply = (await client.ReadAsync(repliesPerRequest, CancellationToken.None))[^1];
