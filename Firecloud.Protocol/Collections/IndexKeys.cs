@@ -7,20 +7,32 @@ namespace Firecloud.Protocol.Collections;
 /// <summary>Encodes the keys by which the trees order their elements. The keys are compared bytewise.</summary>
 internal static class IndexKeys
 {
-    public const int HashBytes = sizeof(uint);
+    public const int HashBytes = 6;
+    public const ulong MaxHash = (1UL << (8 * HashBytes)) - 1;
 
+    private const int SuffixBytes = 3;
     private const ulong SignBit = 1UL << 63;
 
-    /// <summary>Returns the hash of a name, which is also the cursor of an iteration.</summary>
-    public static uint GetHash(ReadOnlySpan<byte> name) => (uint)(XxHash3.HashToUInt64(name) >> 32);
+    /// <summary>
+    /// Returns the hash of a name, which is also the cursor of an iteration. Its low half is the end of the name, so consecutive
+    /// IDs share a page, and adding many of them writes few pages.
+    /// </summary>
+    public static ulong GetHash(ReadOnlySpan<byte> name)
+    {
+        var prefixLength = Math.Max(0, name.Length - SuffixBytes);
+        var hash = XxHash3.HashToUInt64(name[..prefixLength]);
+        foreach (var suffixByte in name[prefixLength..])
+            hash = (hash << 8) | suffixByte;
+        return hash & MaxHash;
+    }
 
     public static byte[] ForName(ReadOnlySpan<byte> name) => ForHash(GetHash(name), name);
 
-    public static byte[] ForHash(uint hash, ReadOnlySpan<byte> name = default)
+    public static byte[] ForHash(ulong hash, ReadOnlySpan<byte> name = default)
     {
-        byte[] key = [.. stackalloc byte[HashBytes], .. name];
-        BinaryPrimitives.WriteUInt32BigEndian(key, hash);
-        return key;
+        Span<byte> bytes = stackalloc byte[sizeof(ulong)];
+        BinaryPrimitives.WriteUInt64BigEndian(bytes, hash);
+        return [.. bytes[^HashBytes..], .. name];
     }
 
     public static byte[] ForScore(double score, ReadOnlySpan<byte> name = default) => ForOrdinal(ToOrdinal(score), name);

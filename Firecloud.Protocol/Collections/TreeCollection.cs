@@ -77,15 +77,15 @@ internal sealed class TreeCollection(Key key, ValueKind type, TreeRoot? root, Pa
     {
         var start =
             type == ValueKind.List ? (long)Math.Min(cursor, (ulong)Count)
-            : cursor > uint.MaxValue ? Count
-            : Seek(ByName, IndexKeys.ForHash((uint)cursor));
+            : cursor > IndexKeys.MaxHash ? Count
+            : Seek(ByName, IndexKeys.ForHash(cursor));
         var end = start + Math.Min(count, Math.Min(Count - start, CountElementsIn(MaxScanBytes)));
         next = (ulong)end;
         if (type != ValueKind.List && end < Count)
         {
             // A cursor cannot point between elements that have the same hash.
             next = IndexKeys.GetHash(GetRange(ByName, end - 1, end)[0].Name) + 1UL;
-            end = next > uint.MaxValue || next <= cursor ? Count : Math.Max(end, Seek(ByName, IndexKeys.ForHash((uint)next)));
+            end = next > IndexKeys.MaxHash || next <= cursor ? Count : Math.Max(end, Seek(ByName, IndexKeys.ForHash(next)));
         }
         next = end < Count ? next : 0;
         return GetRange(ByName, start, end);

@@ -14,6 +14,10 @@ internal readonly record struct TreeWrite(long WrittenPages, long GarbagePages, 
 /// <param name="context">The state that the client's transactions share.</param>
 internal sealed class PageWriter(Transaction transaction, TransactionContext context)
 {
+    // A cautious estimate of the rate at which pages are stored.
+    private const long BytesPerMs = 16 << 10;
+    private const long MinCostBytes = 2 << 10;
+
     private readonly Queue<(PageAddress Address, int Height, byte[] Value)> _pages = new();
     private readonly List<(Key Key, long Before, long Written, long After)> _pageCounts = [];
     private ulong _lastPageId = (ulong)context.CreateRandomId();
@@ -26,6 +30,9 @@ internal sealed class PageWriter(Transaction transaction, TransactionContext con
     public IEnumerable<Phase> Run()
     {
         EncodeRoots();
+        transaction.ReserveLockTime(_pages.Sum(page => Math.Max(MinCostBytes, page.Value.Length)) / BytesPerMs);
+        if (transaction.HasFailed)
+            _pageCounts.Clear();
         while (_pages.Count > 0 && !transaction.HasFailed && !transaction.TryTimeOut())
         {
             List<(PageAddress Address, int Height, byte[] Value)> round = [];

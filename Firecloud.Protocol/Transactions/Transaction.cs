@@ -31,6 +31,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     private readonly List<TransactionKey> _keys = [.. keys];
     private bool _isReadOnly = !Array.Exists(keys, key => key.MayWrite);
     private int _lockTimeoutMs = context.LockTimeoutMs;
+    private int _lockExtensionMs;
     private bool _mayLockReads = true;
     private SortedSet<int>? _silentCells; // The cells in which a request has failed without a response.
     private Key? _backupKey; // A key whose shard must store the slot, because a backup saves only some of the cells.
@@ -39,6 +40,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     // The state of the current attempt.
     private readonly List<TransactionPart> _parts = new(1);
     private bool _hasGrown;
+    private long _evaluationStartMs;
     private Dictionary<Key, OperationResult>? _unavailable;
 
     /// <summary>Gets the keys. The host runs operations on them during <see cref="Phase.Evaluation"/>.</summary>
@@ -186,6 +188,7 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             _parts.ForEach(PrepareLock);
             foreach (var phase in ReadAndCheck())
                 yield return phase;
+            _evaluationStartMs = context.NowMs;
             if (!HasFailed)
                 yield return Phase.Evaluation;
         } while (_hasGrown && Result is null && !TryTimeOut());
@@ -207,7 +210,10 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
             return;
         if (part.Lock is null)
             slot.LastAttempt = Rules.GetNextAttempt(slot.LastAttempt);
-        var lockTimeoutMs = Math.Min(_lockTimeoutMs + (_keys.Count / KeysPerTimeoutMs), TransactionLock.MaxTimeoutMs);
+        var lockTimeoutMs = Math.Min(
+            _lockTimeoutMs + _lockExtensionMs + (_keys.Count / KeysPerTimeoutMs),
+            TransactionLock.MaxTimeoutMs
+        );
         part.Lock = new TransactionLock(new TransactionId(slot.Name, slot.LastAttempt), slot.Version, priority, lockTimeoutMs);
     }
 
@@ -380,6 +386,14 @@ internal sealed class Transaction(TransactionContext context, TransactionKey[] k
     {
         _parts.ForEach(part => part.ReusesSlot = false);
         _lockTimeoutMs = Math.Min(2 * _lockTimeoutMs, TransactionLock.MaxBaseTimeoutMs);
+    }
+
+    // Gives later attempts the time for a slow evaluation and for further work. The current attempt fails if the work alone would
+    // probably outlast its locks, because repeating the evaluation is cheaper than repeating the work.
+    internal void ReserveLockTime(long workMs)
+    {
+        HasFailed |= Math.Min(workMs, TransactionLock.MaxTimeoutMs) > _lockTimeoutMs + _lockExtensionMs;
+        _lockExtensionMs = (int)Math.Min(2 * (context.NowMs - _evaluationStartMs + workMs), TransactionLock.MaxTimeoutMs);
     }
 
     // A client that may only read cannot create a slot, so it repeats its reads until they pass the check.

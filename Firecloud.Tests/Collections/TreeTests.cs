@@ -65,7 +65,7 @@ public sealed class TreeTests
         var results = store.Run(
             Enumerable
                 .Range(0, 64)
-                .Select(i => CollectionOperation.Read(ValueKind.Set, set => Assert.NotNull(set.Find(Bytes($"{i}")))))
+                .Select(i => CollectionOperation.Read(ValueKind.Set, set => Assert.NotNull(set.Find(Bytes($"{i * 1500}")))))
         );
         Assert.All(results, result => Assert.Equal(Outcome.Applied, result.Outcome));
         Assert.Equal(2 + store.Root!.Indexes[0].Height, store.Rounds);
@@ -90,7 +90,7 @@ public sealed class TreeTests
     public void Tree_shrinks_when_scattered_elements_are_removed()
     {
         var store = CreateSet(10_000, SmallValueBytes);
-        foreach (var chunk in Enumerable.Range(100, 9900).Chunk(50))
+        foreach (var chunk in Enumerable.Range(0, 10_000).Where(i => i % 100 != 0).OrderBy(i => i % 7).Chunk(50))
             store.Run(CollectionEdit.Remove(ValueKind.Set, chunk.Select(i => Bytes($"{i}"))));
         Assert.Equal(100, store.Root!.Count);
         Assert.InRange(store.Root.PageCount, 0, 35);
@@ -124,6 +124,29 @@ public sealed class TreeTests
     }
 
     [Fact]
+    public void Large_write_takes_a_longer_lock_before_it_stores_pages()
+    {
+        var (store, timeoutMs) = (new GroupHarness(1 << 20), 0);
+        store.Intercept = (key, operation) =>
+        {
+            timeoutMs = operation.Step?.Lock?.TimeoutMs ?? timeoutMs;
+            Assert.True(timeoutMs > 1000 || !PageKeys.Contains(key.Span));
+            return null;
+        };
+        store.Run(Push(12, 1 << 20));
+        Assert.Equal(store.PagePuts, store.Root!.PageCount);
+    }
+
+    [Fact]
+    public void Consecutive_IDs_share_pages()
+    {
+        var store = CreateSet(100_000, 1 << 20);
+        store.PagePuts = 0;
+        store.Run(CollectionEdit.Add(Enumerable.Range(100_000, 2000).Select(i => Bytes($"{i}"))));
+        Assert.InRange(store.PagePuts, 1, 20);
+    }
+
+    [Fact]
     public void Page_put_with_an_unknown_outcome_is_repeated()
     {
         var (store, failures) = (new GroupHarness(SmallValueBytes), 5);
@@ -145,7 +168,7 @@ public sealed class TreeTests
             page[random.Next(page.Length)] = (byte)random.Next(256);
             var query = CreateQuery(random, 5);
             var read = CollectionOperation.Read(null, tree =>
-                tree.Scan((uint)step << 21, 1 + Describe(tree, query).Length % 9, out _)
+                tree.Scan((ulong)step << 37, 1 + Describe(tree, query).Length % 9, out _)
             );
             refusals += store.Run(CreateEdit(random, 5), read).Count(result => result.Kind == ResultKind.Refused);
         }
