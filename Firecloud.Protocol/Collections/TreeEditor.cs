@@ -122,12 +122,16 @@ internal readonly struct TreeEditor(TreeReader reader)
         var (last, minBytes) = (0, PageBytes / 4);
         for (var i = 1; i < span.Length; i++)
         {
-            if ((span[last].Node?.Size < minBytes || span[i].Node?.Size < minBytes) && Merge(span[last], span[i]) is { } merged)
+            if ((IsSmall(span[last]) || IsSmall(span[i])) && Merge(span[last], span[i]) is { } merged)
                 span[last] = new TreeChild(span[last].Separator, merged);
             else if (++last != i)
                 span[last] = span[i];
         }
         CollectionsMarshal.SetCount(children, Math.Min(last + 1, span.Length));
+
+        // The size of an interior page is not known without reading it, but it has fewer children than pages.
+        bool IsSmall(in TreeChild child) =>
+            (child.Node?.Size ?? (child.Height == 0 ? child.Bytes : (child.PageCount - 1) * TreeChild.OverheadBytes)) < minBytes;
     }
 
     // Returns null if the nodes do not fit into one page.
@@ -137,13 +141,15 @@ internal readonly struct TreeEditor(TreeReader reader)
             return null;
         if (reader.Load(left) is not { } first || reader.Load(right) is not { } second)
             return null;
+        reader.Pages.CountScan(reader.Key, second.Size);
         if (left.Height == 0)
             return new TreeNode((byte[])[.. first.Entries.AsSpan(), .. second.Entries.AsSpan()], first.Count + second.Count);
         if (first.Size + second.Size + right.Separator.Count > PageBytes)
             return null;
-        TreeChild[] children = [.. first.Children, .. second.Children];
+        List<TreeChild> children = [.. first.Children, .. second.Children];
         children[first.Children.Length] = second.Children[0] with { Separator = right.Separator };
-        return new TreeNode(children);
+        MergeSmallNodes(children);
+        return new TreeNode([.. children]);
     }
 
     // Divides the entries into leaves of similar sizes. An entry that exceeds a page gets a leaf of its own.
