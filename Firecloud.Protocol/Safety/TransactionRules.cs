@@ -62,6 +62,18 @@ internal class TransactionRules
     public virtual Operation CreateSlotDeletion(RecordVersion version) => Operation.CompareAndSet(version, null);
 
     /// <summary>
+    /// Returns the ID of a restored tree. It must be new, because a collector may be about to delete the pages of any earlier
+    /// one. Mutation tests cover this rule with the mutant RestoreKeepsTreeId.
+    /// </summary>
+    public virtual UInt128 GetRestoredTreeId(UInt128 random) => random | 1;
+
+    /// <summary>
+    /// Returns true if the entry of a restore has been in a list of backups without interruption. Mutation tests cover this rule
+    /// with the mutant RestoreWithoutVerification.
+    /// </summary>
+    public virtual bool IsStillRegistered((Guid Id, int Attempt) found, (Guid Id, int Attempt) added) => found == added;
+
+    /// <summary>
     /// Returns the name of a new slot in the shard of a key, so that a transaction needs no other cell than those of its keys.
     /// Mutation tests cover this rule with the mutant SlotInRandomCell.
     /// </summary>

@@ -1,0 +1,84 @@
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>
+/// Replaces the value of a key with a tree that was built outside a transaction. Until the commit, either a registration or the
+/// key's lock must protect the pages from garbage collection. See "Restoring collections" in docs/internals/backups.md.
+/// </summary>
+/// <param name="context">The state that the client's transactions share.</param>
+/// <param name="key">The key of the collection.</param>
+internal sealed class TreeRestore(TransactionContext context, Key key)
+{
+    private static readonly OperationResult Unregistered = OperationResult.Refused(
+        RefusalCode.BadRequest,
+        "The registration that protects the collection from garbage collection has expired, because it was not renewed in time."
+    );
+
+    private Transaction? _transaction;
+
+    /// <summary>Gets the tree ID for <see cref="CreatePagePut"/>.</summary>
+    public UInt128 TreeId { get; private set; } = context.Rules.Transactions.GetRestoredTreeId(context.CreateRandomId());
+
+    /// <summary>Gets the result of the latest commit, or null if it has none yet. A commit may be repeated.</summary>
+    public OperationResult? Result => _transaction?.Result;
+
+    public (Key Key, Operation Operation) CreatePagePut(TreePage page) =>
+        (PageKeys.Create(key, TreeId, page.Id), Operation.Put(page.Value));
+
+    /// <summary>Commits a root after the put of each page is done. The host sends all phases, none of which is special.</summary>
+    /// <param name="put">The put of the root, whose tree ID is replaced.</param>
+    /// <param name="registration">The entry that the host added to the list of the key's shard before the first put.</param>
+    /// <param name="timeoutMs">The timeout of the transaction, in milliseconds.</param>
+    /// <param name="priority">The priority of the transaction.</param>
+    public IEnumerable<Phase> CommitRegistered(Operation put, RunningBackup registration, int timeoutMs, long priority) =>
+        Commit(put, transaction => Verify(transaction, registration), timeoutMs, priority);
+
+    /// <summary>Puts all pages while the key is locked, and commits the root. This needs no registration.</summary>
+    public IEnumerable<Phase> CommitWithPages(Operation put, IEnumerable<TreePage> pages, int timeoutMs, long priority) =>
+        Commit(put, transaction => PutPages(transaction, pages), timeoutMs, priority);
+
+    private IEnumerable<Phase> Commit(Operation put, Func<Transaction, IEnumerable<Phase>> prepare, int timeoutMs, long priority)
+    {
+        var target = new TransactionKey(key, mayWrite: true);
+        var transaction = _transaction = new Transaction(context, [target], timeoutMs, priority);
+        foreach (var phase in transaction.Run())
+        {
+            if (phase != Phase.Evaluation)
+            {
+                yield return phase;
+                continue;
+            }
+            foreach (var preparation in prepare(transaction))
+                yield return preparation;
+            var root = TreeRoot.Decode(put.ValueKind, put.Value!) with { Id = TreeId };
+            target.Run(put with { Value = root.Encode() }, int.MaxValue);
+        }
+    }
+
+    // The list is read while the key is locked, so a collector that later finds it empty also sees the outcome of the attempt.
+    private IEnumerable<Phase> Verify(Transaction transaction, RunningBackup registration)
+    {
+        var list = transaction.CreateCheck([], [key]);
+        yield return list;
+        if (!transaction.HasSucceeded(list.Results[0], key))
+            yield break;
+        var found = RunningBackup.Find(list.Results[0].Value, registration.Id);
+        if (!context.Rules.Transactions.IsStillRegistered((found.Id, found.Attempt), (registration.Id, registration.Attempt)))
+            transaction.Abort(Unregistered);
+    }
+
+    private IEnumerable<Phase> PutPages(Transaction transaction, IEnumerable<TreePage> pages)
+    {
+        // A collector may be about to delete the pages of an earlier attempt.
+        TreeId = context.Rules.Transactions.GetRestoredTreeId(context.CreateRandomId());
+        foreach (var round in pages.Select(CreatePagePut).Chunk(PageSet.MaxPagesPerRound))
+        {
+            var puts = new Phase(round, transaction.RemainingUntilCommitMs) { IsUrgent = true };
+            yield return puts;
+            if (!Array.TrueForAll(puts.Results, result => transaction.HasSucceeded(result, key)))
+                yield break;
+        }
+    }
+}

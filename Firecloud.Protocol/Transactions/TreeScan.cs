@@ -1,0 +1,88 @@
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Transactions;
+
+/// <summary>
+/// Reads the leaves of one index in order. Pages are immutable, so a complete scan is a snapshot. Garbage collection can delete
+/// them unless the host has been registered as a backup since before it read the root.
+/// </summary>
+/// <param name="key">The key of the collection.</param>
+/// <param name="treeId">The <see cref="TreeRoot.Id"/>.</param>
+/// <param name="index">The index to read. The first index of a root contains all data of the collection.</param>
+/// <param name="timeoutMs">The timeout of each phase, in milliseconds.</param>
+internal sealed class TreeScan(Key key, UInt128 treeId, TreeChild index, int timeoutMs)
+{
+    private const int MaxPagesPerRound = 64;
+
+    // A forged tree that refers to its pages repeatedly could make the scan nearly endless.
+    private readonly HashSet<ulong> _visited = [];
+
+    /// <summary>Gets the leaves that have been read. The host should remove them whenever it has advanced the iterator.</summary>
+    public Queue<TreeNode> Leaves { get; } = new();
+
+    /// <summary>Gets the result of the get whose failure has ended the scan, or null.</summary>
+    public OperationResult? Failure { get; private set; }
+
+    /// <summary>Gets the description of the absent or invalid page that has ended the scan, or null.</summary>
+    public string? Defect { get; private set; }
+
+    private bool HasEnded => Failure is not null || Defect is not null;
+
+    public IEnumerable<Phase> Run() => Read([index]);
+
+    // All children have the same height.
+    private IEnumerable<Phase> Read(TreeChild[] children)
+    {
+        for (var (start, end) = (0, 0); start < children.Length && !HasEnded; start = end)
+        {
+            var limit = Math.Min(children.Length, start + MaxPagesPerRound);
+            for (var bytes = 0L; end < limit && bytes < PageSet.MaxBytesPerRound; end++)
+                bytes += children[end].Bytes;
+            var round = children[start..end];
+            var pages = Array.FindAll(round, child => child.Node is null);
+            var gets = new Phase(Array.ConvertAll(pages, CreateGet), timeoutMs);
+            if (pages.Length > 0)
+                yield return gets;
+            var nodes = Decode(round, gets.Results);
+            if (round[0].Height == 0)
+                nodes.ForEach(Leaves.Enqueue);
+            foreach (var phase in Read([.. nodes.SelectMany(node => node.Children)]))
+                yield return phase;
+        }
+    }
+
+    private (Key, Operation) CreateGet(TreeChild page) => (PageKeys.Create(key, treeId, page.PageId), Operation.Get);
+
+    private List<TreeNode> Decode(TreeChild[] children, OperationResult[] results)
+    {
+        var (nodes, next) = (new List<TreeNode>(children.Length), 0);
+        foreach (var child in children)
+        {
+            if ((child.Node ?? Decode(child, results[next++])) is not { } node)
+                return [];
+            nodes.Add(node);
+        }
+        return nodes;
+    }
+
+    private TreeNode? Decode(in TreeChild page, in OperationResult result)
+    {
+        try
+        {
+            if (result.Kind != ResultKind.Done)
+                Failure = result;
+            else if (result.Value is null)
+                Defect = $"Page {page.PageId} does not exist.";
+            else if (!_visited.Add(page.PageId))
+                Defect = $"Page {page.PageId} occurs more than once.";
+            else
+                return TreeNode.Decode(page, result.Value);
+        }
+        catch (MalformedBytesException e)
+        {
+            Defect = e.Message;
+        }
+        return null;
+    }
+}
