@@ -10,16 +10,20 @@ internal static class Batching
     // The estimated size of an item without its key and value (numbers, ballots and similar fields), in bytes.
     private const int ItemOverheadBytes = 96;
 
-    public static IEnumerable<ReplicaRequest> Split(ReplicaRequest request, int maxBytes) =>
-        Split(request.Items, maxBytes, i => i.Key.Length + SizeOf(i.Record)).Select(part => request with { Items = part });
+    public static ReplicaRequest[] Split(ReplicaRequest request, int maxBytes) =>
+        Split(request.Items, maxBytes, i => i.Key.Length + SizeOf(i.Record)) is { Length: not 1 } parts
+            ? Array.ConvertAll(parts, part => request with { Items = part })
+            : [request];
 
-    public static IEnumerable<ReplicaResponse> Split(ReplicaResponse response, int maxBytes) =>
-        Split(response.Items, maxBytes, i => SizeOf(i.Stored.Record)).Select(part => response with { Items = part });
+    public static ReplicaResponse[] Split(ReplicaResponse response, int maxBytes) =>
+        Split(response.Items, maxBytes, i => SizeOf(i.Stored.Record)) is { Length: not 1 } parts
+            ? Array.ConvertAll(parts, part => response with { Items = part })
+            : [response];
 
-    public static IEnumerable<IReadOnlyList<Request>> Split(IReadOnlyList<Request> requests, int maxBytes) =>
+    public static IReadOnlyList<Request>[] Split(IReadOnlyList<Request> requests, int maxBytes) =>
         Split(requests, maxBytes, r => r.Key.Length + (r.Operation.Value?.Length ?? 0) + (r.Operation.Expected?.Length ?? 0));
 
-    public static IEnumerable<IReadOnlyList<Reply>> Split(IReadOnlyList<Reply> replies, int maxBytes) =>
+    public static IReadOnlyList<Reply>[] Split(IReadOnlyList<Reply> replies, int maxBytes) =>
         Split(replies, maxBytes, r => r.Value?.Length ?? 0);
 
     /// <summary>
@@ -57,25 +61,25 @@ internal static class Batching
     private static int SizeOf(Record? record) =>
         record is null ? 0 : (record.Value?.Length ?? 0) + (record.Previous?.Length ?? 0);
 
-    public static IEnumerable<IReadOnlyList<T>> Split<T>(IReadOnlyList<T> items, int maxBytes, Func<T, int> sizeOf)
+    public static IReadOnlyList<T>[] Split<T>(IReadOnlyList<T> items, int maxBytes, Func<T, int> sizeOf)
     {
         var (start, sum) = (0, 0);
+        List<IReadOnlyList<T>>? fullParts = null;
         for (var i = 0; i < items.Count; i++)
         {
             var next = sizeOf(items[i]) + ItemOverheadBytes;
             if (i > start && sum + next > maxBytes)
             {
-                yield return Slice(start, i);
+                (fullParts ??= []).Add(Slice(start, i));
                 (start, sum) = (i, 0);
             }
             sum += next;
         }
-        if (start < items.Count)
-            yield return Slice(start, items.Count);
+        return items.Count == 0 ? []
+            : fullParts is null ? [items]
+            : [.. fullParts, Slice(start, items.Count)];
 
         IReadOnlyList<T> Slice(int from, int to) =>
-            from == 0 && to == items.Count ? items
-            : items is T[] array ? new ArraySegment<T>(array, from, to - from)
-            : [.. items.Skip(from).Take(to - from)];
+            items is T[] array ? new ArraySegment<T>(array, from, to - from) : [.. items.Skip(from).Take(to - from)];
     }
 }

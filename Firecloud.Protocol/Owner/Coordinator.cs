@@ -348,12 +348,10 @@ internal sealed class Coordinator
         }
         foreach (var peer in _gatewaysWithReplies)
         {
-            var parts = Batching
-                .Split(Drain(peer.Replies), _limits.FrameSize)
-                .Concat(Batching.Split(Drain(peer.InvalidReplies), _limits.FrameSize));
-            foreach (var part in parts)
+            foreach (var replies in (ReadOnlySpan<Reply[]>)[Drain(peer.Replies), Drain(peer.InvalidReplies)])
             {
-                output.ToGateway.Add((peer.ReplyTo, new ReplyBatch(_self, part)));
+                foreach (var part in Batching.Split(replies, _limits.FrameSize))
+                    output.ToGateway.Add((peer.ReplyTo, new ReplyBatch(_self, part)));
             }
         }
         _gatewaysWithReplies.Clear();
