@@ -16,39 +16,64 @@ internal static class ValueFormat
     private static readonly JsonWriterOptions WriterOptions = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
     /// <summary>
-    /// Returns the bytes to display for a value. A string is returned unchanged. Any other value is returned as JSON, in which
-    /// bytes that are not valid UTF-8 are replaced with U+FFFD.
+    /// Returns the bytes to display for a value: a string unchanged, a flat collection as JSON, and a tree as a summary. The
+    /// summary is not valid JSON, so that no parser takes it for the elements.
     /// </summary>
     public static ReadOnlyMemory<byte> ToDisplayBytes(ReadOnlyMemory<byte> value, ValueKind kind) =>
-        kind == ValueKind.String ? value : ToJson(value.Span, kind, isText: true);
+        kind == ValueKind.String ? value
+        : ValueKinds.IsTree(kind)
+            ? Encoding.ASCII.GetBytes($"({ValueKinds.GetName(kind)}, count {TreeRoot.GetCount(value.Span)})")
+        : ToDisplayBytes(kind, Decode(value.Span, kind));
+
+    /// <summary>Returns elements as a JSON array or object. Bytes that are not valid UTF-8 are replaced with U+FFFD.</summary>
+    public static ReadOnlyMemory<byte> ToDisplayBytes(ValueKind type, IReadOnlyList<CollectionMember> elements) =>
+        ToJson(type, elements, isText: true);
 
     /// <summary>
-    /// Returns the JSON properties that represent a value exactly, in the form that an import reads. A string has "value" or
-    /// "valueBase64". Any other value has "type" and the property that <see cref="GetContentName"/> names.
+    /// Returns the JSON properties of a value. A string has "value" or "valueBase64", and a flat collection has the properties of
+    /// <see cref="WriteElements"/>. Both are exact, and an import reads them. A tree has only "type" and "count".
     /// </summary>
     public static (string Name, JsonNode? Value)[] ToJsonProperties(ReadOnlySpan<byte> value, ValueKind kind)
     {
+        if (ValueKinds.IsTree(kind))
+            return [("type", ValueKinds.GetName(kind)), ("count", TreeRoot.GetCount(value))];
         if (kind != ValueKind.String)
-        {
-            var hasOnlyText = HasOnlyText(value, kind);
-            var content = JsonNode.Parse(ToJson(value, kind, hasOnlyText).Span);
-            return [("type", ValueKinds.GetName(kind)), (GetContentName(kind, hasOnlyText), content)];
-        }
+            return ToJsonProperties(kind, Decode(value, kind));
         var isText = Utf8.IsValid(value);
         (string, JsonNode?) property = (isText ? "value" : "valueBase64", Encode(value, isText));
         // Without the type, an import would take this string for a hash from an old export.
         return LegacyHash.Matches(value) ? [("type", "string"), property] : [property];
     }
 
-    /// <summary>Writes the properties of <see cref="ToJsonProperties"/> to the current JSON object.</summary>
+    /// <summary>Returns the properties of <see cref="WriteElements"/>.</summary>
+    public static (string Name, JsonNode? Value)[] ToJsonProperties(ValueKind type, IReadOnlyList<CollectionMember> elements)
+    {
+        var isText = HasOnlyText(type, elements);
+        var content = JsonNode.Parse(ToJson(type, elements, isText).Span);
+        return [("type", ValueKinds.GetName(type)), (GetContentName(type, isText), content)];
+    }
+
+    /// <summary>
+    /// Writes some or all elements of a collection to the current JSON object. The properties are "type" and one of "fields",
+    /// "members", "scores" and, for a list, "elements". That name ends in "Base64" unless all bytes are valid UTF-8.
+    /// </summary>
+    /// <param name="json">The writer.</param>
+    /// <param name="type">The result of <see cref="ValueKinds.ToType"/> for the collection.</param>
+    /// <param name="elements">The elements.</param>
+    public static void WriteElements(Utf8JsonWriter json, ValueKind type, IReadOnlyList<CollectionMember> elements)
+    {
+        var isText = HasOnlyText(type, elements);
+        json.WriteString("type", ValueKinds.GetName(type));
+        json.WritePropertyName(GetContentName(type, isText));
+        WriteContent(json, type, elements, isText);
+    }
+
+    /// <summary>Writes the JSON properties of a value to the current JSON object.</summary>
     public static void WriteJsonProperties(Utf8JsonWriter json, ReadOnlySpan<byte> value, ValueKind kind)
     {
-        if (kind != ValueKind.String)
+        if (kind != ValueKind.String && !ValueKinds.IsTree(kind))
         {
-            var hasOnlyText = HasOnlyText(value, kind);
-            json.WriteString("type", ValueKinds.GetName(kind));
-            json.WritePropertyName(GetContentName(kind, hasOnlyText));
-            WriteContent(json, value, kind, hasOnlyText);
+            WriteElements(json, kind, Decode(value, kind));
             return;
         }
         foreach (var (name, node) in ToJsonProperties(value, kind))
@@ -73,52 +98,49 @@ internal static class ValueFormat
         json.WriteStringValueSegment(text, isFinalSegment: true);
     }
 
-    // If any name or value is not valid UTF-8, all names and values are encoded as Base64.
-    private static bool HasOnlyText(ReadOnlySpan<byte> value, ValueKind kind)
-    {
-        var isText = true;
-        for (var fields = new HashFields(value); isText && fields.MoveNext(); )
-            isText = Utf8.IsValid(fields.Name) && (kind != ValueKind.Hash || Utf8.IsValid(fields.Value));
-        return isText;
-    }
+    private static CollectionMember[] Decode(ReadOnlySpan<byte> value, ValueKind kind) => CollectionValue.Decode(value.ToArray());
 
-    private static string GetContentName(ValueKind kind, bool isText) =>
-        kind switch
+    private static bool HasOnlyText(ValueKind type, IReadOnlyList<CollectionMember> elements) =>
+        elements.All(element => Utf8.IsValid(element.Name) && (type != ValueKind.Hash || Utf8.IsValid(element.Value)));
+
+    private static string GetContentName(ValueKind type, bool isText) =>
+        type switch
         {
             ValueKind.Hash => "fields",
             ValueKind.Set => "members",
+            ValueKind.List => "elements",
             _ => "scores",
         } + (isText ? "" : "Base64");
 
-    private static ReadOnlyMemory<byte> ToJson(ReadOnlySpan<byte> value, ValueKind kind, bool isText)
+    private static ReadOnlyMemory<byte> ToJson(ValueKind type, IReadOnlyList<CollectionMember> elements, bool isText)
     {
         var output = new ArrayBufferWriter<byte>();
         using (var json = new Utf8JsonWriter(output, WriterOptions))
-            WriteContent(json, value, kind, isText);
+            WriteContent(json, type, elements, isText);
         return output.WrittenMemory;
     }
 
-    // A set is an array, and a hash or a sorted set is an object. An infinite score is a string, because JSON has no such number.
-    private static void WriteContent(Utf8JsonWriter json, ReadOnlySpan<byte> value, ValueKind kind, bool isText)
+    // An infinite score is a string, because JSON has no such number.
+    private static void WriteContent(Utf8JsonWriter json, ValueKind type, IReadOnlyList<CollectionMember> elements, bool isText)
     {
-        if (kind == ValueKind.Set)
+        if (type is ValueKind.Set or ValueKind.List)
         {
             json.WriteStartArray();
-            for (var members = new HashFields(value); members.MoveNext(); )
-                json.WriteStringValue(Encode(members.Name, isText));
+            foreach (var element in elements)
+                json.WriteStringValue(Encode(element.Name, isText));
             json.WriteEndArray();
             return;
         }
         json.WriteStartObject();
-        for (var fields = new HashFields(value); fields.MoveNext(); )
+        foreach (var element in elements)
         {
-            json.WritePropertyName(Encode(fields.Name, isText));
-            if (kind == ValueKind.Hash)
-                json.WriteStringValue(Encode(fields.Value, isText));
-            else if (CollectionValue.ReadScore(fields.Value) is var score && double.IsFinite(score))
-                json.WriteNumberValue(score);
+            json.WritePropertyName(Encode(element.Name, isText));
+            if (type == ValueKind.Hash)
+                json.WriteStringValue(Encode(element.Value, isText));
+            else if (double.IsFinite(element.Score))
+                json.WriteNumberValue(element.Score);
             else
-                json.WriteStringValue(score > 0 ? "inf" : "-inf");
+                json.WriteStringValue(element.Score > 0 ? "inf" : "-inf");
         }
         json.WriteEndObject();
     }
