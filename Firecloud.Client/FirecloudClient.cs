@@ -342,14 +342,14 @@ public sealed class FirecloudClient : IFirecloudClient
         Batches.DeleteAsync(Operations, keys, cancellationToken);
 
     /// <inheritdoc/>
-    public async Task<StoreValue?> HashGetAsync(StoreKey key, StoreKey field, CancellationToken cancellationToken = default) =>
-        Hashes.GetField(field.Bytes.AsSpan().ToArray(), await GetAsync(key, cancellationToken).ConfigureAwait(false));
+    public Task<StoreValue?> HashGetAsync(StoreKey key, StoreKey field, CancellationToken cancellationToken = default) =>
+        CollectionReads.GetFieldAsync(Operations, CheckCall(key), field.Bytes.AsSpan().ToArray(), cancellationToken);
 
     /// <inheritdoc/>
-    public async Task<IReadOnlyDictionary<StoreKey, StoreValue>> HashGetAllAsync(
+    public Task<IReadOnlyDictionary<StoreKey, StoreValue>> HashGetAllAsync(
         StoreKey key,
         CancellationToken cancellationToken = default
-    ) => Hashes.GetAllFields(await GetAsync(key, cancellationToken).ConfigureAwait(false));
+    ) => CollectionReads.GetFieldsAsync(Operations, CheckCall(key), cancellationToken);
 
     /// <inheritdoc/>
     public Task<bool> HashSetAsync(
@@ -357,18 +357,23 @@ public sealed class FirecloudClient : IFirecloudClient
         StoreKey field,
         StoreValue value,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, Hashes.CreateChange(UpdateChange.HashSet, field, value), r => r.Number > 0, cancellationToken);
+    ) => WriteHashAsync(key, Hashes.CreateChange(UpdateChange.HashSet, field, value), r => r.Number > 0, cancellationToken);
 
     /// <inheritdoc/>
     public Task<int> HashSetAsync(
         StoreKey key,
         IEnumerable<KeyValuePair<StoreKey, StoreValue>> fields,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, Hashes.CreateChange(UpdateChange.HashSet, fields), r => (int)r.Number, cancellationToken);
+    ) => WriteHashAsync(key, Hashes.CreateChange(UpdateChange.HashSet, fields), r => (int)r.Number, cancellationToken);
 
     /// <inheritdoc/>
     public Task<bool> HashDeleteAsync(StoreKey key, StoreKey field, CancellationToken cancellationToken = default) =>
-        CallAsync(key, Hashes.CreateChange(UpdateChange.HashRemove, field, ""), ResultConverter.IsApplied, cancellationToken);
+        WriteHashAsync(
+            key,
+            Hashes.CreateChange(UpdateChange.HashRemove, field, ""),
+            ResultConverter.IsApplied,
+            cancellationToken
+        );
 
     /// <inheritdoc/>
     public Task<long> HashIncrementAsync(
@@ -376,7 +381,11 @@ public sealed class FirecloudClient : IFirecloudClient
         StoreKey field,
         long delta = 1,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, Hashes.CreateIncrement(field, delta), r => r.Number, cancellationToken);
+    ) => WriteHashAsync(key, Hashes.CreateIncrement(field, delta), r => r.Number, cancellationToken);
+
+    /// <inheritdoc/>
+    public IAsyncEnumerable<CollectionElement> ElementsAsync(StoreKey key, CancellationToken cancellationToken = default) =>
+        CollectionReads.GetElementsAsync(Operations, CheckCall(key), cancellationToken);
 
     /// <inheritdoc/>
     public IAsyncEnumerable<StoreKey> KeysAsync(
@@ -479,6 +488,9 @@ public sealed class FirecloudClient : IFirecloudClient
         Func<OperationResult, T> convert,
         CancellationToken cancellationToken
     ) => Operations.CallAsync(CheckCall(key), operation, convert, cancellationToken);
+
+    private Task<T> WriteHashAsync<T>(StoreKey key, Operation edit, Func<OperationResult, T> convert, CancellationToken token) =>
+        Operations.WriteHashAsync(CheckCall(key), edit, convert, token);
 
     /// <summary>Throws if the client is closed or the key is empty, and otherwise returns a copy of the key.</summary>
     private StoreKey CheckCall(StoreKey key)

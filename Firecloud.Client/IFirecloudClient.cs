@@ -278,12 +278,16 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     Task<StoreValue?> HashGetAsync(StoreKey key, StoreKey field, CancellationToken cancellationToken = default);
 
     /// <summary>Atomically reads all fields of a hash.</summary>
+    /// <remarks>
+    /// A large hash is read in chunks, and the operation timeout applies to each. The call is refused if the hash exceeds 256 MiB
+    /// or changes faster than it can be read. Use <see cref="ElementsAsync"/> for such a hash.
+    /// </remarks>
     /// <returns>The fields by name. The dictionary is empty if the key does not exist.</returns>
     /// <inheritdoc cref="HashGetAsync" path="/param|/exception"/>
     Task<IReadOnlyDictionary<StoreKey, StoreValue>> HashGetAllAsync(StoreKey key, CancellationToken cancellationToken = default);
 
     /// <summary>Sets one field of a hash, and creates the hash if necessary. The key keeps its expiration.</summary>
-    /// <remarks>All fields of a hash together must fit into the cluster's value size limit.</remarks>
+    /// <remarks>Each field, including its name, must fit into the cluster's value size limit.</remarks>
     /// <param name="key">The key of the hash.</param>
     /// <param name="field">The name of the field.</param>
     /// <param name="value">The new value of the field.</param>
@@ -323,6 +327,21 @@ public interface IFirecloudClient : IAsyncDisposable, IDisposable
     /// <returns>The new value of the field.</returns>
     /// <inheritdoc cref="HashSetAsync(StoreKey, StoreKey, StoreValue, CancellationToken)" path="/exception"/>
     Task<long> HashIncrementAsync(StoreKey key, StoreKey field, long delta = 1, CancellationToken cancellationToken = default);
+
+    /// <summary>Lists the elements of a hash, set, sorted set or list of any size. A missing key has no elements.</summary>
+    /// <remarks>
+    /// The elements are read in chunks, and the operation timeout applies to each. A list is returned in order, as it was at one
+    /// instant. The other types have no particular order, and each element that exists throughout the call is returned once.
+    /// </remarks>
+    /// <param name="key">The key of the collection.</param>
+    /// <param name="cancellationToken">A token that cancels the enumeration.</param>
+    /// <exception cref="ArgumentException">The key is null or empty.</exception>
+    /// <exception cref="FirecloudRefusedException">
+    /// A chunk could not be read, or the value is a string. A slow enumeration can also fail with
+    /// <see cref="RefusalReason.Busy"/> if the key was replaced or is a list that has changed.
+    /// </exception>
+    /// <exception cref="OperationCanceledException">The enumeration was cancelled.</exception>
+    IAsyncEnumerable<CollectionElement> ElementsAsync(StoreKey key, CancellationToken cancellationToken = default);
 
     /// <summary>Lists the keys of a range in byte order. The cost depends on the range, not on the size of the store.</summary>
     /// <remarks>

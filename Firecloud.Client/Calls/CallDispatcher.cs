@@ -46,7 +46,7 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         bool isInternal,
         CancellationToken cancellationToken,
         bool isUrgent = false,
-        ReadFilter? filter = null
+        Func<Key, OperationResult, OperationResult>? filter = null
     )
     {
         var calls = operations.Select(o => RegisterCall(o.Key, o.Operation, GetConverter(o), timeout, flow, null)).ToArray();
@@ -66,9 +66,7 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         return results;
 
         Func<OperationResult, OperationResult> GetConverter((StoreKey Key, Operation Operation) request) =>
-            filter is not null && request.Operation.Kind is OperationKind.Lock or OperationKind.Peek
-                ? result => filter(new Key(request.Key.Bytes), result)
-                : result => result;
+            filter is not null ? result => filter(new Key(request.Key.Bytes), result) : result => result;
     }
 
     /// <summary>Submits one operation. The task never faults, because the result describes any failure.</summary>
@@ -90,6 +88,21 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         CancellationToken cancellationToken
     ) => SubmitAsync(RegisterCall(key, operation, convert, timeout, flow, cancellationToken), cancellationToken);
 
+    /// <summary>Submits an operation that changes a hash of any size, like <see cref="CallAsync"/>.</summary>
+    public Task<T> WriteHashAsync<T>(
+        StoreKey key,
+        Operation operation,
+        Func<OperationResult, T> convert,
+        TimeSpan timeout,
+        TreeWrites trees,
+        CancellationToken cancellationToken
+    )
+    {
+        var timeoutMs = (int)timeout.TotalMilliseconds;
+        var call = new HashWriteCall<T>(new Key(key.Bytes), operation, timeoutMs, convert, this, trees, cancellationToken);
+        return SubmitAsync(Register(key, call), cancellationToken);
+    }
+
     /// <summary>Stops tracking a call that has completed.</summary>
     public void OnCompleted(ClientCall call, in OperationResult result)
     {
@@ -107,7 +120,7 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         if (GetEarlyRefusal(cancellationToken) is { } refusal)
             call.Complete(refusal);
         else if (!call.IsCompleted)
-            connection.Store.Submit(call);
+            call.Submit(connection.Store);
         var resultTask = cancellationToken.CanBeCanceled ? WaitWithCancellationAsync(call, cancellationToken) : call.Task;
         return isInstrumented ? ClientTelemetry.RecordAsync(call, resultTask, activity) : resultTask;
     }
@@ -118,9 +131,6 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         return await call.Task.ConfigureAwait(false);
     }
 
-    // Adds a call to the set of in-flight calls, or refuses the call if its key is invalid.
-    // The caller must check whether the dispatcher is closed only after this method
-    // returns. A call that races with closing is then completed by either the caller or AbortAll.
     private TaskCall<T> RegisterCall<T>(
         StoreKey key,
         Operation operation,
@@ -133,6 +143,14 @@ internal sealed class CallDispatcher(IClusterConnection connection, ClientLog lo
         var call = new TaskCall<T>(new Key(key.Bytes), operation, (int)timeout.TotalMilliseconds, convert, throwingToken, this);
         if (flow is not null)
             call.Flow = flow;
+        return Register(key, call);
+    }
+
+    // Adds a call to the set of in-flight calls, or refuses the call if its key is invalid.
+    // The caller must check whether the dispatcher is closed only after this method
+    // returns. A call that races with closing is then completed by either the caller or AbortAll.
+    private TaskCall<T> Register<T>(StoreKey key, TaskCall<T> call)
+    {
         // The gateway would refuse the call too, but only after two thread switches, which take CPU time from the admitted calls.
         if (connection is not LocalConnection && _inFlightCount >= FirecloudClientOptions.GatewayLimits.MaxPending)
         {

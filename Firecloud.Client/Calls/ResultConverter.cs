@@ -36,7 +36,7 @@ internal static class ResultConverter
             ? null
             : new Entry(result.Value, ToVersion(result))
             {
-                Type = (EntryType)result.ValueKind,
+                ValueKind = result.ValueKind,
                 ExpiresAt = result.ExpiresAt is 0 or > MaxUnixTimeMs
                     ? null
                     : DateTimeOffset.FromUnixTimeMilliseconds(result.ExpiresAt),
@@ -47,11 +47,12 @@ internal static class ResultConverter
             result.Value is null
                 ? default(StoreValue?)
                 : new StoreValue(ValueFormat.ToDisplayBytes(result.Value, result.ValueKind).ToArray()),
-            result.ValueKnown,
+            result.ValueKnown && !ValueKinds.IsTree(result.ValueKind),
             ToVersion(result)
         )
         {
-            PreviousType = (EntryType)result.ValueKind,
+            PreviousType = (EntryType)ValueKinds.ToType(result.ValueKind),
+            PreviousCount = result.ValueKind == ValueKind.String ? null : ToEntry(result)?.Count,
         };
 
     public static CompareAndSetResult ToCompareAndSetResult(OperationResult result) =>

@@ -15,6 +15,7 @@ namespace Firecloud.Client.Calls;
 internal sealed class StoreOperations
 {
     private readonly CallDispatcher _calls;
+    private readonly TreeWrites _trees;
 
     public StoreOperations(IClusterConnection connection, FirecloudClientOptions options)
     {
@@ -27,12 +28,13 @@ internal sealed class StoreOperations
         Nodes = new NodeCalls(connection, options);
         (Watches, Ranges) = (new SharedWatches(Nodes), new RangeCalls(connection, options, Log));
         Transactions = new TransactionRunner(_calls, connection, () => Time);
+        _trees = new TreeWrites(Transactions, connection, Timeout);
     }
 
     private StoreOperations(StoreOperations owner, TimeSpan timeout, Flow? flow)
     {
         (Connection, _calls, Log, Nodes) = (owner.Connection, owner._calls, owner.Log, owner.Nodes);
-        (Watches, Ranges, Transactions) = (owner.Watches, owner.Ranges, owner.Transactions);
+        (Watches, Ranges, Transactions, _trees) = (owner.Watches, owner.Ranges, owner.Transactions, owner._trees);
         (Time, Timeout, Flow) = (owner.Time, timeout, flow);
     }
 
@@ -110,6 +112,10 @@ internal sealed class StoreOperations
         ThrowIfClosed();
         return _calls.CallAsync(key, operation, convert, Timeout, Flow, cancellationToken);
     }
+
+    /// <inheritdoc cref="CallDispatcher.WriteHashAsync"/>
+    public Task<T> WriteHashAsync<T>(StoreKey key, Operation change, Func<OperationResult, T> convert, CancellationToken token) =>
+        _calls.WriteHashAsync(key, change, convert, Timeout, _trees, token);
 
     /// <inheritdoc cref="CallDispatcher.RunAsync"/>
     public Task<OperationResult> RunAsync(

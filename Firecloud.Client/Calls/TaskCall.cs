@@ -1,4 +1,5 @@
 using Firecloud.Client.Connections;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Calls;
@@ -15,7 +16,7 @@ namespace Firecloud.Client.Calls;
 /// The caller's cancellation token if a failure must fault the task, or null if failures are converted like other results.
 /// </param>
 /// <param name="dispatcher">The dispatcher that tracks the call.</param>
-internal sealed class TaskCall<T>(
+internal class TaskCall<T>(
     Key key,
     Operation operation,
     int timeoutMs,
@@ -28,6 +29,9 @@ internal sealed class TaskCall<T>(
 
     /// <summary>Gets a task that completes with the result of the call.</summary>
     public Task<T> Task => _completion.Task;
+
+    /// <summary>Starts the call, whose key is valid.</summary>
+    public virtual void Submit(IStore store) => store.Submit(this);
 
     protected override void SetResult(in OperationResult result)
     {

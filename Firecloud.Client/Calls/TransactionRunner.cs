@@ -1,4 +1,5 @@
 using Firecloud.Client.Connections;
+using Firecloud.Protocol.Collections;
 using Firecloud.Protocol.Fairness;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
@@ -24,18 +25,25 @@ internal delegate OperationResult ReadFilter(Key key, OperationResult result);
 /// </param>
 internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection connection, Func<TimeProvider> getTime)
 {
-    private readonly TransactionContext _context = new(
-        () => TimeProvider.System.MonotonicMs(),
-        RandomId.Next128,
-        () => connection.Store.Limits!,
-        () => connection.Store.Cells?.Placement.Map
-    );
+    private const int PageCacheBytes = 8 << 20;
+
+    /// <summary>Gets the state that the transactions and the readers of trees share.</summary>
+    public TransactionContext Context { get; } =
+        new(
+            () => TimeProvider.System.MonotonicMs(),
+            RandomId.Next128,
+            () => connection.Store.Limits!,
+            () => connection.Store.Cells?.Placement.Map
+        )
+        {
+            Pages = new PageCache(PageCacheBytes),
+        };
 
     /// <summary>Gets the size limits of the cluster. They are known during an evaluation that has at least one key.</summary>
-    public SizeLimits Limits => _context.Limits;
+    public SizeLimits Limits => Context.Limits;
 
     /// <inheritdoc cref="TransactionContext.CreatePriority" path="/summary"/>
-    public long CreatePriority() => _context.CreatePriority(getTime().UnixMs());
+    public long CreatePriority() => Context.CreatePriority(getTime().UnixMs());
 
     /// <inheritdoc cref="IStore.Report"/>
     public void Report(CompletedRequest request) => connection.Store.Report(request);
@@ -64,7 +72,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         bool mayLock = true
     )
     {
-        var transaction = new Transaction(_context, keys, (int)timeout.TotalMilliseconds, priority ?? CreatePriority())
+        var transaction = new Transaction(Context, keys, (int)timeout.TotalMilliseconds, priority ?? CreatePriority())
         {
             MayLockReads = mayLock && !connection.Rights.IsReadOnly,
         };
@@ -77,23 +85,22 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
     public async Task RunAsync(IEnumerable<Phase> phases, Flow? flow, CancellationToken cancellationToken)
     {
         foreach (var phase in phases)
-            phase.Results = await SendAsync(phase, flow, null, cancellationToken).ConfigureAwait(false);
+            phase.Results = await SendAsync(phase, flow, cancellationToken).ConfigureAwait(false);
     }
 
-    private static OperationResult? Validate(IReadOnlyList<TransactionKey> keys, SizeLimits limits, ClientRights rights)
+    /// <summary>Returns the refusal if the client cannot use a key, or null. A node must have responded.</summary>
+    public OperationResult? Validate(Key key, bool mayWrite)
     {
-        foreach (var key in keys)
-        {
-            if (limits.ValidateKeyOrLock(key.Key.Span, valueLength: 0) is { } error)
-                return OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.");
-            if (key.MayWrite && rights.IsReadOnly)
-                return Deny("this client may only read. Grant write rights");
-            if (!rights.Covers(key.Key))
-                return Deny(
-                    $"{Escaping.Word(LockNames.TrimPrefix(key.Key.Span))} is outside the key prefixes of this client. "
-                        + "Use another key, or add a prefix"
-                );
-        }
+        var rights = connection.Rights;
+        if (Limits.ValidateKeyOrLock(key.Span, valueLength: 0) is { } error)
+            return OperationResult.Refused(RefusalCode.BadRequest, $"{error} Nothing was written.");
+        if (mayWrite && rights.IsReadOnly)
+            return Deny("this client may only read. Grant write rights");
+        if (!rights.Covers(key))
+            return Deny(
+                $"{Escaping.Word(LockNames.TrimPrefix(key.Span))} is outside the key prefixes of this client. "
+                    + "Use another key, or add a prefix"
+            );
         return null;
 
         static OperationResult Deny(string reason) =>
@@ -131,9 +138,11 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
                     flow is not null && phase.Requests[0].Operation.Kind == OperationKind.Finish
                         ? new Flow(flow.Principal)
                         : flow;
-                var sending = SendAsync(phase, phaseFlow, filter, phase.IsCancellable ? cancellationToken : default);
+                if (filter is not null && phase.Requests[0].Operation.Kind is OperationKind.Lock or OperationKind.Peek)
+                    phase.Filter = filter.Invoke;
+                var sending = SendAsync(phase, phaseFlow, phase.IsCancellable ? cancellationToken : default);
                 // The caller continues only now, so that its next request follows the removal of the locks.
-                if (transaction.Result is { } early && !_context.IsThrottled)
+                if (transaction.Result is { } early && !Context.IsThrottled)
                     result.TrySetResult(early);
                 phase.Results = await sending.ConfigureAwait(false);
             }
@@ -147,10 +156,15 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         // A new client learns the limits and its rights during the first phase, which creates a slot or reads but never locks.
         bool TryRefuse(ref bool isValidated)
         {
-            if (isValidated || connection.Store.Limits is not { } limits)
+            if (isValidated || connection.Store.Limits is null)
                 return false;
             isValidated = true;
-            return Validate(transaction.Keys, limits, connection.Rights) is { } refusal && result.TrySetResult(refusal);
+            foreach (var key in transaction.Keys)
+            {
+                if (Validate(key.Key, key.MayWrite) is { } refusal)
+                    return result.TrySetResult(refusal);
+            }
+            return false;
         }
 
         async ValueTask EvaluateAsync()
@@ -169,7 +183,7 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
         }
     }
 
-    private Task<OperationResult[]> SendAsync(Phase phase, Flow? flow, ReadFilter? filter, CancellationToken cancellationToken) =>
+    private Task<OperationResult[]> SendAsync(Phase phase, Flow? flow, CancellationToken cancellationToken) =>
         calls.RunBatchAsync(
             [.. phase.Requests.Select(request => (new StoreKey(request.Key.Bytes) { AllowsLock = true }, request.Operation))],
             TimeSpan.FromMilliseconds(phase.TimeoutMs),
@@ -177,6 +191,6 @@ internal sealed class TransactionRunner(CallDispatcher calls, IClusterConnection
             isInternal: true,
             cancellationToken,
             phase.IsUrgent,
-            filter
+            phase.Filter
         );
 }

@@ -33,7 +33,7 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
     public RefusalCode Reason { get; private set; }
 
     /// <summary>Completes the call. If the call is already complete, the new result is ignored.</summary>
-    public sealed override void Complete(in OperationResult result)
+    public override void Complete(in OperationResult result)
     {
         var previousState = Interlocked.Exchange(ref _state, State.Completed);
         if (previousState == State.Completed)
@@ -46,7 +46,7 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
 
     private static OperationResult Interrupted { get; } =
         OperationResult.Unknown(
-            "The client stopped waiting after the write was sent, for example because it was closed. "
+            "The client stopped waiting after the write was sent, for example because it was closed or the call timed out. "
                 + "The write may have been applied or may still be applied. Read the key before you retry."
         );
 

@@ -14,13 +14,13 @@ namespace Firecloud.Client;
 public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 {
     /// <summary>
-    /// Gets the bytes of a string. For any other type, each call formats the value as the JSON that <see cref="Text"/> returns;
+    /// Gets the bytes of a string. For any other type, each call formats the value as the text that <see cref="Text"/> returns;
     /// use <see cref="GetFields"/>, <see cref="GetMembers"/> or <see cref="GetScores"/> for the exact content.
     /// </summary>
     public ReadOnlyMemory<byte> Value
     {
         get => ValueFormat.ToDisplayBytes(StoredBytes, ValueKind);
-        init => (StoredBytes, Type) = (value, EntryType.String);
+        init => (StoredBytes, ValueKind) = (value, ValueKind.String);
     }
 
     /// <summary>
@@ -30,39 +30,61 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     public DateTimeOffset? ExpiresAt { get; init; }
 
     /// <summary>Gets the data type of the value.</summary>
-    public EntryType Type { get; internal init; }
+    public EntryType Type => (EntryType)ValueKinds.ToType(ValueKind);
 
-    /// <summary>Gets a string decoded as UTF-8 text, a set as a JSON array, or a hash or a sorted set as a JSON object.</summary>
+    /// <summary>Gets the number of elements of a hash, set, sorted set or list, or null for a string.</summary>
+    public long? Count =>
+        Type == EntryType.String ? null
+        : IsSummary ? TreeRoot.GetCount(StoredBytes.Span)
+        : HashValue.CountFields(StoredBytes.Span);
+
+    /// <summary>
+    /// Gets a value indicating whether the entry has only the type and the count of its elements, because the value is a list or
+    /// a large collection. Read the elements with <see cref="IFirecloudClient.ElementsAsync"/>.
+    /// </summary>
+    public bool IsSummary => ValueKinds.IsTree(ValueKind);
+
+    /// <summary>
+    /// Gets a string decoded as UTF-8 text, a set as a JSON array, or a hash or a sorted set as a JSON object. If
+    /// <see cref="IsSummary"/> is true, the text has the form <c>(hash, count 5000)</c>.
+    /// </summary>
     public string Text => Encoding.UTF8.GetString(Value.Span);
 
-    internal ValueKind ValueKind => (ValueKind)Type;
+    internal ValueKind ValueKind { get; init; }
 
     /// <summary>Gets the value in the encoding of the store, which must not reach an application.</summary>
     internal ReadOnlyMemory<byte> StoredBytes { get; private init; } = Value;
 
+    private ReadOnlySpan<byte> Elements =>
+        IsSummary
+            ? throw new InvalidOperationException(
+                $"The entry is only a summary of {Count} elements. Read them with ElementsAsync or HashGetAllAsync."
+            )
+            : StoredBytes.Span;
+
     /// <summary>Returns the fields of a hash. Each call decodes the fields into a new dictionary.</summary>
-    /// <exception cref="InvalidOperationException"><see cref="Type"/> is not <see cref="EntryType.Hash"/>.</exception>
+    /// <exception cref="InvalidOperationException">The value is not a hash, or the entry is a summary.</exception>
     public IReadOnlyDictionary<StoreKey, StoreValue> GetFields() =>
         Type == EntryType.Hash
-            ? Hashes.GetAllFields(this)
+            ? Hashes.GetAllFields(Elements)
             : throw new InvalidOperationException($"The entry has the type {Type}, so it has no fields. Use Value or Text.");
 
     /// <summary>
     /// Returns the members of a set in byte order, or the members of a sorted set in ascending order of score. Each call decodes
     /// the members into a new list.
     /// </summary>
-    /// <exception cref="InvalidOperationException">The value is neither a set nor a sorted set.</exception>
+    /// <exception cref="InvalidOperationException">The value is not a set or sorted set, or the entry is a summary.</exception>
     public IReadOnlyList<StoreKey> GetMembers() =>
         Type is EntryType.Set or EntryType.SortedSet
-            ? [.. CollectionValue.Decode(StoredBytes.ToArray()).Order().Select(member => (StoreKey)member.Name.ToArray())]
+            ? [.. CollectionValue.Decode(Elements.ToArray()).Order().Select(member => (StoreKey)member.Name.ToArray())]
             : throw new InvalidOperationException($"The entry has the type {Type}, so it has no members. Check Type first.");
 
     /// <summary>Returns the score of each member of a sorted set. Each call decodes the scores into a new dictionary.</summary>
-    /// <exception cref="InvalidOperationException"><see cref="Type"/> is not <see cref="EntryType.SortedSet"/>.</exception>
+    /// <exception cref="InvalidOperationException">The value is not a sorted set, or the entry is a summary.</exception>
     public IReadOnlyDictionary<StoreKey, double> GetScores() =>
         Type == EntryType.SortedSet
             ? CollectionValue
-                .Decode(StoredBytes.ToArray())
+                .Decode(Elements.ToArray())
                 .ToDictionary(member => (StoreKey)member.Name.ToArray(), member => member.Score)
             : throw new InvalidOperationException($"The entry has the type {Type}, so it has no scores. Check Type first.");
 
@@ -71,7 +93,7 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
     public bool Equals(Entry? other) =>
         other is not null
         && Version == other.Version
-        && Type == other.Type
+        && ValueKind == other.ValueKind
         && ExpiresAt == other.ExpiresAt
         && StoredBytes.Span.SequenceEqual(other.StoredBytes.Span);
 
@@ -84,18 +106,21 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 
 /// <summary>The result of a put or delete that returns the previous value of the key.</summary>
 /// <param name="PreviousValue">
-/// The value before the write, or null if the key did not exist or the previous value is unknown. A value that is not a
-/// string is returned as JSON, as in <see cref="Entry.Text"/>.
+/// The value before the write, or null if the key did not exist or the cluster has discarded the value. A collection is returned
+/// as JSON or as a summary, as in <see cref="Entry.Text"/>.
 /// </param>
 /// <param name="IsPreviousValueKnown">
 /// True if the previous value is known. The value can be unknown after an internal retry, if the first attempt applied the write
-/// and the cluster has since discarded the previous value.
+/// and the cluster has since discarded the previous value. A value that is returned as a summary is also unknown.
 /// </param>
 /// <param name="Version">The version of the new value, or <see cref="EntryVersion.None"/> after a delete.</param>
 public sealed record ReplaceResult(StoreValue? PreviousValue, bool IsPreviousValueKnown, EntryVersion Version)
 {
     /// <summary>Gets the data type of the previous value, which is a string if <see cref="PreviousValue"/> is null.</summary>
     public EntryType PreviousType { get; init; }
+
+    /// <summary>Gets the number of elements of the previous value, or null unless it was a collection.</summary>
+    public long? PreviousCount { get; init; }
 }
 
 /// <summary>The result of a compare-and-set or compare-and-delete operation.</summary>

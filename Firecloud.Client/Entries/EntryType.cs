@@ -17,4 +17,7 @@ public enum EntryType
 
     /// <summary>The value is a set of distinct members, each of which has a score.</summary>
     SortedSet = 3,
+
+    /// <summary>The value is a sequence of elements, which may repeat.</summary>
+    List = 4,
 }

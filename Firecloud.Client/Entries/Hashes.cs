@@ -3,7 +3,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Entries;
 
-/// <summary>Builds the operations that change a hash, and decodes the fields of a stored hash.</summary>
+/// <summary>Builds the operations that change a hash, and decodes the fields of a flat hash.</summary>
 internal static class Hashes
 {
     /// <summary>Creates an operation that changes the given fields of a hash.</summary>
@@ -22,22 +22,17 @@ internal static class Hashes
     public static Operation CreateIncrement(StoreKey field, long delta) =>
         CreateChange(UpdateChange.HashAdd, field, delta.ToString(CultureInfo.InvariantCulture));
 
-    public static StoreValue? GetField(byte[] name, Entry? entry)
+    public static StoreValue? GetField(byte[] name, ReadOnlySpan<byte> hash)
     {
-        var fields = ReadFields(entry);
+        var fields = new HashFields(hash);
         return fields.Find(name) ? new StoreValue(fields.Value.ToArray()) : default(StoreValue?);
     }
 
-    public static Dictionary<StoreKey, StoreValue> GetAllFields(Entry? entry)
+    public static Dictionary<StoreKey, StoreValue> GetAllFields(ReadOnlySpan<byte> hash)
     {
         var all = new Dictionary<StoreKey, StoreValue>();
-        for (var fields = ReadFields(entry); fields.MoveNext(); )
+        for (var fields = new HashFields(hash); fields.MoveNext(); )
             all[fields.Name.ToArray()] = fields.Value.ToArray();
         return all;
     }
-
-    private static HashFields ReadFields(Entry? entry) =>
-        entry is null ? new HashFields([])
-        : entry.Type == EntryType.Hash ? new HashFields(entry.StoredBytes.Span)
-        : throw new FirecloudRefusedException(RefusalReason.WrongType, "The key's value is not a hash. Read it with GetAsync.");
 }

@@ -98,7 +98,8 @@ internal static class ValueFormat
         json.WriteStringValueSegment(text, isFinalSegment: true);
     }
 
-    private static CollectionMember[] Decode(ReadOnlySpan<byte> value, ValueKind kind) => CollectionValue.Decode(value.ToArray());
+    private static CollectionMember[] Decode(ReadOnlySpan<byte> value, ValueKind kind) =>
+        CollectionValue.Decode(value.ToArray(), kind);
 
     private static bool HasOnlyText(ValueKind type, IReadOnlyList<CollectionMember> elements) =>
         elements.All(element => Utf8.IsValid(element.Name) && (type != ValueKind.Hash || Utf8.IsValid(element.Value)));

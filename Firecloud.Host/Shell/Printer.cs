@@ -5,7 +5,9 @@ using System.Text.Json;
 using System.Text.Json.Nodes;
 using System.Text.Unicode;
 using Firecloud.Client;
+using Firecloud.Client.Calls;
 using Firecloud.Client.Entries;
+using Firecloud.Client.Keys;
 using Firecloud.Client.Transactions;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Logs;
@@ -14,7 +16,7 @@ namespace Firecloud.Host.Shell;
 
 /// <summary>
 /// Prints results as text or JSON and returns the exit code. Keys and values are escaped when they are printed alongside other
-/// text. In JSON, data that is not valid UTF-8 is printed as Base64. A hash, set or sorted set is printed as JSON.
+/// text. In JSON, data that is not valid UTF-8 is printed as Base64. A collection is printed as JSON.
 /// </summary>
 /// <remarks>
 /// A failure to write a result throws an <see cref="IOException"/>. A failure to write an error message is ignored, because the
@@ -33,6 +35,35 @@ internal static class Printer
 
     /// <summary>Formats a number with a singular or plural noun, for example "1 key" or "2 keys".</summary>
     public static string FormatCount(long number, string singularNoun) => $"{number} {singularNoun}{(number == 1 ? "" : "s")}";
+
+    /// <summary>Prints the whole value of a key. Only one chunk of a tree is in memory at a time.</summary>
+    public static async Task<int> PrintValueAsync(CollectionReader reader, bool json, bool raw)
+    {
+        var (entry, isFirst) = (ResultConverter.ToEntry(reader.State), true);
+        if (entry is not { IsSummary: true })
+            return PrintEntry(entry, json, raw);
+        var type = ValueKinds.ToType(entry.ValueKind);
+        await foreach (var (elements, next) in reader.ReadChunksAsync())
+        {
+            if (json)
+            {
+                // Each chunk has its own line, because a later chunk may need Base64.
+                entry = ResultConverter.ToEntry(reader.State)!;
+                var content = ValueFormat.ToJsonProperties(type, elements);
+                PrintResult(json, 0, "", [("found", true), .. content, ("count", entry.Count), ("version", $"{entry.Version}")]);
+                continue;
+            }
+            // The chunks share one pair of brackets.
+            var text = ValueFormat.ToDisplayBytes(type, elements)[(isFirst ? 0 : 1)..^(next == 0 ? 0 : 1)];
+            if (!isFirst && elements.Count > 0)
+                StandardOutput.Write(","u8);
+            StandardOutput.Write(raw || Console.IsOutputRedirected ? text.Span : EscapeValue(text, Absent));
+            isFirst = false;
+        }
+        if (!json && !raw)
+            StandardOutput.Write("\n"u8);
+        return ExitCodes.Success;
+    }
 
     public static int PrintEntry(Entry? entry, bool json, bool raw)
     {
@@ -229,19 +260,24 @@ internal static class Printer
     private static int PrintPreviousValue(ReplaceResult replaceResult, bool json, int code)
     {
         ReadOnlyMemory<byte>? previous = replaceResult.PreviousValue?.Bytes.AsMemory();
-        var text = replaceResult.IsPreviousValueKnown
-            ? EscapeValue(previous, Absent)
-            : Encoding.UTF8.GetBytes(PreviousValueUnknown);
+        var text =
+            replaceResult.IsPreviousValueKnown || previous is not null
+                ? EscapeValue(previous, Absent)
+                : Encoding.UTF8.GetBytes(PreviousValueUnknown);
         (string, JsonNode?)[] type =
             replaceResult.PreviousType == EntryType.String
                 ? []
-                : [("oldType", ValueKinds.GetName((ValueKind)replaceResult.PreviousType))];
+                :
+                [
+                    ("oldType", ValueKinds.GetName((ValueKind)replaceResult.PreviousType)),
+                    ("oldCount", replaceResult.PreviousCount),
+                ];
         return PrintResult(
             json,
             code,
             text,
             [
-                CreateJsonField("old", previous),
+                replaceResult.IsPreviousValueKnown ? CreateJsonField("old", previous) : ("old", null),
                 .. type,
                 ("oldKnown", replaceResult.IsPreviousValueKnown),
                 ("version", $"{replaceResult.Version}"),

@@ -1,4 +1,5 @@
 using System.Text;
+using System.Text.Json.Nodes;
 using Firecloud.Client;
 using Firecloud.TestSupport.Processes;
 using Xunit;
@@ -53,6 +54,17 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
         var runs = await Task.WhenAll(node.RunAsync("get", "hash"), node.RunAsync("get", "hash", "--json"));
         Assert.Equal("{\"a\":\"1\"}\n", runs[0].Output);
         Assert.Contains("\"type\":\"hash\",\"fields\":{\"a\":\"1\"}", runs[1].Output, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Get_command_prints_all_chunks_of_a_large_hash()
+    {
+        var fields = Enumerable.Range(0, 5000).ToDictionary(i => $"field{i}", i => $"{i}");
+        await node.Client.HashSetAsync("tree", fields);
+        var runs = await Task.WhenAll(node.RunAsync("get", "tree"), node.RunAsync("get", "tree", "--json"));
+        Assert.Equal(fields, JsonNode.Parse(runs[0].Output)!.AsObject().ToDictionary(f => f.Key, f => $"{f.Value}"));
+        var chunks = runs[1].Output.TrimEnd().Split('\n').SelectMany(line => JsonNode.Parse(line)!["fields"]!.AsObject());
+        Assert.Equal(fields, chunks.ToDictionary(f => f.Key, f => $"{f.Value}"));
     }
 
     [Fact]

@@ -1,5 +1,6 @@
 // Tests the web UI in a real browser. Screenshots are saved in TestResults/page.
 using Deque.AxeCore.Playwright;
+using Firecloud.Client;
 using Firecloud.Protocol.Messages;
 using Firecloud.Server.Web;
 using Firecloud.TestSupport.Clusters;
@@ -52,6 +53,16 @@ public sealed class PageTests : IAsyncLifetime
         await Task.Delay(1000);
         await page.ClickAsync("#key-delete");
         await WaitForValueAsync(null);
+
+        await WaitForTextAsync(page, "#key-result", "Deleted");
+        await using var client = FirecloudClient.For(_cluster.System(0));
+        await client.HashSetAsync("hash", Enumerable.Range(0, 130).ToDictionary(i => $"{i}", _ => new string('x', 200)));
+        await page.FillAsync("#key-name", "hash");
+        await page.ClickAsync("#key-open");
+        await WaitForTextAsync(page, "#key-facts", "Showing 100 of 130 elements.");
+        await page.ClickAsync("#key-next");
+        await WaitForTextAsync(page, "#key-facts", "Showing 30 of 130 elements.");
+        Assert.False(await page.IsVisibleAsync("#key-next"));
 
         Assert.False(await page.IsVisibleAsync("#cells"));
         await _cluster.ExecuteAsync(cell: 0, new CellRequest(CellCommand.Enable));

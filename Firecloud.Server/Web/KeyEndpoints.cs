@@ -25,6 +25,8 @@ internal sealed class KeyEndpoints
 {
     private const string PathPrefix = "/api/v1/keys/";
     private const int MaxConditionalAttempts = 16;
+    private const int DefaultElementsPerPage = 100;
+    private const int MaxElementsPerPage = 1000;
 
     private readonly StoreOperations _store;
     private readonly FirecloudNode _node;
@@ -38,12 +40,13 @@ internal sealed class KeyEndpoints
         const string Pattern = PathPrefix + "{**key}";
         var keys = new KeyEndpoints(store, node);
         var ranges = new RangeEndpoints(node);
-        app.MapMethods(Pattern, [HttpMethods.Get, HttpMethods.Head], Dispatch(ranges.ReadAsync, isWrite: false, keys.GetAsync));
+        var read = Dispatch(ranges.ReadAsync, isWrite: false, keys.GetAsync, "limit", "cursor");
+        app.MapMethods(Pattern, [HttpMethods.Get, HttpMethods.Head], read);
         app.MapPut(Pattern, (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.PutAsync, "expiresMs")));
         app.MapDelete(Pattern, Dispatch(ranges.DeleteAsync, isWrite: true, keys.DeleteAsync));
 
-        RequestDelegate Dispatch(RequestDelegate onRange, bool isWrite, KeyHandler onKey) =>
-            c => RangeEndpoints.IsRangeRequest(c) ? onRange(c) : keys.HandleKeyRequestAsync(c, isWrite, onKey);
+        RequestDelegate Dispatch(RequestDelegate onRange, bool isWrite, KeyHandler onKey, params string[] parameterNames) =>
+            c => RangeEndpoints.IsRangeRequest(c) ? onRange(c) : keys.HandleKeyRequestAsync(c, isWrite, onKey, parameterNames);
     }
 
     private async Task HandleKeyRequestAsync(HttpContext context, bool isWrite, KeyHandler run, params string[] parameterNames)
@@ -91,20 +94,60 @@ internal sealed class KeyEndpoints
 
     private Task GetAsync(HttpContext context, byte[] key, Preconditions preconditions)
     {
+        var limit = ReadNumber(context, "limit", 1, MaxElementsPerPage);
+        var cursor = ReadNumber(context, "cursor", 0, ulong.MaxValue);
+        var isPaged = (limit ?? cursor) is not null;
         var expectedBytes = key.Length + Math.Max(LargeValueSizes.MinBytes, _node.LargeValues.Get(new Key(key)));
-        var account = RequestAccount.Of(context);
-        return account.ReadAsync(expectedBytes, key.Length + _node.Settings.Limits.MaxValueBytes, async () =>
+        var maxBytes = key.Length + Math.Max(_node.Settings.Limits.MaxValueBytes, isPaged ? CollectionReader.MaxChunkBytes : 0);
+        var (account, store) = (RequestAccount.Of(context), GetStore(context));
+        return account.ReadAsync(expectedBytes, maxBytes, async () =>
         {
-            var entry = await GetStore(context)
-                .CallAsync(key, ClientOperations.Get, ResultConverter.ToEntry, context.RequestAborted);
-            if (!account.TryCoverResponse(key.Length + (entry?.StoredBytes.Length ?? 0)))
+            var state = await store.CallAsync(key, ClientOperations.Get, result => result, context.RequestAborted);
+            var readsPages = isPaged && ValueKinds.IsTree(state.ValueKind);
+            if (!account.TryCoverResponse(key.Length + (readsPages ? CollectionReader.MaxChunkBytes : state.Value?.Length ?? 0)))
                 return false;
-            await RespondAsync(context, key, entry, preconditions);
+            ElementChunk? chunk = null;
+            if (isPaged)
+            {
+                var reader = new CollectionReader(store, key, state, context.RequestAborted) { Charge = Charge };
+                chunk = await reader.ReadChunkAsync(cursor ?? 0, (int)(limit ?? DefaultElementsPerPage));
+                state = reader.State;
+                if (!account.TryCoverResponse(key.Length + (state.Value?.Length ?? 0)))
+                    return false;
+            }
+            await RespondAsync(context, key, ResultConverter.ToEntry(state), chunk, preconditions);
             return true;
         });
+
+        // One element can need its own leaf and both neighbors. Only names with colliding hashes need more.
+        void Charge(long bytes)
+        {
+            if (bytes > 4L * maxBytes)
+                throw new FirecloudRefusedException(
+                    RefusalReason.InvalidRequest,
+                    $"The next elements have {bytes} bytes, but the limit is {4L * maxBytes}. Read them with 'firecloud get'."
+                );
+            if (bytes > CollectionReader.MaxChunkBytes)
+                account.GrowTo(bytes * RequestAccount.ResponseBytesPerStoredByte);
+        }
     }
 
-    private static async Task RespondAsync(HttpContext context, byte[] key, Entry? entry, Preconditions preconditions)
+    private static ulong? ReadNumber(HttpContext context, string name, ulong min, ulong max) =>
+        (string?)context.Request.Query[name] is not { } text ? null
+        : ulong.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var number) && number >= min && number <= max
+            ? number
+        : throw new FirecloudRefusedException(
+            RefusalReason.InvalidRequest,
+            $"The parameter '{name}' is '{text}', but it must be a number from {min} to {max}."
+        );
+
+    private static async Task RespondAsync(
+        HttpContext context,
+        byte[] key,
+        Entry? entry,
+        ElementChunk? chunk,
+        Preconditions preconditions
+    )
     {
         if (entry is null)
         {
@@ -116,17 +159,23 @@ internal sealed class KeyEndpoints
         if (!await preconditions.CheckAsync(context, exists: true, tag))
             return;
         var account = RequestAccount.Of(context);
-        await account.SendAsync(entry, () => JsonResponses.WriteAsync(context, StatusCodes.Status200OK, WriteBody));
+        var chunkBytes = chunk?.Elements.Sum(element => element.Name.Count + element.Value.Count + HashValue.FieldOverheadBytes);
+        if (chunkBytes is { } bytes)
+            await account.RunStepAsync(RequestAccount.GetEncodingCost(bytes), SendAsync);
+        else
+            await account.SendAsync(entry, SendAsync);
+
+        Task SendAsync() => JsonResponses.WriteAsync(context, StatusCodes.Status200OK, WriteBody);
 
         void WriteBody(Utf8JsonWriter json)
         {
             json.WriteString("key", Encoding.UTF8.GetString(key));
-            WriteEntry(json, entry);
+            WriteEntry(json, entry, chunk);
         }
     }
 
     /// <summary>Writes the type, value, version and expiration of an entry to the current JSON object.</summary>
-    public static void WriteEntry(Utf8JsonWriter json, Entry entry)
+    public static void WriteEntry(Utf8JsonWriter json, Entry entry, ElementChunk? chunk = null)
     {
         if (entry.Type == EntryType.String)
         {
@@ -136,6 +185,12 @@ internal sealed class KeyEndpoints
             else
                 json.WriteNull("text");
             json.WriteBase64String("base64", entry.Value.Span);
+        }
+        else if (chunk is var (elements, next))
+        {
+            ValueFormat.WriteElements(json, ValueKinds.ToType(entry.ValueKind), elements);
+            json.WriteNumber("count", entry.Count!.Value);
+            json.WriteString("next", next == 0 ? null : next.ToString(CultureInfo.InvariantCulture));
         }
         else
         {

@@ -54,6 +54,7 @@ internal static class ClientCalls
             ["GetManyAsync"] = (c, k, t) => c.GetManyAsync([k], t),
             ["HashGetAsync"] = (c, k, t) => c.HashGetAsync(k, "f", t),
             ["HashGetAllAsync"] = (c, k, t) => c.HashGetAllAsync(k, t),
+            ["ElementsAsync"] = (c, k, t) => StartAsync(c.ElementsAsync(k, t)),
             ["GetJsonAsync"] = (c, k, t) => c.GetJsonAsync<int>(k, cancellationToken: t),
         };
 

@@ -62,7 +62,7 @@ public sealed class ClientHashTests(SingleNodeFixture fixture)
         await AssertRefusedAsync(RefusalReason.WrongType, _client.HashIncrementAsync(_key, "text"));
         await AssertRefusedAsync(RefusalReason.WrongType, _client.HashIncrementAsync(_key, "n"));
         await AssertRefusedAsync(RefusalReason.WrongType, _client.IncrementAsync(_key));
-        await AssertRefusedAsync(RefusalReason.InvalidRequest, _client.HashSetAsync(_key, "more", new byte[600]));
+        await AssertRefusedAsync(RefusalReason.InvalidRequest, _client.HashSetAsync(_key, "more", new byte[1000]));
         Assert.Equal(before, await _client.GetAsync(_key));
     }
 
@@ -114,7 +114,7 @@ public sealed class ClientHashTests(SingleNodeFixture fixture)
         Assert.True(await watch.MoveNextAsync());
         var entry = (await _client.GetAsync(_key))!;
         Assert.Equal(entry, watch.Current.Entry);
-        Assert.NotEqual(entry, entry with { Type = EntryType.String });
+        Assert.NotEqual(entry, entry with { Value = entry.StoredBytes });
         Assert.Equal((Json, "1"), ($"{entry}", entry.GetFields()["a"].Text));
         await AssertRefusedAsync(RefusalReason.WrongType, _client.GetJsonAsync<int>(_key));
         Assert.StartsWith("-WRONGTYPE", await redis.ExecuteAsync("FIRECLOUD.GET", _key), StringComparison.Ordinal);

@@ -41,11 +41,13 @@ public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<Cl
     public async Task Configuration_loads_a_hash_as_a_section()
     {
         await fixture.Remote.HashSetAsync("hashes:Mail", [new("Host", "smtp"), new("Port", "25")]);
+        await fixture.Remote.HashSetAsync("hashes:Large", ClientTreeTests.CreateFields(200));
         var configuration = new ConfigurationBuilder()
             .AddFirecloud(o => o.Nodes.Add(fixture.Cluster.GetEndpoint(0)), "hashes:", TimeSpan.FromSeconds(30))
             .Build();
         using var provider = (IDisposable)configuration;
         Assert.Equal((null, "smtp", "25"), (configuration["Mail"], configuration["Mail:Host"], configuration["Mail:Port"]));
+        Assert.Equal((200, "7"), (configuration.GetSection("Large").GetChildren().Count(), configuration["Large:field7"]));
     }
 
     [Fact]

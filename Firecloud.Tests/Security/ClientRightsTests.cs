@@ -14,6 +14,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Transactions;
 using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Client;
 using Firecloud.TestSupport.Clusters;
 using Firecloud.TestSupport.Data;
 using Firecloud.Transport.Management;
@@ -54,6 +55,17 @@ public sealed class ClientRightsTests(ClientRightsTests.Fixture fixture) : IClas
             await AssertDeniedAsync(() => operation("private"), "private is outside the key prefixes of user app");
         }
         Assert.Equal("v"u8.ToArray(), (await fixture.Cluster.GetAsync(1, "private")).Value);
+    }
+
+    [Fact]
+    public async Task Large_hash_requires_only_the_rights_for_its_key()
+    {
+        var fields = ClientTreeTests.CreateFields(2000);
+        await App.HashSetAsync("app:tree", fields);
+        Assert.Equal(fields, (await fixture.Reader.HashGetAllAsync("app:tree")).ToDictionary());
+        fields["large"] = new byte[1_040_000]; // The call exceeds the value size limit, so no owner receives it.
+        await AssertDeniedAsync(() => App.HashSetAsync("private:tree", fields), "outside the key prefixes");
+        await AssertDeniedAsync(() => fixture.Reader.HashSetAsync("app:tree", fields), "may only read");
     }
 
     [Fact]

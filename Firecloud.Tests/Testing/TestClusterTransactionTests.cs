@@ -1,6 +1,7 @@
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
 using Firecloud.Testing;
+using Firecloud.Tests.Client;
 using Xunit;
 using static Firecloud.Client.TxnOperation;
 
@@ -51,6 +52,16 @@ public sealed class TestClusterTransactionTests(TestClusterFixture fixture) : IC
         Assert.Equal(afterFailure, await ReadAsync());
         await Client.ExecuteAsync(IncrementBoth);
         Assert.Equal(afterRetry, await ReadAsync());
+    }
+
+    [Theory, InlineData(true, 2000), InlineData(false, 0)]
+    public async Task Write_to_a_large_hash_counts_as_one_write_when_outcomes_are_unknown(bool applied, int count)
+    {
+        var fields = ClientTreeTests.CreateFields(2000);
+        Cluster.MakeWriteOutcomesUnknown(applied, count: 1);
+        await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => Client.HashSetAsync(_a, fields));
+        Assert.Equal(count, (await fixture.Application.HashGetAllAsync(_a)).Count);
+        Assert.Equal(2000 - count, await Client.HashSetAsync(_a, fields));
     }
 
     [Fact]

@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.Client.Keys;
 using Microsoft.Extensions.Configuration;
 
 namespace Firecloud.Extensions;
@@ -34,6 +35,8 @@ internal sealed class FirecloudConfigurationSource(
         : ConfigurationProvider,
             IDisposable
     {
+        private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(500);
+
         private readonly CancellationTokenSource _stopSource = new();
         private readonly TaskCompletionSource<bool> _initialLoad = new(); // The result is false if the watch failed first.
         private volatile FirecloudClient? _client;
@@ -98,6 +101,28 @@ internal sealed class FirecloudConfigurationSource(
                 ? [.. entry.GetFields().Select(f => (name.Length == 0 ? f.Key.Text : $"{name}:{f.Key.Text}", f.Value.Text))]
                 : [(name, entry.Text)];
 
+        // Reads the elements that an event has omitted. Like the watch, the read must outlast the loss of a quorum.
+        private async Task<(string, string)[]> ReadSettingsAsync(string name, StoreKey key, CancellationToken stop)
+        {
+            while (true)
+            {
+                try
+                {
+                    var entry = await CollectionReads.GetWholeEntryAsync(_client!.Operations, key, stop).ConfigureAwait(false);
+                    _failure = null;
+                    return entry is null ? [] : ToSettings(name, entry);
+                }
+                catch (FirecloudRefusedException e)
+                {
+                    var failure = $"The configuration '{prefix}' is not reloaded until '{name}' can be read. {e.Message}";
+                    if (_failure is null)
+                        _client!.Log.ReportError(failure, e);
+                    _failure = failure;
+                }
+                await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+            }
+        }
+
         private async Task WatchAsync(FirecloudClient client, CancellationToken stop)
         {
             // Firecloud keys are case-sensitive, but .NET configuration keys are not. Keep the keys in the order of arrival, so
@@ -112,7 +137,9 @@ internal sealed class FirecloudConfigurationSource(
                         case WatchEventKind.Set:
                             var name = watchEvent.Key.Text[prefix.Length..];
                             data.Remove(name);
-                            data.Add(name, ToSettings(name, watchEvent.Entry!));
+                            data[name] = watchEvent.Entry!.IsSummary
+                                ? await ReadSettingsAsync(name, watchEvent.Key, stop).ConfigureAwait(false)
+                                : ToSettings(name, watchEvent.Entry);
                             break;
                         case WatchEventKind.Deleted:
                             data.Remove(watchEvent.Key.Text[prefix.Length..]);

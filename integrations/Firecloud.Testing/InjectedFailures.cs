@@ -66,14 +66,20 @@ internal sealed class InjectedFailures
     }
 
     /// <summary>Returns true if the client must not receive the result of an executed request.</summary>
-    public bool IsOutcomeHidden(RequestId id)
+    public bool IsOutcomeHidden(Reply reply)
     {
         lock (_gate)
-            return _unknownWrites.ContainsKey(id);
+        {
+            // The write continues as a transaction, whose commit must fail instead.
+            if (reply.Outcome == Outcome.NeedsTree && _unknownWrites.Remove(reply.Id))
+                _remainingWrites++;
+            return _unknownWrites.ContainsKey(reply.Id);
+        }
     }
 
     // A transaction counts as one write, which is its commit.
     private static bool CountsAsWrite(Request request) =>
         request.Operation is { IsRead: false, Step: null } operation
+        && !PageKeys.Contains(request.Key.Span)
         && (!TransactionKeys.IsSlot(request.Key.Span) || CommitRecord.IsCommit(operation.Value));
 }

@@ -50,7 +50,7 @@ internal sealed class NodeTestHooks(InjectedFailures failures, int nodeCount) : 
     public ReplyBatch FilterReplies(ReplyBatch batch) => batch with { Replies = [.. batch.Replies.Select(HideOutcome)] };
 
     private Reply HideOutcome(Reply reply) =>
-        reply.Status == ReplyStatus.Done && failures.IsOutcomeHidden(reply.Id)
+        reply.Status == ReplyStatus.Done && failures.IsOutcomeHidden(reply)
             ? new Reply
             {
                 Id = reply.Id,

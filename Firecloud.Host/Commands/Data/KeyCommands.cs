@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.CommandLine.Parsing;
 using System.Globalization;
 using Firecloud.Client;
+using Firecloud.Client.Keys;
 using Firecloud.Host.Options;
 using Firecloud.Host.Shell;
 
@@ -30,8 +31,12 @@ internal static class KeyCommands
         command.SetAction(
             (parseResult, cancellationToken) =>
                 ClientCommands.RunAsync(parseResult, async (client, _) =>
-                    Printer.PrintEntry(
-                        await client.GetAsync(KeyValueArguments.GetKey(parseResult, key), cancellationToken),
+                    await Printer.PrintValueAsync(
+                        await CollectionReader.OpenAsync(
+                            client.Operations,
+                            KeyValueArguments.GetKey(parseResult, key),
+                            cancellationToken
+                        ),
                         parseResult.GetValue(ClientCommands.JsonOption),
                         parseResult.GetValue(raw)
                     )

@@ -37,7 +37,7 @@ internal static class PushCommands
             Syntax = "[prefix]",
             Group = "firecloud",
             Summary =
-                "Sends a RESP3 push message for each subsequent change to the keys with the given prefix. A message contains `firecloud.watch`, the event (`set` or `deleted`), the key and its value. A hash is a map of its fields, a set is a set, and a sorted set is a map from members to scores. A `gap` event means that changes may have been missed.",
+                "Sends a RESP3 push message for each subsequent change to the keys with the given prefix. A message contains `firecloud.watch`, the event (`set` or `deleted`), the key and its value. A hash is a map of its fields, a set is a set, and a sorted set is a map from members to scores. A list or a large collection is an array of its type and its number of elements. A `gap` event means that changes may have been missed.",
             Run = WatchAsync,
         },
         new("FIRECLOUD.UNWATCH", 1, CommandFlags.ReadOnly)

@@ -452,11 +452,13 @@ const showKeys = () => update($("key-list"), found.map(key =>
 function showKeyDetails() {
     const isOpen = loadedKey && loadedKey.key === $("key-name").value;
     $("key-delete").disabled = !$("key-name").value;
-    // Saving writes a string, so it would replace a hash, set or sorted set with its JSON text.
+    // Saving writes a string, so it would replace a collection with its JSON text.
     $("key-value").readOnly = $("key-save").disabled = Boolean(isOpen && loadedKey.typeName);
+    $("key-next").hidden = !(isOpen && loadedKey.next);
     setDeletePending(false);
     update($("key-facts"), !isOpen ? "No key is loaded. Saving creates a new key." : `Version ${loadedKey.version}. `
         + (loadedKey.typeName ? `This key is a ${loadedKey.typeName}, which cannot be edited here. ` : "")
+        + (loadedKey.count ? `Showing ${loadedKey.shown} of ${pluralize(loadedKey.count, "element")}. ` : "")
         + (loadedKey.expiresAtMs ? `Expires at ${formatTime(loadedKey.expiresAtMs - clockOffsetMs)}.` : "Never expires."));
 }
 function fillKeyEditor(entry, name, text, isBytes, expires) {
@@ -466,15 +468,18 @@ function fillKeyEditor(entry, name, text, isBytes, expires) {
     showKeys();
 }
 
-async function loadKey(key) {
-    const reply = await callApi("GET", keyPath(key));
+async function loadKey(key, cursor) {
+    const reply = await callApi("GET", keyPath(key) + "?limit=100" + (cursor ? "&cursor=" + cursor : ""));
     if (reply.status === 404) fillKeyEditor(null, key, $("key-value").value, $("key-bytes").checked, $("key-expires").value);
     if (!reply.ok) return showFailure("key-result", reply);
     const ttlSeconds = reply.expiresAtMs ? Math.max(1, Math.round((reply.expiresAtMs - serverNow()) / 1000)) : "";
     if (reply.type !== "string") {
-        const [typeName, property] = { hash: ["hash", "fields"], set: ["set", "members"], zset: ["sorted set", "scores"] }[reply.type];
-        fillKeyEditor({ key, version: reply.version, expiresAtMs: reply.expiresAtMs, typeName },
-            key, JSON.stringify(reply[property] ?? reply[property + "Base64"], null, 2), !reply[property], ttlSeconds);
+        const [typeName, property] = {
+            hash: ["hash", "fields"], set: ["set", "members"], zset: ["sorted set", "scores"], list: ["list", "elements"],
+        }[reply.type];
+        const content = reply[property] ?? reply[property + "Base64"], { version, expiresAtMs, count } = reply;
+        fillKeyEditor({ key, version, expiresAtMs, typeName, count, shown: Object.keys(content).length, next: reply.next },
+            key, JSON.stringify(content, null, 2), !reply[property], ttlSeconds);
         return showResult("key-result", "good", "");
     }
     fillKeyEditor({ key, version: reply.version, expiresAtMs: reply.expiresAtMs, ttlSeconds: String(ttlSeconds) },
@@ -542,6 +547,7 @@ $("keys-form").addEventListener("submit", e => {
 $("key-list").addEventListener("click", e => e.target.closest("button") && loadKey(e.target.closest("button").textContent));
 $("key-name").addEventListener("input", showKeyDetails);
 $("key-more").addEventListener("click", () => searchKeys(true));
+$("key-next").addEventListener("click", () => loadKey(loadedKey.key, loadedKey.next));
 $("key-open").addEventListener("click", () => loadKey($("key-name").value));
 $("key-new").addEventListener("click", () => {
     fillKeyEditor(null, "", "", false, "");

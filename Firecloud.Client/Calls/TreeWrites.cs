@@ -1,0 +1,179 @@
+using Firecloud.Client.Connections;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+
+namespace Firecloud.Client.Calls;
+
+/// <summary>
+/// Executes the calls that change a tree, which its owner cannot do. Concurrent calls on one key form a
+/// <see cref="CommandGroup"/>, so they share a commit. The class is thread-safe.
+/// </summary>
+/// <param name="runner">The runner that sends the phases.</param>
+/// <param name="connection">The connection, which knows the size limits.</param>
+/// <param name="timeout">The default timeout of a call.</param>
+internal sealed class TreeWrites(TransactionRunner runner, IClusterConnection connection, TimeSpan timeout)
+{
+    // A group also serves calls whose timeouts are longer than the default.
+    private const int MinGroupTimeoutMs = 2000;
+
+    // After this time, a call tries the owner again, because a small hash may have replaced the tree.
+    private const int HintLifetimeMs = 5000;
+
+    private readonly GroupQueue _queue = new(runner.Context, Math.Max(MinGroupTimeoutMs, (int)timeout.TotalMilliseconds));
+    private readonly Hint?[] _hints = new Hint?[256];
+
+    public long NowMs => runner.Context.NowMs;
+
+    /// <summary>Returns true if a recent call on a key has needed a tree. Either answer is safe.</summary>
+    public bool IsLikelyTree(Key key) => GetHint(key) is { } hint && hint.Key == key && NowMs < hint.EndMs;
+
+    /// <summary>Returns true if a direct attempt has written nothing because only a tree can take its fields.</summary>
+    public bool IsNeededAfter(ClientCall call, in OperationResult result) =>
+        result.Outcome == Outcome.NeedsTree
+        || (result.Reason == RefusalCode.BadRequest && call.Operation.Value!.Length > connection.Store.Limits?.MaxValueBytes);
+
+    /// <summary>Executes and completes a call that has not been applied. The task never faults.</summary>
+    /// <param name="call">The call.</param>
+    /// <param name="startMs">The value of <see cref="NowMs"/> at which the call's timeout has started.</param>
+    /// <param name="isFirstAttempt">True if the call has skipped the owner.</param>
+    /// <param name="cancellationToken">The caller's token.</param>
+    public async Task RunAsync(ClientCall call, long startMs, bool isFirstAttempt, CancellationToken cancellationToken)
+    {
+        if (!isFirstAttempt)
+            GetHint(call.Key) = new Hint(call.Key, NowMs + HintLifetimeMs);
+        using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        stop.CancelAfter((int)Math.Max(0, startMs + call.TimeoutMs - NowMs));
+        OperationResult result;
+        try
+        {
+            result = runner.Validate(call.Key, mayWrite: true) ?? await CommitAsync(call, stop.Token).ConfigureAwait(false);
+        }
+        catch (OperationCanceledException)
+        {
+            // The group continues for its other calls. If it has evaluated this one, the call reports an unknown outcome instead.
+            result = cancellationToken.IsCancellationRequested
+                ? FailureResults.Cancelled
+                : OperationResult.Refused(
+                    RefusalCode.TimedOut,
+                    $"The write did not complete within {call.TimeoutMs} ms. Its key may be in heavy use, or the nodes may be "
+                        + "unreachable. Nothing was written, so it is safe to retry."
+                );
+        }
+        call.Complete(result);
+        if (isFirstAttempt) // A node has already counted a direct attempt.
+        {
+            var reported = new OperationResult(call.Kind) { Reason = call.Reason };
+            runner.Report(CompletedRequest.From(call.Operation.Kind, reported, TimeSpan.FromMilliseconds(NowMs - startMs)));
+        }
+    }
+
+    private ref Hint? GetHint(Key key) => ref _hints[key.GetHashCode() & (_hints.Length - 1)];
+
+    private async Task<OperationResult> CommitAsync(ClientCall call, CancellationToken stop)
+    {
+        for (var priority = runner.CreatePriority(); ; )
+        {
+            stop.ThrowIfCancellationRequested();
+            var write = new Write(call) { Keys = { new(call.Key, MayWrite: true, NeedsValue: true) } };
+            (write.NeedsLock, write.Bytes) = (true, call.Operation.Value!.Length);
+            var pipeline = new WritePipeline(write, priority);
+            lock (_queue)
+                Start(_queue.Add(pipeline));
+            try
+            {
+                await pipeline.Completion.WaitAsync(stop).ConfigureAwait(false);
+            }
+            finally
+            {
+                pipeline.Cancel();
+            }
+            var result = write.Result!.Value;
+            if (result.Kind == ResultKind.Refused)
+                call.MarkNotApplied();
+            if (result.Reason == RefusalCode.TimedOut)
+                continue; // Only the call's own timeout ends it.
+            await pipeline.ThrottledFinish.WaitAsync(stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            return result.Kind == ResultKind.Done ? write.Evaluated : result;
+        }
+    }
+
+    // The caller may be the gateway's thread, which must not evaluate commands.
+    private void Start(CommandGroup? group)
+    {
+        if (group is not null)
+            _ = Task.Run(() => RunGroupAsync(group));
+    }
+
+    private async Task RunGroupAsync(CommandGroup group)
+    {
+        try
+        {
+            await runner.RunAsync(GetRequests(group), flow: null, CancellationToken.None).ConfigureAwait(false);
+        }
+        catch (Exception e)
+        {
+            foreach (var pipeline in group.Pipelines)
+                ((WritePipeline)pipeline).Fail(e);
+        }
+        lock (_queue)
+            _queue.Remove(group).ForEach(Start);
+    }
+
+    // Replaces each evaluation with the gets of the pages that it needs.
+    private IEnumerable<Phase> GetRequests(CommandGroup group) =>
+        group
+            .Run(phases => StartFinish(group, phases))
+            .SelectMany(phase => phase == Phase.Evaluation ? ((Write)group.Current.Command).Evaluate(group.Workspace) : [phase]);
+
+    private void StartFinish(CommandGroup group, IEnumerator<Phase> phases)
+    {
+        var finish = runner.RunAsync(GetRemaining(), flow: null, CancellationToken.None);
+        foreach (var pipeline in runner.Context.IsThrottled ? group.Pipelines : [])
+            ((WritePipeline)pipeline).ThrottledFinish = finish;
+
+        IEnumerable<Phase> GetRemaining()
+        {
+            do yield return phases.Current;
+            while (phases.MoveNext());
+        }
+    }
+
+    private sealed record Hint(Key Key, long EndMs);
+
+    private sealed class Write(ClientCall call) : GroupCommand
+    {
+        public OperationResult Evaluated { get; private set; }
+
+        public override IEnumerable<(Key Key, Operation Operation)> Operations => [(call.Key, call.Operation)];
+
+        public IEnumerable<Phase> Evaluate(Workspace workspace)
+        {
+            OperationResult result;
+            while (workspace.TryRun(call.Key, call.Operation, out result) is { } fetch)
+                yield return fetch;
+            Evaluated = result;
+            // A completed call may have reported a refusal, so it must not commit.
+            if (!call.TryMarkSent() && call.IsCompleted)
+                Abort = FailureResults.Cancelled;
+        }
+    }
+
+    private sealed class WritePipeline(Write write, long priority) : Pipeline([write], priority)
+    {
+        private readonly TaskCompletionSource _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public Task Completion => _completion.Task;
+
+        public Task ThrottledFinish { get; set; } = Task.CompletedTask;
+
+        public override void Complete() => _completion.TrySetResult();
+
+        public void Fail(Exception cause)
+        {
+            write.Result ??= OperationResult.Unknown($"The write may have been applied. An internal error occurred: {cause}");
+            Complete();
+        }
+    }
+}

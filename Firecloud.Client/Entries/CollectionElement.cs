@@ -1,0 +1,12 @@
+namespace Firecloud.Client;
+
+/// <summary>An element of a hash, set, sorted set or list, as returned by <see cref="IFirecloudClient.ElementsAsync"/>.</summary>
+/// <param name="Value">The value of a field of a hash, a member of a set or a sorted set, or an element of a list.</param>
+public readonly record struct CollectionElement(StoreValue Value)
+{
+    /// <summary>Gets the name of the field, or null unless the collection is a hash.</summary>
+    public StoreKey? Field { get; init; }
+
+    /// <summary>Gets the score of the member, or null unless the collection is a sorted set.</summary>
+    public double? Score { get; init; }
+}

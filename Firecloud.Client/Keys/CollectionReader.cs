@@ -1,0 +1,164 @@
+using System.Diagnostics;
+using Firecloud.Client.Calls;
+using Firecloud.Protocol.Collections;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Firecloud.Transport.Logs;
+
+namespace Firecloud.Client.Keys;
+
+/// <summary>Consecutive elements of a collection.</summary>
+/// <param name="Elements">The elements. They refer to cached pages, so an application must receive copies.</param>
+/// <param name="Next">The cursor of the following elements, or 0 at the end.</param>
+internal readonly record struct ElementChunk(ArraySegment<CollectionMember> Elements, ulong Next);
+
+/// <summary>
+/// Reads the elements of one key without locking it. All reads see the same version until garbage collection deletes one of its
+/// pages. The reader then continues with the current version. The timeout of the store applies to each read.
+/// </summary>
+/// <param name="store">The operations that execute the gets.</param>
+/// <param name="key">The key.</param>
+/// <param name="state">The result of a get of the key.</param>
+/// <param name="cancellationToken">A token that cancels the reads.</param>
+internal sealed class CollectionReader(
+    StoreOperations store,
+    StoreKey key,
+    OperationResult state,
+    CancellationToken cancellationToken
+)
+{
+    /// <summary>The maximum size of a chunk and of its pages in bytes, unless a single element needs more.</summary>
+    public const int MaxChunkBytes = 256 << 10;
+
+    private const int MaxChunkElements = 2048;
+    private const int MaxSnapshotBytes = 256 << 20;
+    private const int MaxSnapshotAttempts = 3;
+
+    /// <summary>Gets the result of the get to which the latest elements belong.</summary>
+    public OperationResult State { get; private set; } = state;
+
+    /// <summary>Gets the callback that receives the memory of a read in bytes, before each fetch. It may throw.</summary>
+    public Action<long>? Charge { get; init; }
+
+    private TreeRoot? Root => ValueKinds.IsTree(State.ValueKind) ? TreeRoot.Decode(State.ValueKind, State.Value!) : null;
+
+    /// <summary>Gets a key, and returns a reader for that version.</summary>
+    public static Task<CollectionReader> OpenAsync(StoreOperations store, StoreKey key, CancellationToken token) =>
+        store.CallAsync(key, ClientOperations.Get, state => new CollectionReader(store, key, state, token), token);
+
+    /// <summary>Returns the element with a name, or null if there is none or the key has another type.</summary>
+    public Task<CollectionMember?> FindAsync(ValueKind type, byte[] name) =>
+        ReadAsync(1, (collection, _) => collection.Type == type ? collection.Find(name) : null);
+
+    /// <summary>Returns about the given number of elements from a cursor, or all elements of a flat collection.</summary>
+    public Task<ElementChunk> ReadChunkAsync(ulong cursor, int limit = MaxChunkElements) =>
+        ReadAsync(
+            Root is { } root ? Math.Clamp(MaxChunkBytes / 2 * root.Count / root.Bytes, 1, limit) : limit,
+            (collection, count) => new ElementChunk(collection.Scan(cursor, count, out var next), next)
+        );
+
+    /// <summary>Returns each element once that exists throughout the enumeration. A list is returned as a snapshot.</summary>
+    public async IAsyncEnumerable<ElementChunk> ReadChunksAsync()
+    {
+        var (version, treeId, chunk) = (State.Version, Root?.Id, default(ElementChunk));
+        do
+        {
+            chunk = await ReadChunkAsync(chunk.Next).ConfigureAwait(false);
+            // A cursor of a list is a position, which pushes and pops shift.
+            if (State.Version != version && (State.ValueKind == ValueKind.List || Root?.Id != treeId))
+                throw Refuse(RefusalReason.Busy, "has changed, and its earlier elements are no longer stored. Read it again");
+            yield return chunk;
+        } while (chunk.Next != 0);
+    }
+
+    /// <summary>Returns all elements of one version.</summary>
+    public async Task<List<CollectionMember>> ReadAllAsync()
+    {
+        const string Remedy = "Read it with ElementsAsync";
+        for (var attempt = 0; attempt < MaxSnapshotAttempts; attempt++)
+        {
+            if (Root is { Bytes: > MaxSnapshotBytes and var bytes })
+                throw Refuse(RefusalReason.InvalidRequest, $"has {bytes} bytes, but the limit is {MaxSnapshotBytes}. {Remedy}");
+            var (version, all, chunk) = (State.Version, new List<CollectionMember>(), default(ElementChunk));
+            do
+            {
+                chunk = await ReadChunkAsync(chunk.Next).ConfigureAwait(false);
+                all.AddRange(chunk.Elements.AsSpan());
+            } while (chunk.Next != 0 && State.Version == version);
+            if (State.Version == version)
+                return all;
+        }
+        throw Refuse(RefusalReason.Busy, $"has changed during each of {MaxSnapshotAttempts} attempts to read it. {Remedy}");
+    }
+
+    private async Task<T> ReadAsync<T>(long count, Func<Collection, long, T> read)
+    {
+        var (startedAt, pages, absent) = (Stopwatch.GetTimestamp(), CreatePageSet(), new HashSet<Key>());
+        while (true)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            var (result, failure) = TryRead(pages, count, read);
+            var bytes = Math.Max(pages.Bytes, pages.SelectedBytes);
+            if (bytes > MaxChunkBytes && count > 1)
+            {
+                (count, pages) = (count / 2, CreatePageSet());
+                continue;
+            }
+            Charge?.Invoke(bytes);
+            if (failure is null && !pages.HasMissing)
+                return result!;
+            // If a later root still refers to an absent page, the tree is corrupt.
+            if (failure is not null && (failure.AbsentPage is not { } page || !absent.Add(page)))
+                throw ResultConverter.GetException(failure.Result, cancellationToken)!;
+            var remainingMs = (long)(store.Timeout - Stopwatch.GetElapsedTime(startedAt)).TotalMilliseconds;
+            if (remainingMs <= 0)
+                throw Refuse(RefusalReason.TimedOut, $"was not read within {store.Timeout.TotalMilliseconds:0} ms. Try again");
+            if (failure is null)
+                await FetchAsync(pages, remainingMs).ConfigureAwait(false);
+            else
+                (State, pages) = (await GetStateAsync(remainingMs).ConfigureAwait(false), CreatePageSet());
+        }
+    }
+
+    private (T? Result, CollectionRefusedException? Failure) TryRead<T>(PageSet pages, long count, Func<Collection, long, T> read)
+    {
+        var (name, kind) = (new Key(key.Bytes), State.ValueKind);
+        try
+        {
+            return (read(Collection.Open(name, kind == ValueKind.String ? null : State.Value, kind, pages), count), null);
+        }
+        catch (Exception e) when (e is PagesMissingException or CollectionRefusedException)
+        {
+            return (default, e as CollectionRefusedException);
+        }
+        catch (MalformedBytesException e)
+        {
+            return (default, CollectionRefusedException.ForCorruption(name, e.Message));
+        }
+    }
+
+    private async Task FetchAsync(PageSet pages, long timeoutMs)
+    {
+        // The pages of a forged tree can be much larger than their parents state.
+        var freeBytes = (2 * pages.Bytes) + pages.Limits.MaxCommitBytes;
+        var gets = new Phase(pages.TakeMissing().ConvertAll(page => (page, Operation.Get)), timeoutMs)
+        {
+            Filter = (_, page) => (freeBytes -= page.Value?.Length ?? 0) < 0 ? page with { Value = [] } : page,
+        };
+        await store.Transactions.RunAsync([gets], store.Flow, cancellationToken).ConfigureAwait(false);
+        foreach (var (request, result) in gets.Requests.Zip(gets.Results))
+            pages.Add(request.Key, result);
+    }
+
+    private async Task<OperationResult> GetStateAsync(long timeoutMs)
+    {
+        var get = new Phase([(new Key(key.Bytes), ClientOperations.Get)], timeoutMs);
+        await store.Transactions.RunAsync([get], store.Flow, cancellationToken).ConfigureAwait(false);
+        return ResultConverter.GetException(get.Results[0], cancellationToken) is { } failure ? throw failure : get.Results[0];
+    }
+
+    private PageSet CreatePageSet() => new(store.Transactions.Context.Pages, store.Transactions.Limits);
+
+    private FirecloudRefusedException Refuse(RefusalReason reason, string problem) =>
+        new(reason, $"The collection {Escaping.Word(key.Bytes)} {problem}.");
+}

@@ -1,0 +1,230 @@
+using Firecloud.Client;
+using Firecloud.Client.Connections;
+using Firecloud.Client.Keys;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Transactions;
+using Xunit;
+
+namespace Firecloud.Tests.Client;
+
+/// <summary>Tests the client on lists and large collections. The node's small value limit makes the trees deep.</summary>
+[Collection(nameof(SingleNode))]
+public sealed class ClientTreeTests(SingleNodeFixture fixture)
+{
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(30);
+
+    private readonly string _key = $"{Guid.NewGuid()}";
+    private readonly FirecloudClient _client = fixture.Remote.WithTimeout(Timeout);
+
+    internal static Dictionary<StoreKey, StoreValue> CreateFields(int count) =>
+        Enumerable.Range(0, count).ToDictionary(i => (StoreKey)$"field{i}", i => (StoreValue)$"{i}");
+
+    [Theory, InlineData(true), InlineData(false)]
+    public async Task Hash_methods_work_before_and_after_a_hash_becomes_a_tree(bool remote)
+    {
+        var (client, fields) = (remote ? _client : fixture.Local, CreateFields(2500));
+        foreach (var (name, value) in fields.Take(70))
+            Assert.True(await client.HashSetAsync(_key, name, value));
+        Assert.True((await client.GetAsync(_key))!.IsSummary);
+        Assert.Equal(2430, await client.HashSetAsync(_key, fields));
+
+        await using var uncached = FirecloudClient.For(fixture.Cluster.System(0));
+        Assert.Equal(fields, (await uncached.HashGetAllAsync(_key)).ToDictionary());
+        Assert.Equal(fields, await client.ElementsAsync(_key).ToDictionaryAsync(e => e.Field!.Value, e => e.Value));
+        Assert.Equal(12, await uncached.HashIncrementAsync(_key, "field7", 5));
+        Assert.Equal("12", (await client.HashGetAsync(_key, "field7"))?.Text);
+        Assert.True(await client.HashDeleteAsync(_key, "field7"));
+        Assert.False(await client.HashDeleteAsync(_key, "field7"));
+        Assert.Null(await client.HashGetAsync(_key, "field7"));
+        await AssertRefusedAsync(RefusalReason.WrongType, client.HashIncrementAsync(_key, "field1", long.MaxValue));
+        await AssertRefusedAsync(RefusalReason.InvalidRequest, client.HashSetAsync(_key, "large", new byte[1001]));
+
+        await client.PutAsync(_key, "text");
+        await AssertRefusedAsync(RefusalReason.WrongType, client.HashSetAsync(_key, "a", "1"));
+        await AssertRefusedAsync(RefusalReason.WrongType, client.ElementsAsync(_key).CountAsync().AsTask());
+    }
+
+    [Fact]
+    public async Task Entry_of_a_tree_is_a_summary_in_every_result()
+    {
+        const string Summary = "(hash, count 200)";
+        await _client.HashSetAsync(_key, CreateFields(200));
+        Entry?[] entries =
+        [
+            await _client.GetAsync(_key),
+            (await _client.EntriesAsync(_key).SingleAsync()).Value,
+            (await _client.WatchKeyAsync(_key).FirstAsync()).Entry,
+            (await _client.SnapshotAsync([_key]))[0],
+            await _client.TransactAsync(tx => tx.GetAsync(_key)),
+            (await _client.CompareAndSetAsync(_key, Summary, "new")).Current,
+        ];
+        Assert.All(entries, entry =>
+        {
+            Assert.Equal((EntryType.Hash, 200L, true, Summary), (entry!.Type, entry.Count, entry.IsSummary, entry.Text));
+            Assert.Throws<InvalidOperationException>(entry.GetFields);
+        });
+        var old = await _client.GetAndDeleteAsync(_key);
+        Assert.Equal((EntryType.Hash, 200L), (old.PreviousType, old.PreviousCount));
+        Assert.Equal((false, Summary), (old.IsPreviousValueKnown, old.PreviousValue?.Text));
+    }
+
+    [Fact]
+    public async Task Tree_keeps_its_sliding_expiration_and_works_in_transactions()
+    {
+        await _client.HashSetAsync(_key, CreateFields(200));
+        Assert.True(await _client.ExpireAsync(_key, Expiry.Sliding(TimeSpan.FromHours(1))));
+        var before = (await _client.GetAndRenewAsync(_key))!;
+        await _client.HashSetAsync(_key, "new", "1");
+        Assert.Equal(3_600_000, (await _client.RunAsync(_key, ClientOperations.Get, null, default)).LeaseMs);
+        Assert.Equal(201, (await _client.HashGetAllAsync(_key)).Count);
+
+        var delete = new Txn().If(TxnCondition.VersionEquals(_key, before.Version)).Then(TxnOperation.Delete(_key));
+        Assert.False((await _client.ExecuteAsync(delete)).Succeeded);
+        await _client.TransactAsync(async tx => tx.Put(_key, $"{(await tx.GetAsync(_key))!.Count}"));
+        Assert.Equal("201", (await _client.GetAsync(_key))!.Text);
+    }
+
+    [Fact]
+    public async Task Concurrent_writes_share_commits_and_fail_independently()
+    {
+        var store = await CreateStoreAsync();
+        var held = store.Hold(request => request.Operation.Kind == OperationKind.Lock);
+        var failing = store.Client.HashIncrementAsync(_key, "field1", long.MaxValue);
+        var release = await held;
+        Task<long>[] calls = [.. Enumerable.Range(0, 64).Select(_ => store.Client.HashIncrementAsync(_key, "n"))];
+        var tooLarge = store.Client.HashSetAsync(_key, "large", new byte[1001]);
+        release();
+        Assert.Equal(Enumerable.Range(1, 64).Select(i => (long)i), (await Task.WhenAll(calls)).Order());
+        await AssertRefusedAsync(RefusalReason.WrongType, failing);
+        await AssertRefusedAsync(RefusalReason.InvalidRequest, tooLarge);
+        Assert.InRange(store.Commits, 1, 32);
+    }
+
+    [Fact]
+    public async Task Write_is_not_applied_when_it_is_cancelled_or_times_out_before_its_evaluation()
+    {
+        var store = await CreateStoreAsync();
+        using var cancellation = new CancellationTokenSource();
+        var held = store.Hold(request => request.Operation.Kind == OperationKind.Lock);
+        var running = store.Client.HashIncrementAsync(_key, "n", 10, cancellation.Token);
+        var release = await held;
+        var hurried = store.Client.WithTimeout(TimeSpan.FromMilliseconds(10));
+        await AssertRefusedAsync(RefusalReason.TimedOut, hurried.HashIncrementAsync(_key, "n", 100));
+        await cancellation.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => running);
+        release();
+        Assert.Equal(1, await store.Client.HashIncrementAsync(_key, "n"));
+    }
+
+    [Fact]
+    public async Task Write_is_unknown_when_it_is_cancelled_during_its_commit()
+    {
+        var store = await CreateStoreAsync();
+        using var cancellation = new CancellationTokenSource();
+        var held = store.Hold(InterceptingStore.IsCommit);
+        var running = store.Client.HashIncrementAsync(_key, "n", 1, cancellation.Token);
+        var release = await held;
+        await cancellation.CancelAsync();
+        await Assert.ThrowsAsync<FirecloudOutcomeUnknownException>(() => running);
+        release();
+    }
+
+    [Fact]
+    public async Task Reader_continues_with_the_current_root_when_a_page_has_been_deleted()
+    {
+        var store = await CreateStoreAsync();
+        var (all, chunks, replaced) = (await OpenAsync(), await OpenAsync(), await OpenAsync());
+        await _client.HashSetAsync(_key, CreateFields(400));
+        await DeleteTopPagesAsync(all.State);
+        Assert.Equal(400, (await all.ReadAllAsync()).Count);
+        Assert.Equal(400, (await chunks.ReadChunksAsync().SingleAsync()).Elements.Count);
+
+        await _client.DeleteAsync(_key);
+        await _client.HashSetAsync(_key, CreateFields(200));
+        await AssertRefusedAsync(RefusalReason.Busy, replaced.ReadChunksAsync().CountAsync().AsTask());
+
+        Task<CollectionReader> OpenAsync() => CollectionReader.OpenAsync(store.Client.Operations, _key, default);
+    }
+
+    [Fact]
+    public async Task Read_is_refused_when_a_page_of_the_current_root_is_missing()
+    {
+        var store = await CreateStoreAsync();
+        await DeleteTopPagesAsync(await _client.RunAsync(_key, Operation.Get, null, default));
+        var refusal = await Assert.ThrowsAsync<FirecloudRefusedException>(() => store.Client.HashGetAsync(_key, "field1"));
+        Assert.Contains("corrupt", refusal.Message, StringComparison.Ordinal);
+    }
+
+    private static async Task AssertRefusedAsync(RefusalReason reason, Task operation) =>
+        Assert.Equal(reason, (await Assert.ThrowsAsync<FirecloudRefusedException>(() => operation)).Reason);
+
+    private async Task DeleteTopPagesAsync(OperationResult state)
+    {
+        var root = TreeRoot.Decode(state.ValueKind, state.Value!);
+        foreach (
+            var page in root.GetPages().Select(child => PageKeys.Create(((StoreKey)_key).CopyToKey(), root.Id, child.PageId))
+        )
+        {
+            await AssertRefusedAsync(RefusalReason.InvalidRequest, _client.PutAsync(page.Bytes, "forged"));
+            var key = new StoreKey(page.Bytes) { AllowsLock = true };
+            Assert.Equal(ResultKind.Done, (await fixture.Local.RunAsync(key, Operation.Delete(), null, default)).Kind);
+        }
+    }
+
+    private async Task<InterceptingStore> CreateStoreAsync()
+    {
+        await _client.HashSetAsync(_key, CreateFields(200));
+        var system = fixture.Cluster.System(0);
+        var node = LocalNode.Find(system)!;
+        var store = new InterceptingStore(node.Store);
+        store.Client = new(new LocalConnection(system, node with { Store = store }), new() { OperationTimeout = Timeout });
+        return store;
+    }
+
+    // Responds to a direct write synchronously, so that a call has joined its group when the method returns.
+    private sealed class InterceptingStore(IStore inner) : IStore
+    {
+        private readonly TaskCompletionSource<Action> _held = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        private Func<PendingRequest, bool> _holds = _ => false;
+        private int _commits;
+
+        public FirecloudClient Client { get; set; } = null!;
+
+        public int Commits => _commits;
+
+        public CellView? Cells => inner.Cells;
+
+        public SizeLimits? Limits => inner.Limits;
+
+        public static bool IsCommit(PendingRequest request) =>
+            TransactionKeys.IsSlot(request.Key.Span) && CommitRecord.IsCommit(request.Operation.Value);
+
+        /// <summary>Holds the first matching phase, and returns the action that releases it.</summary>
+        public Task<Action> Hold(Func<PendingRequest, bool> matches)
+        {
+            _holds = matches;
+            return _held.Task.WaitAsync(Timeout);
+        }
+
+        public void Submit(PendingRequest request)
+        {
+            if (request.Operation.IsRead)
+                inner.Submit(request);
+            else if (request.TryMarkSent())
+                request.Complete(new OperationResult(ResultKind.Done) { Outcome = Outcome.NeedsTree });
+        }
+
+        public void Submit(IReadOnlyList<PendingRequest> requests)
+        {
+            Interlocked.Add(ref _commits, requests.Count(IsCommit));
+            if (!requests.Any(_holds) || !_held.TrySetResult(() => inner.Submit(requests)))
+                inner.Submit(requests);
+        }
+
+        public void Cancel(PendingRequest request) => inner.Cancel(request);
+
+        public void Report(CompletedRequest request) => inner.Report(request);
+    }
+}
